@@ -1,4 +1,5 @@
-//! A node's Alertmanager in the process: carries out what the [`Dispatcher`] decides, with clock, disk, network and receivers.
+//! The runtime of a node's Alertmanager. It executes the commands of the [`Dispatcher`] using the real clock, disk,
+//! network and receivers.
 
 mod counts;
 mod journal;
@@ -45,39 +46,41 @@ pub use notify::AlertLabels;
 use outbox::Outbox;
 use sending::{FailedNotification, Receiver, receivers};
 
-/// Longest wait for another node to have posted alerts, too.
+/// Maximum time that a request which posts alerts waits for another node to receive them.
 const COPY_MAX: Duration = Duration::from_secs(2);
-/// How often it is looked whether a node that starts has received the others' state; the settle timeout bounds that.
+/// How often a request polls whether a starting node has received its peers' state. The settle timeout bounds the total
+/// wait.
 const SETTLED_POLL: Duration = Duration::from_millis(50);
-/// Longest wait at the end for what is being sent.
+/// Maximum time that shutdown waits for notifications in flight.
 const FINISH_MAX: Duration = Duration::from_secs(10);
-/// A disk that took nothing is left alone for so long. Then everything is written.
+/// How long writes to the journal are suspended after a failure. The next write then rewrites the whole file.
 const JOURNAL_BACKOFF: Duration = Duration::from_secs(10);
-/// A disk that fails, other than by being full, is tried again for so long, and whoever relies on it waits: a node whose disk is gone may be
-/// about to end, and nobody would know what it has sent or received.
+/// How long a failed journal write is retried, unless the disk is full. Callers wait meanwhile: a node that has lost
+/// its disk may be about to exit, and there would be no record of what it has sent or received.
 const JOURNAL_RETRY_MAX: Duration = Duration::from_secs(5);
 const JOURNAL_RETRY: Duration = Duration::from_millis(500);
-/// How often outdated alerts and entries are looked for, at the least.
+/// Maximum time that the main loop sleeps. Each iteration also checks whether outdated alerts and log entries are due
+/// for removal.
 const WAKE_MAX: Duration = Duration::from_secs(1);
 
 /// The other nodes of the cluster.
 #[async_trait]
 pub trait Peers: fmt::Debug + Send + Sync {
     fn alive_peers(&self) -> BTreeSet<NodeId>;
-    /// How many nodes the cluster has, with this one.
+    /// Returns the number of cluster members, including this node.
     fn members(&self) -> usize;
-    /// Whether all of them know how to agree on leases.
+    /// Returns whether all members support the lease protocol.
     fn support_leases(&self) -> bool;
-    /// Whether all of them know [`PeerMessage::Unchanged`].
+    /// Returns whether all members understand [`PeerMessage::Unchanged`].
     fn know_digests(&self) -> bool;
-    /// Another node has the messages once this returns.
+    /// Sends encoded messages to a peer. On success, the peer has received them.
     async fn send(&self, to: NodeId, messages: Bytes) -> Result<(), String>;
 }
 
 /// The senders of each receiver, in the order of its integrations.
 pub type Senders = BTreeMap<String, Vec<Arc<dyn Sender>>>;
 
-/// Clones share it.
+/// A handle to this node's Alertmanager. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Alertmanager(Arc<Shared>);
 
@@ -88,21 +91,21 @@ struct Shared {
     alert_labels: RwLock<AlertLabels>,
     peers: Arc<dyn Peers>,
     clock: Arc<dyn Clock>,
-    /// Whoever has it writes for all who wait.
+    /// The task that holds this lock also writes the records of all tasks that wait for it (group commit).
     journal: tokio::sync::Mutex<Journal>,
     outbox: Outbox,
     gc_interval: Duration,
     metrics: Metrics,
-    /// What failed last and was not sent since.
+    /// The most recent failure for each log key. A successful notification removes it.
     failed_notifications: Mutex<HashMap<LogKey, FailedNotification>>,
     wake: Notify,
     ends: AtomicBool,
-    /// When there was a quorum last.
+    /// The last time at which a quorum of members was alive.
     quorum_at: AtomicI64,
     tasks: TaskTracker,
 }
 
-/// What there is to see, and when it is looked at.
+/// Read access to the dispatcher, with the time and cluster state at which it is inspected.
 #[derive(Debug)]
 pub struct View<'a> {
     pub dispatcher: &'a Dispatcher,
@@ -113,12 +116,12 @@ pub struct View<'a> {
 pub struct Settings {
     pub options: Options,
     pub metrics: Metrics,
-    /// `--alerts.gc-interval`
+    /// The value of `--alerts.gc-interval`.
     pub gc_interval: Duration,
 }
 
 impl Alertmanager {
-    /// Goes on with what `dir` has. Nothing happens before [`Self::run`].
+    /// Restores the state that is stored in `dir`. Nothing happens until [`Self::run`] is called.
     pub fn open(
         me: NodeId,
         dir: &Path,
@@ -149,7 +152,7 @@ impl Alertmanager {
         })))
     }
 
-    /// Puts another configuration into force.
+    /// Applies a new configuration.
     pub fn apply(&self, config: Config, version: u64, senders: Senders) {
         *self.0.receivers.write() = receivers(senders);
         let (ctx, active_config) = (self.context(), ActiveConfig::new(config, version));
@@ -160,7 +163,7 @@ impl Alertmanager {
         self.0.wake.notify_one();
     }
 
-    /// What people should know of a configuration before it is put into force.
+    /// Returns the warnings that an operator should see before `config` is applied.
     pub fn warnings_for(&self, config: &Config) -> Vec<String> {
         let next = ActiveConfig::new(config.clone(), 0);
         self.inspect(|view| view.dispatcher.warnings_for(&next))
@@ -170,24 +173,25 @@ impl Alertmanager {
         change(self.0.dispatcher.lock().silences_mut());
     }
 
-    /// The configured rule groups, as batches name them, with their intervals.
+    /// Sets the configured rule groups and their evaluation intervals. The names are those used in alert batches.
     pub fn set_rule_groups(&self, groups: &BTreeMap<Arc<str>, Duration>) {
         self.0.dispatcher.lock().set_rule_groups(groups, &self.context());
     }
 
-    /// Takes over the notification log of another Alertmanager, before [`Self::run`]. Returns how much was news, and what has no place here, and why.
+    /// Imports the notification log of another Alertmanager. Must be called before [`Self::run`]. Returns the number of
+    /// new entries, and a reason for each entry that was skipped.
     pub fn import_log(&self, notified: Vec<NflogEntry>) -> (usize, Vec<String>) {
         let ctx = self.context();
         self.0.dispatcher.lock().import_log(notified, &ctx)
     }
 
-    /// For a moment: everything else waits.
+    /// Calls `inspect` with the dispatcher locked. The closure must be quick, because it blocks all other work.
     pub fn inspect<R>(&self, inspect: impl FnOnce(View<'_>) -> R) -> R {
         let ctx = self.context();
         inspect(View { dispatcher: &self.0.dispatcher.lock(), ctx: &ctx })
     }
 
-    /// Which receiver was notified of what, as this node knows it.
+    /// Returns which alerts each receiver was notified of, according to this node.
     pub fn notifications(&self) -> Vec<GroupNotifications> {
         let mut groups = self.inspect(|view| view.dispatcher.notifications(view.ctx));
         let failed_notifications = self.0.failed_notifications.lock();
@@ -197,7 +201,8 @@ impl Alertmanager {
         groups
     }
 
-    /// Takes alerts from outside. Those that are accepted are on disk here and, where a peer is alive, there too.
+    /// Accepts alerts from a client. Before returning, it writes the accepted alerts to the local disk and, if any peer
+    /// is alive, waits briefly until one has received them.
     pub async fn post(&self, alerts: Vec<PostedAlert>, legacy_names: bool) -> PostResult {
         while !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
             sleep(SETTLED_POLL).await;
@@ -220,7 +225,7 @@ impl Alertmanager {
         posted
     }
 
-    /// Messages of a peer.
+    /// Handles a JSON array of messages from a peer.
     pub fn receive(&self, from: NodeId, messages: &[u8]) -> Result<(), serde_json::Error> {
         let messages: Vec<PeerMessage> = serde_json::from_slice(messages)?;
         let ctx = self.context();
@@ -232,7 +237,7 @@ impl Alertmanager {
         Ok(())
     }
 
-    /// Works until [`Self::finish`] is called.
+    /// Runs the main loop until [`Self::finish`] is called.
     pub async fn run(self) {
         let mut cleaned_at = self.0.clock.monotonic();
         while !self.0.ends.load(Ordering::Relaxed) {
@@ -250,7 +255,7 @@ impl Alertmanager {
         }
     }
 
-    /// Takes no more leases, gives away those that wait, and finishes what is being sent.
+    /// Shuts down: stops acquiring leases, transfers those that are not in use, and waits for notifications in flight.
     pub async fn finish(&self) {
         self.0.ends.store(true, Ordering::Relaxed);
         let commands = self.0.dispatcher.lock().tick(&self.context());
@@ -258,7 +263,7 @@ impl Alertmanager {
         self.0.wake.notify_one();
         self.0.tasks.close();
         if timeout(FINISH_MAX, self.0.tasks.wait()).await.is_err() {
-            warn!("notifications were still being sent when this node had to end");
+            warn!("shutting down with notifications still in flight");
         }
         self.0.save().await;
     }
@@ -298,7 +303,8 @@ impl Shared {
         }
     }
 
-    /// What comes back ends once the other node has the message, or fails.
+    /// Queues a message for a peer. With `wants_receipt`, the returned channel completes once the peer has the message,
+    /// and fails if the message is lost.
     fn enqueue(&self, to: NodeId, message: PeerMessage, wants_receipt: bool) -> oneshot::Receiver<()> {
         let (receipt, received) = oneshot::channel();
         if self.outbox.push(to, message, wants_receipt.then_some(receipt)) {
@@ -307,7 +313,8 @@ impl Shared {
         received
     }
 
-    /// Writes to disk what is not there. A disk that is full keeps nobody from being notified: other nodes have the log too.
+    /// Writes all unsaved records to disk. A full disk does not block notifications, because other nodes have the
+    /// notification log too.
     async fn save(&self) {
         let mut journal = self.journal.lock().await;
         let begun = self.clock.monotonic();

@@ -1,4 +1,5 @@
-//! The alerts that a node knows of, from rules and from outside. Who is notified of them is decided in [`crate::deliver`].
+//! The alerts that a node knows, both from rules and posted by clients. [`crate::deliver`] decides which receivers are
+//! notified of them.
 
 mod annotations;
 mod changes;
@@ -17,44 +18,46 @@ use serde::{Deserialize, Serialize};
 
 pub use annotations::Annotations;
 
-/// What was last received of an alert. Its labels are its identity. Clones share the texts.
+/// The most recently received state of an alert. Its labels identify it. Clones share their strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     #[serde(with = "wire::labels")]
     pub labels: LabelSet,
-    /// May have empty values, which receivers see.
+    /// Unlike labels, annotations may have empty values, and these are passed on to receivers.
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub annotations: Annotations,
     pub starts_at: TimestampMs,
     pub end: End,
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub generator_url: Arc<str>,
-    /// When a node of the cluster took it in: the newer of two reports counts.
+    /// When a node of the cluster accepted this report of the alert. Of two reports, the newer wins.
     pub updated_at: TimestampMs,
 }
 
-/// When an alert ends, and who says so.
+/// When an alert ends, and where that time came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum End {
-    /// Only a word ends it. So it is with the cluster's own rules: a leader that is missing or fails ends nothing.
+    /// The alert fires until it is explicitly resolved. Alerts of the cluster's own rules use this, so that a missing
+    /// or failing leader does not resolve them.
     Open,
-    /// It ends then unless it is reported again, as its source asked.
+    /// The alert expires at this time, which its source gave, unless it is reported again.
     #[serde(rename = "given")]
     ExpiresAt(TimestampMs),
-    /// The same, but the source named no end (`resolve_timeout`).
+    /// Like `ExpiresAt`, but the source gave no end, so the time is derived from `resolve_timeout`.
     #[serde(rename = "guessed")]
     TimesOutAt(TimestampMs),
-    /// Its source said that it was over then.
+    /// The source reported that the alert was resolved at this time.
     #[serde(rename = "over")]
     Resolved(TimestampMs),
 }
 
-/// From where alerts are looked at.
+/// The time and quorum state against which an alert counts as firing or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AsOf {
     pub now: TimestampMs,
-    /// When most members of the cluster were last alive: `now` while they are. A source that is silent since may just be on the other side.
+    /// The last time at which a quorum of members was alive, which equals `now` while there is a quorum. Alerts do not
+    /// expire after this time, because a silent source may be on the other side of a network partition.
     pub quorum_at: TimestampMs,
 }
 
@@ -64,7 +67,7 @@ impl AsOf {
     }
 }
 
-/// When a source has last posted an alert, and the end that it named.
+/// The period from the last time that a source posted an alert to the end that it gave.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Validity {
     pub from: TimestampMs,
@@ -72,7 +75,8 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// Whether the source would have reported the alert again between two times, if it still fired.
+    /// Returns whether the time from `since` to `now` is at least as long as this period. A source would have posted a
+    /// firing alert again within that time.
     pub(crate) fn is_overdue(self, since: TimestampMs, now: TimestampMs) -> bool {
         now.saturating_sub(since) >= self.until.saturating_sub(self.from)
     }
@@ -91,7 +95,8 @@ impl Alert {
         Validity { from: self.updated_at, until: self.end.at().unwrap_or(TimestampMs::MIN) }
     }
 
-    /// The same with the texts of another one where it has none of its own, so that memory has them once.
+    /// Returns this alert with its labels, annotations and URL shared with `other` where they are equal, to save
+    /// memory.
     pub(crate) fn sharing(self, other: &Self) -> Self {
         let Self { labels, annotations, generator_url, .. } = other;
         Self {
@@ -107,7 +112,8 @@ impl Alert {
     }
 }
 
-/// Stands for some alerts, whenever they were taken in. Nobody takes it apart: it may be another one in another version.
+/// Hashes a list of alerts, ignoring `updated_at`. The result is opaque, and the hash function may differ between
+/// versions.
 pub fn digest(alerts: &[Arc<Alert>]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for alert in alerts {

@@ -1,5 +1,5 @@
-//! What there is to see of alerts, their groups, receivers and silences: the Alertmanager's API and the pages show it. All of it is as of
-//! now, not of the last notification.
+//! Read-only views of alerts, alert groups, receivers and silences, for the Alertmanager API and the web UI. They show
+//! the current state, not the state at the last notification.
 
 mod alert;
 mod filter;

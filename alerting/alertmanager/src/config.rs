@@ -1,8 +1,9 @@
-//! `alertmanager.yml`: who is notified of alerts, together with which, how often, and when not.
+//! The `alertmanager.yml` configuration: which receivers are notified of alerts, how alerts are grouped, how often
+//! notifications are sent, and when they are muted.
 //!
-//! [`Config::parse`] reads a text whole: what is missing in a section is taken from `global` or is the default, names that are
-//! used exist, and matchers are compiled. So what comes out needs no further checks. It opens no file;
-//! [`Config::unreadable_files`] looks whether those are there that are named.
+//! [`Config::parse`] resolves the whole file. It fills in missing settings from `global` or the defaults, checks that
+//! referenced names exist, and compiles matchers, so the result needs no further validation. It opens no files.
+//! [`Config::unreadable_files`] checks the files that the configuration refers to.
 
 mod block;
 mod file;
@@ -40,30 +41,31 @@ pub use scalar::{GoDuration, SecretUrl, TemplateUrl, Url};
 pub use tracing::Tracing;
 pub use value::Value;
 
-/// The whole file.
+/// A parsed and validated `alertmanager.yml`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     pub global: Global,
-    /// Takes every alert.
+    /// The root route, which matches every alert.
     pub route: Route,
     pub inhibit_rules: Vec<InhibitRule>,
     pub receivers: Vec<Receiver>,
-    /// Patterns of files with templates.
+    /// Glob patterns of template files.
     pub templates: Vec<String>,
-    /// By name. One entry suffices; a name without any never holds.
+    /// Time intervals by name. A name is active if any of its entries matches, so a name without entries is never
+    /// active.
     pub time_intervals: BTreeMap<String, Vec<TimeInterval>>,
     pub tracing: Option<Tracing>,
-    /// What a reader of the file may want to know.
+    /// Warnings for the operator about the file.
     pub warnings: Vec<String>,
 }
 
-/// What is wrong with a file, and in which line; reads as the Alertmanager puts it.
+/// An error in the file, with its line number. The wording follows the Alertmanager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(String);
 
 impl Config {
-    /// Reads a text. Paths in it are relative to `dir`, the folder of the file.
+    /// Parses a configuration. Relative paths in it are resolved against `dir`, the directory of the file.
     pub fn parse(text: &str, dir: &Path, grammar: Grammar) -> Result<Self, ConfigError> {
         let (written, has_more): (RawConfig, bool) =
             decode(text, Dialect::V2, UnknownKeys::Rejected).map_err(ConfigError)?;
@@ -78,7 +80,7 @@ impl Config {
         Ok(config)
     }
 
-    /// As YAML, with all defaults and without secrets.
+    /// Formats the configuration as YAML, with defaults filled in and secrets masked.
     pub fn to_yaml(&self) -> String {
         self.to_yaml_value().to_yaml()
     }

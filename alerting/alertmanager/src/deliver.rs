@@ -1,8 +1,11 @@
-//! Which notifications a group's alerts cause, when, and which node sends them.
+//! The logic that decides which notifications an alert group causes, when they are sent, and which node sends them.
 //!
-//! For each integration of a receiver and each group there is a log entry of what was sent ([`notification_log`]). When a flush of the group is due
-//! ([`schedule`]) and something is owed ([`decide`]), the nodes agree on leases ([`lease`]): one claims it ([`claim`]), decides anew, sends, and
-//! tells the others. All of it takes events and answers with commands; clock and dice are arguments.
+//! For each alert group and each integration of its receiver, a log entry records what was sent ([`notification_log`]).
+//! At each flush of the group ([`schedule`]), every node checks whether a notification is due ([`decide`]). If so, the
+//! nodes agree on a lease ([`lease`]). One node claims the lease ([`claim`]), repeats the decision, sends the
+//! notification, and informs the others.
+//!
+//! These modules do no I/O. They take events and return commands, and the time and random numbers are passed in.
 
 pub mod decide;
 pub mod notification_log;
@@ -13,8 +16,8 @@ pub mod schedule;
 pub mod claim;
 pub mod lease;
 
-/// A member of the cluster, as `cluster` numbers them.
+/// The id of a cluster member, as assigned by the `cluster` crate.
 pub type NodeId = u64;
 
-/// Flushes of a group are counted from 1, on for ever, also when it was empty in between.
+/// The number of a flush of an alert group. Numbers start at 1 and continue even after the group has been empty.
 pub type FlushNumber = u64;

@@ -1,7 +1,8 @@
-//! An Alertmanager's node: its alerts, silences, aggregation groups and notification log, joined.
+//! The state machine of one Alertmanager node, which combines its alerts, silences, aggregation groups and notification
+//! log.
 //!
-//! A [`Dispatcher`] takes events and answers with commands. It knows no clock, network or disk: the process carries its commands out
-//! ([`crate::alertmanager`]), and so does the simulation.
+//! A [`Dispatcher`] takes events and returns commands. It does not access a clock, network or disk. Its commands are
+//! executed by [`crate::alertmanager`] in a real process, and by the simulation in tests.
 
 mod active_config;
 mod group;
@@ -47,58 +48,59 @@ pub use record::Record;
 use settling::Settling;
 use unevaluated::RuleGroupHealth;
 
-/// How often a node says how far its log is.
+/// How often a node announces its newest sequence numbers to its peers.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long a node that starts waits until it has what others know (`--alertmanager.settle-timeout`).
+    /// Maximum time that a starting node waits to catch up with its peers (`--cluster.settle-timeout`).
     pub settle_timeout: Duration,
-    /// How long notifications are remembered once nothing fires by it (`--alertmanager.data.retention`).
+    /// How long a log entry without firing alerts is kept (`--alertmanager.retention`).
     pub retention_ms: i64,
     pub alerts: Limits,
-    /// Where users reach this cluster, without a slash at its end.
+    /// The URL at which users reach this cluster, without a trailing slash.
     pub external_url: Arc<str>,
 }
 
-/// The clock and the cluster, as a node sees them when something happens.
+/// A node's view of the time and the cluster when an event happens.
 #[derive(Clone, Debug)]
 pub struct Context {
     pub now: TimestampMs,
-    /// Monotonic.
+    /// The time on the monotonic clock.
     pub monotonic: Duration,
     /// Other nodes that are alive.
     pub alive_peers: Arc<BTreeSet<NodeId>>,
-    /// Of the cluster, this one among them.
+    /// The number of cluster members, including this node.
     pub members: usize,
-    /// When there was a quorum last.
+    /// The last time at which a quorum of members was alive.
     pub quorum_at: TimestampMs,
-    /// This node is to end, or other nodes do not know yet how to agree on leases.
+    /// Whether leases are disabled, because this node is shutting down or not all nodes support the lease protocol yet.
     pub acquires_no_leases: bool,
-    /// All nodes know what stands for the alerts of a rule group.
+    /// Whether all nodes understand digests of a rule group's alerts.
     pub knows_digests: bool,
 }
 
-/// What is to be done, in this order.
+/// An action for the caller to execute. Commands must be executed in order.
 #[derive(Clone, Debug)]
 pub enum Command {
     Send {
         to: NodeId,
         message: PeerMessage,
     },
-    /// [`Dispatcher::begin`] an attempt as soon as the integration may send, and say how it ended ([`Dispatcher::attempted`]).
+    /// Call [`Dispatcher::begin`] as soon as the integration may send, make the attempt, and report its result with
+    /// [`Dispatcher::attempted`].
     Attempt(LogKey),
-    /// Write to disk what [`Dispatcher::unsaved`] has, and say so ([`Dispatcher::saved`]).
+    /// Write the records from [`Dispatcher::unsaved`] to disk, then call [`Dispatcher::saved`].
     Save(LogKey),
 }
 
-/// Where alerts go, by the configuration in force.
+/// The groups to which the current configuration routes each alert.
 type Routed = HashMap<LabelSet, Arc<[GroupId]>>;
 
 #[derive(Debug)]
 pub struct Dispatcher {
     me: NodeId,
-    /// When this node started.
+    /// The time at which this node started, which identifies its current run.
     run: TimestampMs,
     options: Options,
     active_config: Arc<ActiveConfig>,
@@ -109,15 +111,15 @@ pub struct Dispatcher {
     groups: BTreeMap<GroupId, AggregationGroup>,
     pipelines: HashMap<LogKey, Pipeline>,
     routed: Routed,
-    /// When flushes are due.
+    /// The time of each group's next flush.
     flushes: BTreeSet<(TimestampMs, GroupId)>,
-    /// When leases that are under way want to be looked at, by the monotonic clock.
+    /// The times on the monotonic clock at which active leases need their next tick.
     timers: BTreeSet<(Duration, LogKey)>,
-    /// As of the end of the last tick: the peers that were alive, and whether this one takes leases.
+    /// The live peers, and whether this node acquired leases, as of the end of the last tick.
     seen: (Arc<BTreeSet<NodeId>>, bool),
-    /// The configured ones.
+    /// The configured rule groups.
     rule_groups: BTreeMap<Arc<str>, RuleGroupHealth>,
-    /// Alerts about those that nobody evaluates.
+    /// Alerts about rule groups that are not being evaluated, by group name.
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
     last_now: TimestampMs,
     gossiped_at: Option<Duration>,
@@ -133,7 +135,7 @@ impl Context {
 }
 
 impl Dispatcher {
-    /// A node that starts with what is on its disk.
+    /// Creates the dispatcher of a starting node from the records on its disk.
     pub fn new(
         me: NodeId,
         options: Options,
@@ -183,12 +185,12 @@ impl Dispatcher {
         &self.inhibitor
     }
 
-    /// Whether somebody is being notified, or will be as soon as this node has the lease.
+    /// Returns whether any lease is active, which means that a notification is being sent or is waiting to be sent.
     pub fn is_busy(&self) -> bool {
         !self.timers.is_empty()
     }
 
-    /// Groups that have alerts, or had some of whose end somebody is to be notified.
+    /// Returns the number of groups that have alerts or still need a resolved notification.
     pub fn groups(&self) -> usize {
         self.groups.len()
     }
@@ -197,12 +199,13 @@ impl Dispatcher {
         &self.log
     }
 
-    /// To be kept like those of the cluster.
+    /// Returns the silences for modification. The caller keeps them in sync with the cluster's silences.
     pub fn silences_mut(&mut self) -> &mut Silences {
         &mut self.silences
     }
 
-    /// Puts another configuration into force. Sendings under way end with the old one, and groups that go on keep their rhythm.
+    /// Applies a new configuration. Attempts in flight finish with the old one, and groups that remain keep their flush
+    /// schedules.
     pub fn apply(&mut self, active_config: Arc<ActiveConfig>, ctx: &Context) {
         self.inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
         self.active_config = active_config;
@@ -210,7 +213,7 @@ impl Dispatcher {
         self.groups.values_mut().for_each(AggregationGroup::clear_route);
         self.forget_receivers();
         let mut alerts: Vec<_> = self.alerts.iter(ctx.as_of()).cloned().collect();
-        // The first one opens its group.
+        // Sort for determinism, because the first alert of a group opens it.
         alerts.sort_unstable_by(|one, other| one.labels.cmp(&other.labels));
         alerts.iter().for_each(|alert| self.process(alert, ctx));
         for (key, entry) in self.log.since(0).map(|(key, entry)| (key.clone(), entry.clone())).collect::<Vec<_>>() {
@@ -219,7 +222,7 @@ impl Dispatcher {
         self.schedule_all();
     }
 
-    /// Nobody is notified any more by integrations that are not configured, once they have sent what they are sending.
+    /// Removes the pipelines of integrations that are no longer configured, except those with an attempt in flight.
     fn forget_receivers(&mut self) {
         let (active_config, groups) = (&self.active_config, &mut self.groups);
         self.pipelines.retain(|key, pipeline| {
@@ -235,12 +238,13 @@ impl Dispatcher {
         self.timers.retain(|(_, key)| pipelines.contains_key(key));
     }
 
-    /// Time went by, or other peers are alive. To be called when [`Self::wake_after`] says so, and whenever the context changes.
+    /// Runs the flushes, lease timers and announcements that are due. Must be called after the delay from
+    /// [`Self::wake_after`], and whenever the context changes.
     pub fn tick(&mut self, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         self.gossip(ctx, &mut commands);
         if ctx.now < self.last_now {
-            // The clock was set back: flushes are looked for from now.
+            // The clock was set back, so the index of flush times is rebuilt.
             self.schedule_all();
         }
         self.last_now = ctx.now;
@@ -258,7 +262,8 @@ impl Dispatcher {
         commands
     }
 
-    /// Leases whose time has come; all of them if other peers are alive than before.
+    /// Returns the leases whose timers have expired. Returns all active leases if the live peers or this node's ability
+    /// to acquire leases have changed.
     fn due_leases(&mut self, ctx: &Context) -> Vec<LogKey> {
         let seen = (ctx.alive_peers.clone(), self.acquires_leases(ctx));
         let until = if seen == self.seen { ctx.monotonic } else { Duration::MAX };
@@ -266,7 +271,7 @@ impl Dispatcher {
         self.timers.iter().take_while(|(at, _)| *at <= until).map(|(_, key)| key.clone()).collect()
     }
 
-    /// How long from now [`Self::tick`] has nothing to do, unless something happens.
+    /// Returns the time until [`Self::tick`] next has work to do, if no other event happens first.
     pub fn wake_after(&self, ctx: &Context) -> Duration {
         let gossip_at = self.gossiped_at.map_or(Duration::ZERO, |at| at + GOSSIP_INTERVAL);
         let flush = self.flushes.first().map_or(GOSSIP_INTERVAL, |(at, _)| {
@@ -277,7 +282,8 @@ impl Dispatcher {
         flush.min(monotonic.saturating_sub(ctx.monotonic))
     }
 
-    /// Forgets what is over and was notified. To be called each `--alerts.gc-interval`.
+    /// Removes outdated alerts and log entries that need no further notification. Must be called every
+    /// `--alerts.gc-interval`.
     pub fn forget_outdated(&mut self, ctx: &Context) {
         let as_of = ctx.as_of();
         let notified: HashSet<_> = self.log.since(0).flat_map(|(_, entry)| entry.notified.keys()).collect();
@@ -296,7 +302,7 @@ impl Dispatcher {
         self.routed.shrink_to(2 * self.routed.len());
     }
 
-    /// Whether a node that started has what others know, or goes on without.
+    /// Returns whether this node has caught up with its peers, or has stopped waiting because of the settle timeout.
     pub fn has_settled(&self, ctx: &Context) -> bool {
         self.settling.is_done(ctx, self.options.settle_timeout)
     }

@@ -1,6 +1,8 @@
-//! What another Alertmanager keeps in its storage path, read to be taken over: its silences (`silences`), and what it sent (`nflog`).
+//! Readers for the files in another Alertmanager's storage path: its silences (`silences`) and its notification log
+//! (`nflog`).
 //!
-//! Nothing here decides what becomes of it: see [`crate::mute::silence::Silences::lacks`] and [`crate::dispatch::Dispatcher::import_log`].
+//! This module only decodes the files. [`crate::mute::silence::Silences::lacks`] and
+//! [`crate::dispatch::Dispatcher::import_log`] decide what is imported.
 
 pub mod nflog;
 mod rows;
@@ -8,11 +10,11 @@ pub mod silences;
 
 use pharos_model::TimestampMs;
 
-/// What of a file can be used, and why the rest cannot.
+/// The usable items of a file, and the reasons why others were skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Imported<T> {
     pub items: Vec<T>,
-    /// For people.
+    /// Human-readable reasons for the skipped items.
     pub left_out: Vec<String>,
 }
 

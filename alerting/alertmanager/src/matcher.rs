@@ -1,7 +1,8 @@
-//! Matchers as people write them for the Alertmanager: in `alertmanager.yml`, on `amtool`'s command line, in filters of its API.
+//! Parsing of the Alertmanager's matcher syntax, as used in `alertmanager.yml`, on the `amtool` command line and in API
+//! filters.
 //!
-//! There are two grammars, the newer with label names of any text. By default both are tried, and the older one's result holds where
-//! they differ: so no configuration changes its meaning.
+//! There are two grammars: the classic one, and the UTF-8 one, which allows any label name. By default both are tried
+//! and the classic result wins if they differ, so that no existing configuration changes its meaning.
 
 mod classic;
 mod lex;
@@ -13,45 +14,45 @@ use pharos_model::regex::RegexError;
 
 pub use print::{DisplayMatcher, display_all};
 
-/// Which grammar reads matchers. The program's `--enable-feature` chooses.
+/// The grammar with which matchers are parsed. It is selected with `--enable-feature`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Grammar {
-    /// Both, the older one's result first.
+    /// Both grammars, preferring the classic result.
     #[default]
     Either,
-    /// The newer alone (`utf8-strict-mode`).
+    /// Only the UTF-8 grammar (`utf8-strict-mode`).
     Utf8,
-    /// The older alone (`classic-mode`).
+    /// Only the classic grammar (`classic-mode`).
     Classic,
 }
 
-/// Why a text has no matchers; reads as the Alertmanager puts it.
+/// An error in parsing matchers. The wording follows the Alertmanager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MatcherError(String);
 
-/// What a text says, and how the newer grammar takes it, if otherwise.
+/// A parse result, with a warning if the UTF-8 grammar disagrees with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parsed<T> {
     pub value: T,
     pub warning: Option<GrammarWarning>,
 }
 
-/// A text that `utf8-strict-mode` would read otherwise.
+/// A warning that `utf8-strict-mode` would parse the input differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrammarWarning {
-    /// Not at all, for this reason; the suggestion means the same in both.
+    /// The UTF-8 grammar rejects the input. `suggestion` is an equivalent that both grammars accept.
     Incompatible { reason: MatcherError, suggestion: String },
-    /// As other matchers.
+    /// The UTF-8 grammar parses the input into different matchers.
     Ambiguous,
 }
 
-/// Any number of matchers, in braces or not: `{a="b",c=~"d"}`.
+/// Parses any number of matchers, optionally in braces: `{a="b",c=~"d"}`.
 pub fn parse_matchers(text: &str, grammar: Grammar) -> Result<Parsed<Vec<Matcher>>, MatcherError> {
     parse(text, grammar, utf8::matchers, classic::matchers, |matchers| display_all(matchers))
 }
 
-/// One matcher, without braces.
+/// Parses a single matcher without braces.
 pub fn parse_matcher(text: &str, grammar: Grammar) -> Result<Parsed<Matcher>, MatcherError> {
     if grammar != Grammar::Classic && (text.starts_with('{') || text.ends_with('}')) {
         return Err(MatcherError(format!("unexpected open or close brace: {text}")));
@@ -59,7 +60,7 @@ pub fn parse_matcher(text: &str, grammar: Grammar) -> Result<Parsed<Matcher>, Ma
     parse(text, grammar, utf8::matcher, classic::matcher, |matcher| DisplayMatcher(matcher).to_string())
 }
 
-/// How one of the grammars reads a text.
+/// The parse function of one grammar.
 type Parse<T> = fn(&str) -> Result<T, MatcherError>;
 
 fn parse<T: PartialEq>(
@@ -86,7 +87,7 @@ fn parse<T: PartialEq>(
     }
 }
 
-/// Compiles a matcher as the Alertmanager does: unlike in PromQL, a dot stands for no newline.
+/// Compiles a matcher as the Alertmanager does. Unlike in PromQL, `.` does not match a newline.
 pub fn matcher(op: MatchOp, name: &str, value: &str) -> Result<Matcher, RegexError> {
     let has_dot = matches!(op, MatchOp::Regex | MatchOp::NotRegex) && value.contains('.');
     let mut matcher = Matcher::new(op, name, value)?;
@@ -97,7 +98,7 @@ pub fn matcher(op: MatchOp, name: &str, value: &str) -> Result<Matcher, RegexErr
     Ok(matcher)
 }
 
-/// The order in which the Alertmanager keeps and shows matchers: by name, value, then kind.
+/// Sorts matchers as the Alertmanager does: by name, then value, then operator.
 pub fn sort(matchers: &mut [Matcher]) {
     matchers.sort_by(|a, b| (&a.name, &a.value, a.op).cmp(&(&b.name, &b.value, b.op)));
 }

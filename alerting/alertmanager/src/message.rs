@@ -1,4 +1,4 @@
-//! What receivers are notified of.
+//! The content of a notification, independent of the kind of integration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,30 +7,30 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use crate::alerts::Alert;
 
-/// What an integration is to send to its receiver of a group of alerts.
+/// A notification about an alert group, for an integration to send.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Its name.
+    /// The name of the receiver.
     pub receiver: Arc<str>,
     pub reason: Reason,
     pub firing: Vec<Arc<Alert>>,
     pub resolved: Vec<Arc<Alert>>,
-    /// Receivers that keep incidents know the group by its hash.
+    /// The group key. Services that track incidents identify the group by its hash.
     pub group_key: Arc<str>,
     pub group_labels: LabelSet,
-    /// Of the route. Texts are templates.
+    /// The labels of the route, whose values are templates.
     pub route_labels: Arc<BTreeMap<String, String>>,
-    /// Where users reach this cluster, without a slash at its end.
+    /// The URL at which users reach this cluster, without a trailing slash.
     pub external_url: Arc<str>,
     /// When the attempt began.
     pub now: TimestampMs,
-    /// The same for all attempts of a flush.
+    /// A key that is the same for all attempts of a flush.
     pub idempotency_key: String,
-    /// What the integration kept when it was accepted last.
+    /// The state that the integration stored when its last notification was accepted.
     pub receiver_data: BTreeMap<String, String>,
 }
 
-/// Why a group is notified of now.
+/// The reason why a notification is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     First,
@@ -41,7 +41,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// As templates and webhooks have it.
+    /// Returns the reason as it appears in template data and webhook payloads.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::First => "first notification",

@@ -1,4 +1,5 @@
-//! Why nobody is notified of alerts that fire: a time of day, another alert, somebody's silence. No clock, no IO.
+//! The mechanisms that mute firing alerts: time intervals, inhibition and silences. These modules read no clock and do
+//! no I/O.
 
 pub mod inhibit;
 pub mod interval;

@@ -1,9 +1,9 @@
-//! Times as texts of the API have them.
+//! Formatting of timestamps for the API.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use pharos_model::TimestampMs;
 
-/// RFC 3339 in UTC with milliseconds. Beyond the years that it can write, the nearest.
+/// Formats a time as RFC 3339 in UTC, with milliseconds. Times outside the years 1 to 9999 are clamped.
 pub fn shown(at: TimestampMs) -> String {
     const FIRST: TimestampMs = -62_135_596_800_000;
     const LAST: TimestampMs = 253_402_300_799_999;

@@ -1,4 +1,5 @@
-//! Who is notified of an alert, and together with which others. Follows from the configuration alone.
+//! Routing: which receivers an alert goes to, and how it is grouped. The result depends only on the configuration and
+//! the alert's labels.
 
 mod key;
 mod tree;

@@ -1,5 +1,8 @@
-//! How receivers are notified. Each kind of integration has a file of its own, with a pure part: the requests for a message, and what the
-//! answers mean ([`service::Service`]). It writes them with a [`renderer::Renderer`]. Sockets are at the edge ([`http`]).
+//! Senders, which deliver notifications to receivers.
+//!
+//! Each kind of integration has its own module. For HTTP services, that module does no network I/O: it builds the
+//! requests for a message with a [`renderer::Renderer`] and interprets the responses ([`service::Service`]). [`http`]
+//! sends the requests.
 
 mod address;
 mod attempt;
@@ -43,30 +46,32 @@ use async_trait::async_trait;
 pub use crate::message::Message;
 pub use kinds::sender;
 
-/// What all senders have in common.
+/// The dependencies that all senders share.
 #[derive(Clone, Debug)]
 pub struct SenderOptions {
-    /// Its `User-Agent` is replaced by the Alertmanager's.
+    /// The context for HTTP clients. Senders replace its `User-Agent` with the Alertmanager's.
     pub http: pharos_http_client::ClientContext,
     pub metrics: metrics::Metrics,
-    /// The process' variables, among which AWS' tools look for credentials.
+    /// The environment variables of the process, in which AWS credentials are looked up.
     pub environment: BTreeMap<String, String>,
 }
 
-/// What became of an attempt.
+/// The result of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendResult {
-    /// The receiver has it. What the integration needs to know next time is kept in the notification log.
+    /// The receiver accepted the notification. `receiver_data` is stored in the notification log for the integration's
+    /// next notification.
     Accepted { receiver_data: BTreeMap<String, String> },
-    /// It certainly has not, and may accept another attempt, not before the time that it asks for.
+    /// The receiver certainly did not accept the notification, but a retry may succeed. The retry must wait for
+    /// `retry_after`, if given.
     Later { retry_after: Option<Duration>, failure: Failure },
-    /// Another attempt would be refused too.
+    /// The receiver rejected the notification, and would reject a retry too.
     Rejected(Failure),
-    /// Nobody knows whether it has: the connection broke, or time was up.
+    /// It is unknown whether the receiver got the notification, because the connection broke or the attempt timed out.
     Unknown(Failure),
 }
 
-/// Without addresses and secrets.
+/// The cause of a failed attempt. The message contains no URLs or secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
@@ -74,7 +79,7 @@ pub struct Failure {
     pub message: String,
 }
 
-/// As `alertmanager_notifications_failed_total` tells them apart.
+/// The `reason` label of `alertmanager_notifications_failed_total`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
     Other,
@@ -97,7 +102,7 @@ impl FailureReason {
         Self::RateLimited,
     ];
 
-    /// As metrics have it.
+    /// Returns the label value.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Other => "other",
@@ -112,7 +117,7 @@ impl FailureReason {
 }
 
 impl SendResult {
-    /// The receiver has it, and nothing has to be kept.
+    /// Returns a success without receiver data.
     fn accepted() -> Self {
         Self::Accepted { receiver_data: BTreeMap::new() }
     }
@@ -129,7 +134,7 @@ impl SendResult {
         Self::Unknown(Failure { reason, message: message.into() })
     }
 
-    /// Why the receiver has not, or may not have it.
+    /// Returns the failure, unless the notification was accepted.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Accepted { .. } => None,
@@ -138,9 +143,9 @@ impl SendResult {
     }
 }
 
-/// One integration of a receiver.
+/// Sends the notifications of one integration.
 #[async_trait]
 pub trait Sender: fmt::Debug + Send + Sync {
-    /// One attempt. It is dropped when its time is up.
+    /// Makes one attempt. The caller drops the future when the attempt times out.
     async fn send(&self, message: &Message) -> SendResult;
 }

@@ -1,10 +1,14 @@
-//! Several nodes that notify receivers of groups of alerts, while nodes, network, clocks and receivers fail. All of it follows from a seed.
+//! A deterministic simulation of a cluster that sends notifications while nodes, the network, clocks and receivers
+//! fail. Each run is derived from a seed.
 //!
-//! [`plan`] says what happens, [`cluster`] has time and disks, and [`network`] says who reaches whom.
-//! [`node`] is a [`crate::dispatch::Dispatcher`] in it, [`rules`] and [`sources`] say which alerts fire, [`receiver`] takes what is sent.
-//! [`checker`] looks at what receivers noted and knows the true course of the alerts. A planted [`fault::Fault`] has to be found.
+//! - [`plan`] generates the events, [`cluster`] simulates time and disks, and [`network`] simulates connectivity.
+//! - [`node`] wraps a [`crate::dispatch::Dispatcher`], [`rules`] and [`sources`] produce alerts, and [`receiver`]
+//!   records notifications.
+//! - [`checker`] compares the notifications with the true history of the alerts. It must detect every injected
+//!   [`fault::Fault`].
 //!
-//! `PHAROS_SIM_SEEDS` sets how many seeds of each kind of plan are run, `PHAROS_SIM_FROM` the first one, and `PHAROS_SIM_SEED` runs one of them.
+//! `PHAROS_SIM_SEEDS` sets the number of seeds for each kind of plan, `PHAROS_SIM_FROM` sets the first seed, and
+//! `PHAROS_SIM_SEED` runs a single seed.
 
 mod checker;
 mod cluster;
@@ -30,10 +34,10 @@ const SECOND: Ms = 1000;
 const GROUP_WAIT: Ms = 10 * SECOND;
 const GROUP_INTERVAL: Ms = 60 * SECOND;
 const REPEAT_INTERVAL: Ms = 300 * SECOND;
-/// Of rule groups; other sources report as often.
+/// The evaluation interval of rule groups. Other sources post at the same interval.
 const EVALUATION_INTERVAL: Ms = 15 * SECOND;
 
-/// Of each kind of plan.
+/// The default number of seeds for each kind of plan.
 const SEEDS: u64 = 40;
 
 fn seeds(share: u64) -> std::ops::Range<u64> {

@@ -1,4 +1,5 @@
-//! Templates of notifications: the Alertmanager's defaults, those of the configured files, and what they print of a message.
+//! Notification templates: the Alertmanager's defaults, the templates from the configured files, and their rendering
+//! for a message.
 
 mod data;
 mod from_json;
@@ -28,28 +29,28 @@ pub(crate) use data::{before, in_order};
 use route_labels::RouteLabels;
 pub use webhook::WebhookData;
 
-/// What the Alertmanager prints if nobody says otherwise: the same text, byte for byte.
+/// The default templates. Their output matches the Alertmanager's byte for byte.
 const DEFAULTS: [&str; 3] = [
     include_str!("template/default/alerts.tmpl"),
     include_str!("template/default/receivers.tmpl"),
     include_str!("template/default/email.tmpl"),
 ];
 
-/// All named templates, of which later definitions replace earlier ones. Clones share them.
+/// All named templates. A later definition replaces an earlier one with the same name. Clones share the templates.
 #[derive(Clone, Debug)]
 pub struct Templates {
     library: TemplateSet,
 }
 
-/// What templates print of one message.
+/// Renders templates for one message.
 #[derive(Debug)]
 pub struct Texts<'a> {
     templates: Arc<Templates>,
     message: &'a Message,
     route_labels: BTreeMap<String, String>,
-    /// Templates see no more alerts than so many; 0 for all.
+    /// Maximum number of alerts that templates see, or 0 for no limit.
     alerts_max: u64,
-    /// Made for the first template: many a webhook has none.
+    /// The template data. It is built on first use, because many webhooks use no templates.
     data: OnceLock<Data>,
 }
 
@@ -67,7 +68,8 @@ impl Default for Templates {
 }
 
 impl Templates {
-    /// Reads the files that match any of some patterns. One that finds nothing is no error: its files may come later.
+    /// Reads the template files that match any of `patterns`. A pattern without matches is not an error, because its
+    /// files may be added later.
     pub fn read(fs: &dyn ConfigFiles, patterns: &[String]) -> Result<Self, String> {
         let mut files = Vec::new();
         for pattern in patterns {
@@ -79,7 +81,8 @@ impl Templates {
         Self::new(&files)
     }
 
-    /// Reads files, each with its name and text, over the defaults. The error names file and line.
+    /// Parses template files, each given as name and content, on top of the defaults. An error includes the file and
+    /// line.
     pub fn new(files: &[(String, String)]) -> Result<Self, String> {
         let Self { mut library } = Self::default();
         for (name, text) in files {
@@ -92,14 +95,14 @@ impl Templates {
         let route_labels = self.route_labels(message);
         for (label, error) in route_labels.iter().filter_map(|(label, printed)| Some((label, printed.as_ref().err()?)))
         {
-            warn!(%label, %error, "left out a label of a route");
+            warn!(%label, %error, "omitted a route label whose template failed");
         }
         let printed = route_labels.into_iter().filter_map(|(label, printed)| Some((label, printed.ok()?)));
         let route_labels: BTreeMap<_, _> = printed.collect();
         Texts { templates: Arc::clone(self), message, route_labels, alerts_max: 0, data: OnceLock::new() }
     }
 
-    /// What the labels of the message's route print, or why they do not.
+    /// Renders the labels of the message's route, with a result for each label.
     pub fn route_labels(&self, message: &Message) -> BTreeMap<String, Result<String, String>> {
         if message.route_labels.is_empty() {
             return BTreeMap::new();
@@ -110,7 +113,7 @@ impl Templates {
         message.route_labels.keys().map(print).collect()
     }
 
-    /// What a template prints of data in the form that [`Texts::data`] has, as `amtool template render` takes it.
+    /// Renders a template with JSON data in the format of [`Texts::data`], as `amtool template render` does.
     pub fn render(
         &self,
         template: &str,
@@ -138,32 +141,33 @@ impl Templates {
 fn error_text(stop: Stop) -> String {
     match stop {
         Stop::Failed(message) => message,
-        Stop::Unanswered(query) => format!("notifications ask no queries: {query}"),
+        Stop::Unanswered(query) => format!("notification templates cannot run queries: {query}"),
     }
 }
 
 impl Texts<'_> {
-    /// What a field of the configuration prints.
+    /// Renders a configured field as plain text.
     pub fn text(&self, template: &str) -> Result<String, String> {
         if template.contains("{{") { self.print(template, false) } else { Ok(template.to_owned()) }
     }
 
-    /// The same, and what is printed is escaped for its place in HTML.
+    /// Renders a configured field as HTML, escaping each value for its context.
     pub fn html(&self, template: &str) -> Result<String, String> {
         self.print(template, true)
     }
 
-    /// Templates in keys and texts of any YAML. A printed text that reads as YAML other than text becomes that value.
+    /// Renders the templates in the keys and strings of a YAML value. Output that parses as a YAML value other than a
+    /// string becomes that value.
     pub fn value(&self, template: &Value) -> Result<serde_json::Value, String> {
         payload::printed(template, &|template| self.text(template))
     }
 
-    /// The data of templates as webhooks get it (version 4), with no more than so many alerts; 0 for all.
+    /// Returns the template data as a webhook payload (version 4) with at most `max_alerts` alerts. 0 means no limit.
     pub fn data(&self, max_alerts: u64) -> WebhookData<'_> {
         WebhookData::new(self.message, &self.alerts(max_alerts), &self.route_labels)
     }
 
-    /// The same templates over no more than so many alerts; 0 for all.
+    /// Limits the number of alerts that templates see. 0 means no limit.
     pub fn with_first(self, max_alerts: u64) -> Self {
         Self { alerts_max: max_alerts, data: OnceLock::new(), ..self }
     }

@@ -1,4 +1,4 @@
-//! Values of any kind: a webhook's `payload`, `details` and `fields` of other kinds.
+//! Arbitrary YAML values, for a webhook's `payload` and the `details` and `fields` of other integrations.
 
 use std::borrow::Cow;
 
@@ -11,13 +11,13 @@ pub enum Value {
     Null,
     Bool(bool),
     Int(i64),
-    /// Beyond what [`Self::Int`] holds.
+    /// An integer that is too large for [`Self::Int`].
     Uint(u64),
     Float(f64),
-    /// Most kinds take it for a template.
+    /// A string, which most integrations treat as a template.
     Text(String),
     List(Vec<Value>),
-    /// In the order of the file.
+    /// A mapping, in file order.
     Map(Vec<(String, Value)>),
 }
 

@@ -1,4 +1,5 @@
-//! What a node has in memory of each alert that fires, was sent, and is posted again. Alone in its process: others would be counted too.
+//! Measures the memory that a node uses for each alert that is firing, has been sent, and is posted again. The test has
+//! its own process, because the allocations of other tests would be counted too.
 
 #![expect(unsafe_code, reason = "an allocator that counts")]
 
@@ -16,7 +17,7 @@ use pharos_alertmanager::send::SendResult;
 
 const ALERTS: usize = 20_000;
 const GROUPS: usize = 800;
-/// Their texts are 330 bytes, of which 70 are the same for all.
+/// The allowed bytes for each alert. An alert's strings take 330 bytes, of which 70 are the same for all alerts.
 const BYTES_MAX: usize = 1000;
 const CONFIG: &str = "
 route: {receiver: team, group_by: [group], group_wait: 10s}
@@ -30,7 +31,7 @@ static BYTES: AtomicUsize = AtomicUsize::new(0);
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-// SAFETY: the system's allocator does the work, and is given what this one was given.
+// SAFETY: every call is forwarded to the system allocator with its arguments unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         BYTES.fetch_add(layout.size(), Ordering::Relaxed);
@@ -84,7 +85,7 @@ fn post(dispatcher: &mut Dispatcher, second: i64) {
     drop(dispatcher.unsaved());
 }
 
-/// How many were sent.
+/// Sends the notifications that are due at `second`, and returns their number.
 fn notify(dispatcher: &mut Dispatcher, second: i64) -> usize {
     let (ctx, mut notified) = (context(second), 0);
     let mut commands = dispatcher.tick(&ctx);

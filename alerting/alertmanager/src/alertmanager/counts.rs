@@ -1,11 +1,11 @@
-//! How much there is of everything, for metrics.
+//! Counts of alerts, silences, groups and other objects, for metrics.
 
 use std::collections::BTreeMap;
 
 use super::Alertmanager;
 use crate::mute::silence::SilenceState;
 
-/// States are named as the Alertmanager's metrics name them.
+/// A snapshot of the counts. Alerts and silences are keyed by the state names that the Alertmanager's metrics use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub alerts: BTreeMap<&'static str, usize>,
@@ -15,7 +15,7 @@ pub struct Counts {
     pub receivers: usize,
     pub integrations: usize,
     pub inhibition_rules: usize,
-    /// Of the cluster, and how many of them are alive, this one among them.
+    /// The number of cluster members. Both this and `alive_members` include this node.
     pub members: usize,
     pub alive_members: usize,
 }

@@ -1,5 +1,5 @@
-//! The notification log and posted alerts on disk: a file that grows, and is written anew when most of it is outdated. Its bytes are in
-//! `docs/format/notification-log.md`.
+//! The journal: an append-only file that stores the notification log and posted alerts. It is rewritten when most of it
+//! is outdated. `docs/format/notification-log.md` describes the format.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
@@ -18,24 +18,26 @@ const MARK: &[u8; 8] = b"PHARNLOG";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 12;
 const BUFFER_BYTES: usize = 64 << 10;
-/// Below this size the file only grows.
+/// A file below this size is not rewritten to save space.
 const REWRITE_BYTES_MIN: u64 = 4 << 20;
-/// It is looked at when it has grown to so many times its size after the last time, and written anew if most of it is outdated.
+/// When the file has grown by this factor since the last rewrite, it is checked, and rewritten if most of it is
+/// outdated.
 const GROWTH_MAX: u64 = 4;
 
 #[derive(Debug)]
 pub(super) struct Journal {
     dir: PathBuf,
-    /// Missing until it is written for the first time, and after an error, so that it is written anew.
+    /// The open file. It is `None` before the first write and after an error, which forces a rewrite.
     file: Option<File>,
     bytes: u64,
-    /// Alerts in it, outdated ones too.
+    /// The number of alerts in the file, including outdated ones.
     alerts: usize,
-    /// After it was written anew.
+    /// The size from which growth is measured: that after the last rewrite, or half the size at the last check that
+    /// kept the file.
     first_bytes: u64,
-    /// Stays here where whoever waited for it has gone.
+    /// The write in progress. It stays here if its caller is cancelled, so that the next write can wait for it.
     in_flight: Option<JoinHandle<io::Result<Written>>>,
-    /// Monotonic.
+    /// The time on the monotonic clock until which writes are suspended after a failure.
     pub(super) backoff_until: Duration,
 }
 
@@ -53,7 +55,8 @@ struct Damage {
 }
 
 impl Journal {
-    /// Reads what there is. Rows that are damaged are passed over, and the file is kept beside the new one.
+    /// Reads the journal in `dir`. Corrupt rows are skipped, and a copy of the damaged file is preserved next to the
+    /// new file.
     pub(super) fn open(dir: &Path) -> io::Result<(Self, Vec<Record>)> {
         fs::create_dir_all(dir)?;
         let path = dir.join(NAME);
@@ -67,7 +70,7 @@ impl Journal {
         if let Some(Damage { at, lost }) = damage {
             let copy_path = dir.join(DAMAGED);
             fs::copy(&path, &copy_path)?;
-            warn!(path = %path.display(), at, rows = lost, copy_path = %copy_path.display(), "the notification log is damaged: receivers may be told again what these rows said");
+            warn!(path = %path.display(), at, rows = lost, copy_path = %copy_path.display(), "the notification log has corrupt rows; the notifications that they recorded may be sent again");
         }
         let journal = Self {
             dir: dir.to_owned(),
@@ -81,12 +84,13 @@ impl Journal {
         Ok((journal, records))
     }
 
-    /// Whether [`Self::write`] is to know everything.
+    /// Returns whether the next [`Self::write`] needs all records, because it may rewrite the file.
     pub(super) fn is_outgrown(&self) -> bool {
         self.file.is_none() || (self.bytes > REWRITE_BYTES_MIN && self.bytes > GROWTH_MAX * self.first_bytes)
     }
 
-    /// Returns once the records are on disk; `all` takes the place of what is there, unless most of that still holds.
+    /// Appends `fresh` and returns once it is synced. If `all` is given, it replaces the file's content instead, unless
+    /// most of that content is still current.
     pub(super) async fn write(&mut self, fresh: Vec<Record>, mut all: Option<Vec<Record>>) -> io::Result<()> {
         if self.file.is_some() && all.take_if(|all| self.alerts < 2 * alerts(all)).is_some() {
             self.first_bytes = self.bytes / 2;
@@ -95,7 +99,7 @@ impl Journal {
             return Ok(());
         }
         if let Some(before) = &mut self.in_flight {
-            // It would put what it has in the place of this.
+            // An abandoned write could otherwise finish later and overwrite this one.
             let _ = before.await;
         }
         let count = alerts(all.as_ref().unwrap_or(&fresh));
@@ -134,7 +138,7 @@ fn replace(dir: &Path, records: &[Record]) -> io::Result<(File, u64)> {
     Ok((file, HEADER_BYTES as u64 + bytes))
 }
 
-/// So many are in the records, and make up most of their bytes.
+/// Counts the alerts in the records, plus one for each log entry. Alerts account for most of the records' size.
 fn alerts(records: &[Record]) -> usize {
     let of = |record: &Record| if let Record::Entry(row) = record { 1 + row.entry.notified.len() } else { 1 };
     records.iter().map(of).sum()
@@ -144,8 +148,8 @@ fn header() -> Vec<u8> {
     [MARK.as_slice(), &VERSION.to_le_bytes()].concat()
 }
 
-/// Each row: length, CRC-32, JSON. Answers with how many bytes they take. Only one row is in memory at a time: all of them are as much as
-/// everything that the node knows.
+/// Writes each record as a row of length, CRC-32 and JSON, and returns the number of bytes written. Rows are encoded
+/// one at a time, because together they are as large as the node's whole state.
 fn write_rows<W: io::Write>(to: W, records: &[Record]) -> io::Result<(W, u64)> {
     let (mut to, mut text, mut bytes) = (BufWriter::with_capacity(BUFFER_BYTES, to), Vec::new(), 0);
     for record in records {
@@ -159,17 +163,17 @@ fn write_rows<W: io::Write>(to: W, records: &[Record]) -> io::Result<(W, u64)> {
     Ok((to.into_inner().map_err(io::IntoInnerError::into_error)?, bytes))
 }
 
-/// A row that the end of the file cuts off was never acknowledged, and is no damage.
+/// Decodes a journal file. A truncated row at the end was never acknowledged, so it does not count as damage.
 fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
     let Some((header, mut rest)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok((Vec::new(), None)) };
     let number = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().expect("four bytes"));
     if !header.starts_with(MARK) {
-        return Err("this is no notification log".to_owned());
+        return Err("not a notification log".to_owned());
     }
     match number(&header[8..]) {
         VERSION => {}
         other => {
-            return Err(format!("format version {other}, this program reads {VERSION}: a newer one has written it"));
+            return Err(format!("format version {other} was written by a newer release; this binary reads version {VERSION}"));
         }
     }
     let (mut records, mut damage): (_, Option<Damage>) = (Vec::new(), None);
@@ -223,7 +227,7 @@ mod tests {
         assert_eq!(shown(&records), shown(&[alert("a"), alert("b"), alert("c")]));
     }
 
-    /// As where a client gives up that has posted alerts.
+    /// This happens when a client that has posted alerts disconnects.
     #[test]
     fn a_write_that_nobody_waits_for_any_more_does_not_undo_the_next() {
         let dir = tempfile::tempdir().unwrap();
@@ -234,7 +238,7 @@ mod tests {
             assert!(journal.write(Vec::new(), Some(many)).now_or_never().is_none());
             journal.write(Vec::new(), Some(vec![alert("now")])).await.unwrap();
         });
-        // Ends with what is under way.
+        // Dropping the runtime waits for the writes in flight.
         drop(runtime);
         assert_eq!(shown(&Journal::open(dir.path()).unwrap().1), shown(&[alert("now")]));
     }
@@ -254,7 +258,7 @@ mod tests {
         assert_eq!(rows, [5, 6, 8, 12, 2]);
     }
 
-    /// A node of the first release with this format has written it.
+    /// The fixture was written by the first release that used this format.
     #[test]
     fn version_1_opens() {
         let (records, damage) = read(include_bytes!("../../testdata/notification-log-1")).unwrap();
@@ -285,7 +289,7 @@ mod tests {
 
     #[test]
     fn files_of_others_are_refused() {
-        assert_eq!(read(b"something else").unwrap_err(), "this is no notification log");
+        assert_eq!(read(b"something else").unwrap_err(), "not a notification log");
         let newer = [MARK.as_slice(), &2u32.to_le_bytes()].concat();
         assert!(read(&newer).unwrap_err().starts_with("format version 2"), "{:?}", read(&newer));
     }

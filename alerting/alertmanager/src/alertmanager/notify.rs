@@ -1,4 +1,5 @@
-//! Alerts of the cluster's own rules: they need no way over the network to get here, and go to every node.
+//! Intake of alerts from the cluster's own rules. They arrive by a function call instead of over the network, and are
+//! forwarded to every node.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::alerts::store::AsOfEvaluation;
 use crate::alerts::{Alert, End};
 use crate::dispatch::Dispatcher;
 
-/// What `prometheus.yml` does to the labels of alerts.
+/// The settings of `prometheus.yml` that change the labels of alerts: external labels and relabeling.
 #[derive(Clone, Debug)]
 pub struct AlertLabels {
     external_labels: LabelSet,
@@ -44,7 +45,7 @@ impl AlertLabels {
                 labels,
                 annotations: (&alert.annotations).into(),
                 starts_at: alert.starts_at,
-                // Only a word of its rule ends it.
+                // The alert never expires. Only its rule can resolve it.
                 end: alert.ends_at.map_or(End::Open, End::Resolved),
                 generator_url: alert.generator_url.clone(),
                 updated_at: batch.slot,

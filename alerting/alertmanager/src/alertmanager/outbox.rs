@@ -1,4 +1,5 @@
-//! Letters on their way to other nodes: those for one node go one after the other, and together where they have to wait.
+//! Queues of outgoing messages, one for each peer. Messages to a peer are sent in order, and those that queue up behind
+//! a request are batched.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,9 +12,10 @@ use super::Peers;
 use crate::deliver::NodeId;
 use crate::dispatch::PeerMessage;
 
-/// Letters that wait for one node. The oldest go first: what they said comes with the log, or is said again.
+/// Maximum number of messages queued for one peer. The oldest are dropped first, which is safe because their content is
+/// either fetched with the notification log or sent again.
 const WAITING_MAX: usize = 10_000;
-/// Letters that go together.
+/// Maximum number of messages in one request.
 const TOGETHER_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -33,7 +35,7 @@ impl Outbox {
         Self { peers, queues: Arc::default() }
     }
 
-    /// True if somebody has to [`Self::empty`] the queue from now on.
+    /// Queues a message. Returns true if the queue is new, in which case the caller must run [`Self::empty`] for it.
     pub(super) fn push(&self, to: NodeId, message: PeerMessage, receipt: Option<oneshot::Sender<()>>) -> bool {
         let mut queues = self.queues.lock();
         let is_new = !queues.contains_key(&to);
@@ -45,12 +47,12 @@ impl Outbox {
         is_new
     }
 
-    /// Sends until nothing waits for a node any more.
+    /// Sends the messages queued for a peer until the queue is empty.
     pub(super) async fn empty(self, to: NodeId) {
         while let Some((messages, receipts)) = self.next(to) {
             match self.peers.send(to, messages.into()).await {
                 Ok(()) => receipts.into_iter().for_each(|receipt| _ = receipt.send(())),
-                Err(reason) => debug!(node = %format!("{to:016x}"), %reason, "letters were lost"),
+                Err(reason) => debug!(node = %format!("{to:016x}"), %reason, "failed to send messages to a peer"),
             }
         }
     }

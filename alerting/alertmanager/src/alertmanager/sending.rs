@@ -1,4 +1,4 @@
-//! Attempts to notify a receiver, and what is counted of them.
+//! Notification attempts and their metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::deliver::notification_log::LogKey;
 use crate::dispatch::Attempt;
 use crate::send::{FailureReason, SendResult, Sender};
 
-/// Notifications that one integration sends at once; others wait.
+/// Maximum number of notifications that one integration sends concurrently. Further notifications wait.
 const CONCURRENT_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -25,9 +25,10 @@ pub(super) struct Receiver {
 /// A notification that failed.
 #[derive(Debug)]
 pub(super) struct FailedNotification {
-    /// The key of its flush.
+    /// The idempotency key, which identifies the flush.
     flush: String,
-    /// It will not be tried again in that flush, and is counted.
+    /// Whether the receiver rejected the notification. It is then not retried in this flush, and has already been
+    /// counted as failed.
     is_rejected: bool,
     reason: FailureReason,
     pub(super) message: String,
@@ -41,7 +42,7 @@ pub(super) fn receivers(senders: Senders) -> BTreeMap<String, Vec<Receiver>> {
 impl Shared {
     pub(super) async fn attempt(self: Arc<Self>, key: LogKey) {
         let receiver = self.receiver(&key);
-        // Decided is once it may be sent.
+        // Wait for a permit first, so that the content is decided just before it is sent.
         let _permit = match &receiver {
             Some(receiver) => receiver.permits.clone().acquire_owned().await.ok(),
             None => None,
@@ -61,7 +62,8 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// A notification that failed in the last flush, and was not sent until now, was given up then.
+    /// Counts the first attempt of a flush as a notification. If the notification of an earlier flush was still being
+    /// retried, it has been abandoned and is counted as failed.
     fn count_begun(&self, key: &LogKey, attempt: &Attempt) {
         let failed_notifications = self.failed_notifications.lock();
         let last = failed_notifications.get(key);
@@ -100,7 +102,7 @@ impl Shared {
 async fn send(sender: &dyn Sender, attempt: &Attempt) -> SendResult {
     let sent = timeout(ATTEMPT_MAX, sender.send(&attempt.message)).await;
     sent.unwrap_or_else(|_| {
-        let message = format!("no answer within {} s", ATTEMPT_MAX.as_secs());
+        let message = format!("no response within {} s", ATTEMPT_MAX.as_secs());
         SendResult::unknown(FailureReason::ContextDeadlineExceeded, message)
     })
 }

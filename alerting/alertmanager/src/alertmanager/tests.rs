@@ -27,7 +27,7 @@ receivers: [{name: team, webhook_configs: [{url: 'http://localhost'}]}]
 ";
 const START: TimestampMs = 1_790_000_000_000;
 
-/// Tokio's, which a test does not wait for.
+/// A clock that follows Tokio's time, which tests advance without waiting.
 #[derive(Debug)]
 struct TestClock(Instant);
 
@@ -41,7 +41,7 @@ impl Clock for TestClock {
     }
 }
 
-/// Nodes in one process.
+/// An in-process network that connects the nodes.
 #[derive(Debug, Default)]
 struct Network(Mutex<BTreeMap<NodeId, Weak<Shared>>>);
 
@@ -117,7 +117,7 @@ async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let mut nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
     sleep(Duration::from_secs(10)).await;
-    // To one node alone.
+    // Post to one node only.
     let answer = nodes[0].post(vec![posted("Down"), PostedAlert::default()], false).await;
     assert_eq!((answer.accepted.len(), answer.invalid.len()), (1, 1));
     assert!(
@@ -177,7 +177,7 @@ async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
     sleep(Duration::from_secs(10)).await;
     one.post(vec![posted("A")], false).await;
     sleep(Duration::from_secs(30)).await;
-    // They do not reach each other.
+    // Disconnect the nodes from each other.
     network.0.lock().clear();
     one.post(vec![posted("B"), posted("C")], false).await;
     sleep(Duration::from_secs(30)).await;

@@ -1,4 +1,5 @@
-//! Annotations in one piece: an alert has a few, and a node has many alerts.
+//! Compact storage of an alert's annotations in a single allocation. An alert has few annotations, but a node has many
+//! alerts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// Texts by name, which may be empty. Clones share them.
+/// A map from annotation names to values, which may be empty. Clones share the allocation.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Annotations(
-    /// Names and texts by turns, sorted by name, each behind its length.
+    /// Alternating names and values, sorted by name, each prefixed with its length.
     Arc<[u8]>,
 );
 
@@ -20,7 +21,7 @@ impl Annotations {
         self.0.is_empty()
     }
 
-    /// By name.
+    /// Returns the names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut rest = &*self.0;
         let mut next = move || {

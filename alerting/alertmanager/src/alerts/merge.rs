@@ -1,5 +1,5 @@
-//! What a posted alert becomes, and two reports of one alert together.
-//! Nothing here depends on when or where reports are merged, so that all nodes come to the same.
+//! Validation of posted alerts, and merging of two reports of the same alert. Merging does not depend on when or where
+//! it happens, so all nodes reach the same result.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,13 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::{Alert, AsOf, End};
 
-/// A source that names another end each time asks for the same time as long as it differs by less.
+/// A source gives a new end with each report. The alert's validity counts as unchanged unless it grows by more than
+/// this.
 const SAME_TIME_MS: i64 = 1000;
-/// Go's zero time, 0001-01-01T00:00:00Z: clients send it for a time that they do not know.
+/// Go's zero time, 0001-01-01T00:00:00Z. Clients send it for a time that is unset.
 const GO_ZERO_TIME: TimestampMs = -62_135_596_800_000;
 
-/// An alert as `POST /api/v2/alerts` has it.
+/// An alert in the body of `POST /api/v2/alerts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PostedAlert {
     pub labels: BTreeMap<String, String>,
@@ -23,16 +24,16 @@ pub struct PostedAlert {
     pub generator_url: String,
 }
 
-/// How posted alerts are taken in.
+/// Parameters for accepting posted alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcceptOptions {
     pub now: TimestampMs,
     pub resolve_timeout_ms: i64,
-    /// Only names that Prometheus 2 knew (`--enable-feature=classic-mode`).
+    /// Whether only names that are valid in Prometheus 2 are accepted (`--enable-feature=classic-mode`).
     pub legacy_names: bool,
 }
 
-/// Why a posted alert is refused.
+/// The reason why a posted alert is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAlert {
     #[error("start time must be before end time")]
@@ -48,7 +49,7 @@ pub enum InvalidAlert {
 }
 
 impl PostedAlert {
-    /// Whether its source says that it has ended.
+    /// Returns whether the source reports the alert as resolved.
     pub fn is_resolved(&self, now: TimestampMs) -> bool {
         self.ends_at.is_some_and(|at| at != GO_ZERO_TIME && at <= now)
     }
@@ -61,7 +62,8 @@ impl PostedAlert {
             Some(at) if at > accept_options.now => End::ExpiresAt(at),
             Some(at) => End::Resolved(at),
         };
-        // The Alertmanager takes the end for the start, though that lies ahead while the alert fires: each report would begin it anew.
+        // The Alertmanager defaults a missing start to the end, even if that is in the future. Each report would then
+        // restart the alert, so the default is capped at the current time.
         let began_by = known(self.ends_at).map_or(accept_options.now, |at| at.min(accept_options.now));
         let starts_at = known(self.starts_at).unwrap_or(began_by);
         if end.at().is_some_and(|end| end < starts_at) {
@@ -97,15 +99,15 @@ impl PostedAlert {
     }
 }
 
-/// Of names and values that were checked, and are sorted.
+/// Builds a label set from names and values that are already validated and sorted.
 fn canonical(labels: &BTreeMap<String, String>) -> LabelSet {
     let mut bytes = Vec::with_capacity(labels.iter().map(|(name, value)| name.len() + value.len() + 2).sum());
     labels.iter().for_each(|(name, value)| push_label(&mut bytes, name, value));
     LabelSet::from_canonical_trusted(&bytes)
 }
 
-/// One alert from two reports of the same labels, in any order. Where their times overlap they are one firing, else the newer replaces
-/// the older.
+/// Merges two reports with the same labels, given in either order. If their time ranges overlap, they describe the same
+/// firing period. Otherwise the newer report replaces the older.
 pub fn merge(one: &Alert, other: &Alert) -> Alert {
     let (older, newer) = if other.updated_at < one.updated_at { (other, one) } else { (one, other) };
     let mut merged = newer.clone();
@@ -124,14 +126,16 @@ fn overlap(one: &Alert, other: &Alert) -> bool {
 fn merged_end(older: End, newer: End) -> End {
     match (older, newer) {
         (End::Resolved(one), End::Resolved(other)) => End::Resolved(one.max(other)),
-        // Of two replicas of a source, the one that looks seldom still asks for its time. A guess asks for nothing.
+        // If two replicas of a source report at different intervals, the later end is kept for the slower one. An end
+        // derived from `resolve_timeout` is not kept in this way.
         (End::ExpiresAt(asked), End::ExpiresAt(end) | End::TimesOutAt(end)) if asked > end => older,
         _ => newer,
     }
 }
 
-/// A report of an alert that fires; `None` for the end of an earlier firing. One that names an end alone is about this one, though another
-/// clock may have shown its beginning.
+/// Adjusts a report about an alert that is known to be firing. Returns `None` if the report resolves an earlier firing
+/// period. A resolution without a start of its own applies to the current period, even if the start of that period came
+/// from a clock that is ahead.
 pub(super) fn reported_while_firing(report: Alert, known: &Alert) -> Option<Alert> {
     match report.end {
         End::Resolved(at) if at > known.starts_at => Some(report),
@@ -143,8 +147,8 @@ pub(super) fn reported_while_firing(report: Alert, known: &Alert) -> Option<Aler
     }
 }
 
-/// Whether a report says no more than that the alert goes on as it was: the disk and other nodes know enough, for whoever starts gives
-/// sources their time anew.
+/// Returns whether a report only renews an unchanged alert. Renewals need not be written to disk or fetched by peers,
+/// because a starting node gives each alert its full validity again.
 pub(super) fn is_renewal(known: &Alert, report: &Alert, as_of: AsOf) -> bool {
     let time = |alert: &Alert| match alert.end {
         End::ExpiresAt(at) | End::TimesOutAt(at) => Some(at.saturating_sub(alert.updated_at)),

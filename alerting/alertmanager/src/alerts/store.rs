@@ -1,5 +1,5 @@
-//! All alerts that a node knows of. Those posted from outside come one by one; those of a rule group come as a whole set
-//! with what tells how new it is, and the newest one counts.
+//! The store of all alerts that a node knows. Posted alerts arrive individually. The alerts of a rule group arrive as a
+//! complete set with the evaluation that produced them, and the newest set wins.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,18 +11,21 @@ use super::changes::Changes;
 use super::merge::{is_renewal, merge, reported_while_firing};
 use super::{Alert, AsOf, End};
 
-/// A posted alert that is over is known for so long, so that nodes that did not receive its end still do.
+/// How long a resolved posted alert is remembered, so that nodes which missed the resolution can still fetch it.
 pub(crate) const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
-/// The same while a node is away: it may come back with a disk on which the alert fires.
+/// How long a resolved posted alert is remembered while any node is down. That node may return with the alert still
+/// firing on its disk.
 pub(crate) const RESOLVED_RETENTION_AWAY_MS: i64 = 24 * 3600 * 1000;
 const ALERT_NAME: &str = "alertname";
 
-/// Two sources may report the same labels: the alert fires as long as one of them says so.
+/// All known alerts. Several sources may report the same labels, and the alert then fires as long as any of them
+/// reports it as firing.
 #[derive(Debug, Default)]
 pub struct Store {
-    /// By name, for the limit, then by labels, which are looked up again and again. Never has an alert without a report.
+    /// Indexed by alert name, for the per-name limit, then hashed by labels, for frequent lookups. Every entry has at
+    /// least one source.
     alerts: ByName,
-    /// As they came last.
+    /// The most recently received alerts of each rule group.
     rule_groups: BTreeMap<Arc<str>, RuleGroupAlerts>,
     changes: Changes,
     limits: Limits,
@@ -30,13 +33,13 @@ pub struct Store {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Posted alerts that may fire under one name; 0 for no limit (`--alerts.per-alertname-limit`).
+    /// Maximum number of firing posted alerts with the same name, or 0 for no limit (`--alerts.per-alertname-limit`).
     pub per_alertname: usize,
 }
 
-/// The alert is dropped (`alertmanager_alerts_limited_total`).
+/// An alert was dropped because of the per-name limit (`alertmanager_alerts_limited_total`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{limit} alerts named `{name}` fire already, which is the limit")]
+#[error("the limit of {limit} firing alerts named `{name}` has been reached")]
 pub struct LimitReached {
     pub name: String,
     pub limit: usize,
@@ -44,18 +47,18 @@ pub struct LimitReached {
 
 type ByName = BTreeMap<String, HashMap<LabelSet, Sources>>;
 
-/// Who says something of one alert.
+/// The reports of one alert, by source.
 #[derive(Debug, Default)]
 struct Sources {
     posted: Option<Posted>,
     of_rules: Vec<RuleAlert>,
 }
 
-/// From outside.
+/// The state of an alert that a client posted.
 #[derive(Debug)]
 struct Posted {
     versioned: VersionedAlert,
-    /// The number of its last change.
+    /// The sequence number of the alert's latest change.
     change: u64,
 }
 
@@ -65,16 +68,18 @@ struct RuleAlert {
     alert: Arc<Alert>,
 }
 
-/// A posted alert as a node knows it.
+/// A posted alert with its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionedAlert {
-    /// Of what two nodes know the higher version holds. A node that receives the beginning or end of the alert makes it higher than the one that it
-    /// knows, and at least its clock: so it also counts for nodes that know of more beginnings and ends.
+    /// If two nodes disagree, the higher version wins. A node that learns that the alert started or was resolved sets a
+    /// version that is higher than the one it knows, and at least its clock's time. Using the clock lets the version
+    /// win on nodes that have seen more transitions, too.
     pub version: u64,
     pub alert: Arc<Alert>,
 }
 
-/// How new it is what somebody says of a rule group's alerts: see [`pharos_alerting::notifier::AlertBatch`].
+/// The evaluation from which a rule group's alerts come, which orders reports by age. See
+/// [`pharos_alerting::notifier::AlertBatch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AsOfEvaluation {
     #[serde(default, skip_serializing_if = "is_unknown")]
@@ -82,7 +87,7 @@ pub struct AsOfEvaluation {
     pub slot: TimestampMs,
 }
 
-/// Nodes of version 4 know no records.
+/// Returns whether the record number is unset. Nodes of protocol version 4 have no record numbers.
 fn is_unknown(record: &u64) -> bool {
     *record == 0
 }
@@ -91,18 +96,18 @@ fn is_unknown(record: &u64) -> bool {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RuleGroupAlerts {
     pub as_of: AsOfEvaluation,
-    /// [`super::digest`], as whoever sent them has it.
+    /// The [`super::digest`] of the alerts, as computed by their sender.
     pub digest: Option<u64>,
     pub alerts: Arc<[Arc<Alert>]>,
 }
 
-/// What becomes of the word that a rule group's alerts are as they were.
+/// The result of applying a report that a rule group's alerts are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestMatch {
     Yes,
-    /// Something newer is known.
+    /// The store already has this evaluation or a newer one.
     Outdated,
-    /// Other alerts are known, or none.
+    /// The store has different alerts for the group, or none.
     Unknown,
 }
 
@@ -111,7 +116,7 @@ impl Store {
         Self { limits, ..Self::default() }
     }
 
-    /// Takes in what a source has posted. Answers with what is known of the alert now.
+    /// Applies an alert that a client posted, and returns the alert's resulting state.
     pub fn post(&mut self, alert: Alert, as_of: AsOf) -> Result<VersionedAlert, LimitReached> {
         let known = self.alerts.get_mut(alert.labels.get_or_empty(ALERT_NAME)).and_then(|it| it.get_mut(&alert.labels));
         let clock = u64::try_from(as_of.now).unwrap_or_default();
@@ -120,13 +125,15 @@ impl Store {
             return Ok(self.put(VersionedAlert { version: clock.max(1), alert: Arc::new(alert) }, true));
         };
         let known = &versioned.alert;
-        // What a source says now is newer than what is known, whatever the clock of the node showed that took that.
+        // A new report is always newer than the stored one, even if the node that accepted the stored one had a clock
+        // that was ahead.
         let alert = Alert { updated_at: alert.updated_at.max(known.updated_at), ..alert };
         let alert = if known.fires(as_of) { reported_while_firing(alert, known) } else { Some(alert) };
-        // Another source was done before this firing began.
+        // The report resolves a firing period that ended before the current one began.
         let Some(alert) = alert else { return Ok(versioned.clone()) };
         let merged = merge(known, &alert).sharing(known);
-        // One that was over may have fired again without a word to this node, and is over anew.
+        // A later start is also a transition: a resolved alert may have fired and been resolved again without this node
+        // seeing it fire.
         let is_transition = known.fires(as_of) != merged.fires(as_of) || merged.starts_at > known.starts_at;
         if !is_renewal(known, &merged, as_of) {
             *change = self.changes.record_change(&merged.labels, Some(*change));
@@ -136,7 +143,7 @@ impl Store {
         Ok(versioned.clone())
     }
 
-    /// Takes what another node knows, if that is newer.
+    /// Applies another node's state of a posted alert if it is newer, and returns the stored alert in that case.
     pub fn merge_posted(&mut self, versioned: VersionedAlert, as_of: AsOf) -> Option<Arc<Alert>> {
         let known = self.versioned(&versioned.alert.labels);
         let is_news = match &known {
@@ -150,7 +157,7 @@ impl Store {
 
     fn put(&mut self, VersionedAlert { version, alert }: VersionedAlert, is_news: bool) -> VersionedAlert {
         let named = named(&mut self.alerts, &alert.labels);
-        // Alerts of one name mostly have one expression.
+        // Alerts with the same name usually come from the same expression, so they can share strings.
         let like = named.get(&alert.labels).or_else(|| named.values().next()).and_then(|it| it.alerts().next());
         let alert = match like {
             Some(like) => Arc::new(Arc::unwrap_or_clone(alert).sharing(like)),
@@ -166,8 +173,9 @@ impl Store {
         versioned
     }
 
-    /// Takes all firing and lately resolved alerts of a rule group, and says which it had before. `None`, and nothing changes, if something as new is
-    /// known: an old leader, or a message that was overtaken.
+    /// Replaces the firing and recently resolved alerts of a rule group, and returns the previous ones. Returns `None`
+    /// and changes nothing if the store's evaluation is at least as new, as happens with a stale leader or a reordered
+    /// message.
     pub fn replace_rule_group(&mut self, group: &str, group_alerts: &RuleGroupAlerts) -> Option<Arc<[Arc<Alert>]>> {
         if self.rule_groups.get(group).is_some_and(|known| known.as_of >= group_alerts.as_of) {
             return None;
@@ -182,7 +190,7 @@ impl Store {
         Some(before)
     }
 
-    /// At an evaluation the alerts of a rule group are those that a digest stands for.
+    /// Records that a rule group's alerts at the evaluation `as_of` are those with `digest`.
     pub fn confirm_rule_group(&mut self, group: &str, as_of: AsOfEvaluation, digest: u64) -> DigestMatch {
         match self.rule_groups.get_mut(group) {
             Some(known) if known.as_of >= as_of => DigestMatch::Outdated,
@@ -198,7 +206,7 @@ impl Store {
         self.rule_groups.get(group)
     }
 
-    /// The group is no longer configured. Answers with the alerts that it had.
+    /// Removes a rule group that is no longer configured, and returns its alerts.
     pub fn remove_rule_group(&mut self, group: &str) -> Arc<[Arc<Alert>]> {
         let Some(known) = self.rule_groups.remove(group) else { return Arc::default() };
         for alert in known.alerts.iter() {
@@ -207,7 +215,8 @@ impl Store {
         known.alerts
     }
 
-    /// Forgets rule groups that are not configured, once nothing fires by them: their last evaluation may come after the word that they went.
+    /// Removes rule groups that are not configured and have no firing alerts. A group's last evaluation may arrive
+    /// after the group was removed from the configuration.
     pub fn forget_rule_groups(&mut self, is_configured: impl Fn(&str) -> bool, as_of: AsOf) {
         let fires = |group: &RuleGroupAlerts| {
             group.alerts.iter().any(|it| self.get(&it.labels, as_of).is_some_and(|alert| alert.fires(as_of)))
@@ -218,27 +227,27 @@ impl Store {
         }
     }
 
-    /// What is known of an alert, firing or not.
+    /// Returns the effective state of an alert, whether or not it is firing.
     pub fn get(&self, labels: &LabelSet, as_of: AsOf) -> Option<&Arc<Alert>> {
         self.alerts.get(labels.get_or_empty(ALERT_NAME))?.get(labels).map(|sources| sources.effective(as_of))
     }
 
-    /// All alerts, those of a name in any order.
+    /// Returns all alerts. The order of alerts with the same name is unspecified.
     pub fn iter(&self, as_of: AsOf) -> impl Iterator<Item = &Arc<Alert>> {
         self.alerts.values().flat_map(HashMap::values).map(move |sources| sources.effective(as_of))
     }
 
-    /// Those from outside.
+    /// Returns all posted alerts.
     pub fn all_posted(&self) -> impl Iterator<Item = VersionedAlert> {
         self.alerts.values().flat_map(HashMap::values).filter_map(Sources::versioned).cloned()
     }
 
-    /// The number of the newest change of a posted alert, on this node.
+    /// Returns this node's sequence number of the newest change to a posted alert.
     pub fn newest_change(&self) -> u64 {
         self.changes.newest()
     }
 
-    /// Posted alerts that changed after a number, each with that of its last change, oldest first.
+    /// Returns the posted alerts that changed after `number`, each with the number of its latest change, oldest first.
     pub fn changed_after(&self, number: u64) -> impl Iterator<Item = (u64, VersionedAlert)> {
         self.changes.after(number).filter_map(|(number, labels)| Some((number, self.versioned(labels)?)))
     }
@@ -247,7 +256,7 @@ impl Store {
         self.alerts.get(labels.get_or_empty(ALERT_NAME))?.get(labels)?.versioned().cloned()
     }
 
-    /// Other nodes have to fetch it, though nothing has changed.
+    /// Gives an unchanged alert a new sequence number, so that other nodes fetch it.
     pub fn republish(&mut self, labels: &LabelSet) {
         let named = self.alerts.get_mut(labels.get_or_empty(ALERT_NAME));
         if let Some(posted) = named.and_then(|named| named.get_mut(labels)?.posted.as_mut()) {
@@ -255,7 +264,7 @@ impl Store {
         }
     }
 
-    /// For so long no source could say that its alerts still fire.
+    /// Postpones the expiry of all posted alerts by `by_ms`, a period in which no source could renew them.
     pub fn extend_ends(&mut self, by_ms: i64) {
         for posted in self.alerts.values_mut().flat_map(HashMap::values_mut).filter_map(|it| it.posted.as_mut()) {
             let alert = &posted.versioned.alert;
@@ -274,7 +283,8 @@ impl Store {
         posted.into_iter().for_each(|posted| self.changes.forget(posted.change));
     }
 
-    /// Forgets posted alerts that are over, each `--alerts.gc-interval`, but for those whose end somebody is owed.
+    /// Removes resolved posted alerts that are past their retention, except those for which a resolved notification is
+    /// still due. Runs every `--alerts.gc-interval`.
     pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool, is_owed: impl Fn(&LabelSet) -> bool) {
         let retention_ms = if is_node_away { RESOLVED_RETENTION_AWAY_MS } else { RESOLVED_RETENTION_MS };
         let changes = &mut self.changes;
@@ -300,7 +310,7 @@ impl Store {
         Ok(())
     }
 
-    /// Forgets the alert if nobody says anything of it any more.
+    /// Applies `change` to the sources of an alert, and removes the alert if no source remains.
     fn change<T>(&mut self, labels: &LabelSet, change: impl FnOnce(&mut Sources) -> T) -> Option<T> {
         let name = labels.get_or_empty(ALERT_NAME);
         let named = self.alerts.get_mut(name)?;
@@ -316,7 +326,7 @@ impl Store {
     }
 }
 
-/// Those that have the name of an alert with these labels.
+/// Returns the map of the alerts that have the same `alertname` as `labels`, creating it if necessary.
 fn named<'a>(alerts: &'a mut ByName, labels: &LabelSet) -> &'a mut HashMap<LabelSet, Sources> {
     let name = labels.get_or_empty(ALERT_NAME);
     if !alerts.contains_key(name) {
@@ -338,7 +348,7 @@ impl Sources {
         self.versioned().map(|posted| &posted.alert).into_iter().chain(self.of_rules.iter().map(|it| &it.alert))
     }
 
-    /// One that fires, of those the one that began first; else the one that ended last.
+    /// Returns the firing report that started first or, if none is firing, the report that ended last.
     fn effective(&self, as_of: AsOf) -> &Arc<Alert> {
         let rank = |alert: &Alert| {
             if alert.fires(as_of) { (false, alert.starts_at) } else { (true, -alert.end.at().unwrap_or_default()) }
@@ -348,14 +358,16 @@ impl Sources {
 }
 
 impl VersionedAlert {
-    /// Whether it is newer than what is known of the same alert.
+    /// Returns whether this state of the alert supersedes `known`.
     fn replaces(&self, known: &Self) -> bool {
         let began_after = |it: &Self, other: &Self| other.alert.end.at().is_some_and(|at| at <= it.alert.starts_at);
-        // Of two changes at once an end holds: a source goes on to say that an alert fires, but not for ever that it is over.
+        // For equal versions a resolution wins. A source keeps repeating a firing alert, but soon stops repeating a
+        // resolved one.
         let rank =
             |it: &Self| (it.version, matches!(it.alert.end, End::Resolved(_)), it.alert.updated_at, it.alert.starts_at);
         match (began_after(self, known), began_after(known, self)) {
-            // Whoever had forgotten the alert when it fired again may have counted anew.
+            // A later firing period wins regardless of version, because a node that had forgotten the alert may have
+            // restarted its version.
             (true, false) => true,
             (false, true) => false,
             _ => rank(self) > rank(known),
@@ -363,7 +375,7 @@ impl VersionedAlert {
     }
 }
 
-/// A posted alert is over for so long.
+/// Returns whether a posted alert ended at least `retention_ms` ago.
 fn is_outdated(alert: &Alert, as_of: AsOf, retention_ms: i64) -> bool {
     let ended = alert.end.at().filter(|_| !alert.fires(as_of));
     ended.is_some_and(|at| as_of.now.saturating_sub(at) >= retention_ms)

@@ -1,4 +1,4 @@
-//! Alerts as clients post them and rules report them. Times are minutes of one hour.
+//! Tests of posted alerts and alerts from rules. Times are minutes within one hour.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ fn accept_options(minute: i64) -> AcceptOptions {
     AcceptOptions { now: minute * MINUTE, resolve_timeout_ms: RESOLVE_TIMEOUT * MINUTE, legacy_names: false }
 }
 
-/// Posts alerts one after the other, each `(minute, start, end)`.
+/// Merges reports of an alert in order, each given as `(minute, start, end)`.
 fn after(sources: &[(i64, Option<i64>, Option<i64>)]) -> (i64, End) {
     let taken = sources.iter().map(|(now, start, end)| posted(*start, *end).accept(accept_options(*now)).unwrap());
     let alert = taken.reduce(|known, new| merge(&known, &new)).unwrap();
@@ -55,7 +55,7 @@ fn at_slot(slot: i64) -> AsOfEvaluation {
     AsOfEvaluation { record: 0, slot }
 }
 
-/// All alerts of a rule group at an evaluation.
+/// Builds the complete set of a rule group's alerts at an evaluation.
 fn all<const N: usize>(as_of: AsOfEvaluation, alerts: [Arc<Alert>; N]) -> RuleGroupAlerts {
     RuleGroupAlerts { as_of, digest: Some(digest(&alerts)), alerts: alerts.into() }
 }
@@ -96,7 +96,7 @@ fn refusals_say_what_is_wrong() {
 fn reports_that_overlap_are_one_firing() {
     assert_eq!(after(&[(10, Some(3), None), (12, Some(8), None)]), (3, End::TimesOutAt(17 * MINUTE)));
     assert_eq!(after(&[(10, Some(3), None), (12, None, Some(11))]), (3, End::Resolved(11 * MINUTE)));
-    // It fires again after its end.
+    // The alert fires again after it was resolved.
     assert_eq!(after(&[(10, Some(3), Some(9)), (12, Some(11), None)]), (11, End::TimesOutAt(17 * MINUTE)));
 }
 
@@ -149,7 +149,7 @@ fn an_end_counts_on_every_node_though_its_source_never_named_a_start() {
     other.merge_posted(post(&mut one, 11, 15), at(11)).expect("it goes on");
     assert_eq!(one.newest_change(), changes, "that is no news for the disk");
     let over = post(&mut other, 12, 12);
-    // The node that took the last report has a clock that is ahead.
+    // The node that accepts the last report has a clock that is ahead.
     post(&mut one, 13, 17);
     one.merge_posted(over, at(13)).expect("it is over");
     assert!(!one.iter(at(13)).any(|alert| alert.fires(at(13))));
@@ -166,7 +166,7 @@ fn the_limit_drops_new_alerts_of_a_name_and_renews_old_ones() {
     };
     store.post(alert("a", 10), at(10)).unwrap();
     let rejected = store.post(alert("b", 11), at(11)).unwrap_err();
-    assert_eq!(rejected.to_string(), "1 alerts named `Down` fire already, which is the limit");
+    assert_eq!(rejected.to_string(), "the limit of 1 firing alerts named `Down` has been reached");
     store.post(alert("a", 12), at(12)).unwrap();
     store.post(alert("b", 17), at(17)).expect("the first one is over");
 }

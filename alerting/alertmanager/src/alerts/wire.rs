@@ -1,6 +1,6 @@
-//! Alerts as nodes send and keep them: JSON. Fields are only added.
+//! JSON encoding of alerts, for peer messages and the disk. For compatibility, fields may only be added.
 
-/// Labels as an object.
+/// Serializes a label set as a JSON object.
 pub mod labels {
     use std::collections::BTreeMap;
 

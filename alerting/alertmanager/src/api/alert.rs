@@ -1,4 +1,4 @@
-//! Alerts, each with what is done about it.
+//! The list of alerts, with the status and receivers of each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::alerts::{Alert, Annotations};
 use crate::rfc3339::shown;
 use crate::template::fingerprint;
 
-/// Serializes as the API has it.
+/// An alert as the API returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GettableAlert {
@@ -28,14 +28,14 @@ pub struct GettableAlert {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A receiver.
+/// A reference to a receiver by name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct ReceiverName {
     pub name: String,
 }
 
 impl Snapshot {
-    /// By fingerprint.
+    /// Returns the alerts that match `filter`, sorted by fingerprint.
     pub fn alerts(&self, filter: &AlertFilter) -> Vec<GettableAlert> {
         let config = &self.active_config.config;
         let mut gettable = Vec::new();
@@ -69,7 +69,8 @@ impl Snapshot {
     }
 
     pub(super) fn gettable(&self, alert: &Arc<Alert>, status: Status, receivers: Vec<ReceiverName>) -> GettableAlert {
-        // One that has no end, or is beyond it and fires all the same, goes on as if it had just been reported without one.
+        // A firing alert that has no end, or whose end has passed, is shown as if it had just been posted without an
+        // end.
         let resolve_timeout_ms = self.active_config.config.global.resolve_timeout.as_millis() as i64;
         let end = alert.end.at().filter(|at| *at > self.as_of.now);
         let end = end.unwrap_or_else(|| self.as_of.now.saturating_add(resolve_timeout_ms));

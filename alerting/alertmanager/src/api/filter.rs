@@ -1,4 +1,4 @@
-//! Which alerts and groups somebody wants to see.
+//! Filters for the lists of alerts and alert groups.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +7,20 @@ use pharos_model::matcher::Matcher;
 use super::status::{State, Status};
 use crate::config::Config;
 
-/// By default all.
+/// Selects alerts and groups. The default selects all.
 #[derive(Clone, Debug)]
 pub struct AlertFilter {
-    /// On the alert's labels.
+    /// Matchers on the alert's labels.
     pub matchers: Vec<Matcher>,
-    /// On the name of a receiver.
+    /// A matcher on the receiver's name.
     pub receiver: Option<Matcher>,
-    /// On the labels of a receiver.
+    /// Matchers on the receiver's labels.
     pub receiver_matchers: Vec<Matcher>,
-    /// Alerts of which receivers are notified.
+    /// Whether to include alerts that are not suppressed.
     pub active: bool,
     pub silenced: bool,
     pub inhibited: bool,
-    /// Groups that a time interval keeps quiet.
+    /// Whether to include groups that are muted by a time interval.
     pub muted: bool,
 }
 
@@ -49,7 +49,7 @@ impl AlertFilter {
         self.receiver.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 
-    /// Whether the receiver of this name has the labels that are asked for.
+    /// Returns whether the labels of the receiver `name` match the filter.
     pub(super) fn has_labels(&self, config: &Config, name: &str) -> bool {
         let labelled = |it: &crate::config::Receiver| it.name == name && all_match(&self.receiver_matchers, &it.labels);
         self.receiver_matchers.is_empty() || config.receivers.iter().any(labelled)

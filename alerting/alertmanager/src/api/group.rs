@@ -1,4 +1,4 @@
-//! Alerts as they are notified together.
+//! The list of alert groups. A group holds the alerts that are sent in one notification.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::route::{Node, group_key, group_labels};
 use crate::send::Message;
 use crate::template::{before, in_order};
 
-/// Serializes as the API has it.
+/// An alert group as the API returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GettableGroup {
@@ -25,7 +25,7 @@ pub struct GettableGroup {
     pub route_labels: BTreeMap<String, String>,
 }
 
-/// A group and what of it somebody wants to see.
+/// A group with those of its alerts that match the filter.
 struct Group<'a> {
     route: &'a Node,
     labels: LabelSet,
@@ -33,7 +33,8 @@ struct Group<'a> {
 }
 
 impl Snapshot {
-    /// By labels, then by receiver; the alerts of each by job, instance, then all labels.
+    /// Returns the groups that match `filter`, sorted by labels and then by receiver. The alerts of a group are sorted
+    /// by job, instance and then all labels.
     pub fn groups(&self, filter: &AlertFilter) -> Vec<GettableGroup> {
         let mut groups = self.matching_groups(filter);
         let receivers = receivers(&groups);
@@ -50,7 +51,7 @@ impl Snapshot {
     fn matching_groups<'a>(&'a self, filter: &AlertFilter) -> Vec<Group<'a>> {
         let config = &self.active_config.config;
         let mut groups: Vec<Group<'a>> = Vec::new();
-        // Two routes may have one key, and all else that a route has.
+        // Routes are identified by address, because two routes may have the same key and settings.
         let mut positions: HashMap<(*const Node, LabelSet), usize> = HashMap::new();
         for firing in &self.firing {
             if !filter.has_status(&self.status(firing, &[])) {
@@ -86,7 +87,7 @@ impl Snapshot {
         }
     }
 
-    /// What they print of the group. One that prints nothing but an error is left out.
+    /// Renders the route's label templates for a group. A label whose template fails is omitted.
     fn route_labels(&self, group: &Group<'_>) -> BTreeMap<String, String> {
         if group.route.labels.is_empty() {
             return BTreeMap::new();
@@ -114,7 +115,7 @@ impl Snapshot {
     }
 }
 
-/// Of each alert those of its groups that are seen, sorted.
+/// Maps each alert to the sorted receivers of those of `groups` that contain it.
 fn receivers<'a>(groups: &[Group<'a>]) -> HashMap<&'a LabelSet, Vec<ReceiverName>> {
     let mut receivers: HashMap<&LabelSet, Vec<ReceiverName>> = HashMap::new();
     for group in groups {

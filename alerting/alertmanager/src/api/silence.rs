@@ -1,4 +1,5 @@
-//! Silences, and their order: active ones by their end, pending ones by their start, then those that ended, the last one first.
+//! The list of silences. Active silences come first, sorted by end, then pending silences by start, then expired
+//! silences with the most recently expired first.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use serde::Serialize;
 use crate::mute::silence::{Silence, SilenceState, Silences};
 use crate::rfc3339::shown;
 
-/// Serializes as the API has it.
+/// A silence as the API returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GettableSilence {
@@ -39,10 +40,10 @@ pub struct GettableMatcher {
     pub value: String,
 }
 
-/// Which silences somebody wants to see. By default all.
+/// Selects silences. The default selects all.
 #[derive(Clone, Debug)]
 pub struct SilenceFilter {
-    /// The silence has each of these among its own.
+    /// Matchers that must all be among the silence's own matchers.
     pub matchers: Vec<Matcher>,
     pub active: bool,
     pub pending: bool,

@@ -1,4 +1,5 @@
-//! What is true at one moment. It is taken while everything else waits, so it only gathers; what follows from it is found out later.
+//! A snapshot of the firing alerts for the API. It is taken under the dispatcher's lock, so it only collects data, and
+//! everything else is derived after the lock is released.
 
 use std::sync::Arc;
 
@@ -11,20 +12,20 @@ use crate::mute::inhibit::Inhibitor;
 use crate::mute::silence::{Silence, SilenceState, Silences};
 use crate::template::{Templates, fingerprint};
 
-/// From where a snapshot is taken.
+/// The state from which a snapshot is taken.
 #[derive(Clone, Copy, Debug)]
 pub struct Sources<'a> {
     pub active_config: &'a Arc<ActiveConfig>,
     pub alerts: &'a Store,
     pub silences: &'a Silences,
     pub inhibitor: &'a Inhibitor,
-    /// Print the labels of routes.
+    /// The templates with which route labels are rendered.
     pub templates: &'a Arc<Templates>,
     pub external_url: &'a Arc<str>,
     pub as_of: AsOf,
 }
 
-/// The firing alerts, and what mutes some of them.
+/// The firing alerts, and the silences and alerts that suppress them.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(super) active_config: Arc<ActiveConfig>,
@@ -32,7 +33,7 @@ pub struct Snapshot {
     pub(super) external_url: Arc<str>,
     pub(super) as_of: AsOf,
     pub(super) firing: Vec<Firing>,
-    /// The active ones, by id.
+    /// The active silences, sorted by id.
     silences: Vec<Silence>,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Firing {
 }
 
 impl Snapshot {
-    /// Of the alerts whose labels match.
+    /// Takes a snapshot of the firing alerts whose labels match `matchers`.
     pub fn take(sources: Sources<'_>, matchers: &[Matcher]) -> Self {
         let Sources { active_config, alerts, silences, inhibitor, templates, external_url, as_of } = sources;
         let is_visible = |alert: &&Arc<Alert>| alert.fires(as_of) && all_match(matchers, &alert.labels);
@@ -69,7 +70,7 @@ impl Snapshot {
 }
 
 impl Firing {
-    /// Fingerprints of alerts.
+    /// Returns the fingerprint of the inhibiting alert, if any, as a list.
     pub(super) fn inhibited_by(&self) -> Vec<String> {
         self.inhibited_by.iter().map(|source| fingerprint(&source.labels)).collect()
     }

@@ -1,20 +1,21 @@
-//! Whether receivers are notified of an alert, and what suppresses it.
+//! The status of an alert: whether it is suppressed, and by what.
 
 use serde::Serialize;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
-    /// Fingerprints of the alerts because of which nobody is notified.
+    /// Fingerprints of the alerts that inhibit this alert.
     pub inhibited_by: Vec<String>,
-    /// Names of time intervals. Known of an alert in a group alone: it may be in others, too.
+    /// Names of the time intervals that mute the alert. Set only for an alert within a group, because the alert may
+    /// also be in groups that are not muted.
     pub muted_by: Vec<String>,
-    /// Ids of silences.
+    /// Ids of the silences that match the alert.
     pub silenced_by: Vec<String>,
     pub state: State,
 }
 
-/// Every alert is looked at when it is asked for, so none is `unprocessed`.
+/// The state of an alert. It is computed on each request, so the Alertmanager's `unprocessed` state never occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {

@@ -1,4 +1,4 @@
-//! What is shown of a few alerts. Times are seconds.
+//! Tests of the API views with a few alerts. Times are in seconds.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -62,7 +62,7 @@ fn silenced(id: &str, matchers: Vec<Matcher>, start: i64, end: i64) -> Silence {
     }
 }
 
-/// A page and a warning of the database, of which the page mutes the warning; one of the web, which is silenced; one that is over.
+/// Builds a snapshot with a database page that inhibits a database warning, a silenced web alert, and a resolved alert.
 fn snapshot(matchers: &[Matcher]) -> Snapshot {
     let active_config = ActiveConfig::new(Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap(), 1);
     let as_of = AsOf { now: NOW * 1000, quorum_at: NOW * 1000 };
@@ -95,7 +95,7 @@ fn json(gettable: impl serde::Serialize) -> Value {
     serde_json::to_value(gettable).unwrap()
 }
 
-/// Names and jobs of the alerts, as a set.
+/// Returns the sorted names and jobs of the matching alerts.
 fn names(filter: &AlertFilter) -> String {
     let alerts = json(snapshot(&filter.matchers).alerts(filter));
     let name = |it: &Value| format!("{}/{}", it["labels"]["alertname"], it["labels"]["job"]).replace('"', "");
@@ -155,7 +155,7 @@ fn alerts_are_chosen_by_labels_state_and_receiver() {
     assert_eq!(names(&one_and_another), "Down/db Slow/db", "one receiver by name, another by labels");
 }
 
-/// Each group as `receiver labels: alerts`.
+/// Formats each matching group as `receiver labels: alerts`.
 fn groups(filter: &AlertFilter) -> Vec<String> {
     let groups = json(snapshot(&filter.matchers).groups(filter));
     let group = |it: &Value| {

@@ -1,7 +1,8 @@
-//! One definition for each section of `alertmanager.yml`: its keys, their types and defaults, how it is read and printed.
+//! A macro that defines a section of `alertmanager.yml` in one place: its keys, their types and defaults, and its
+//! decoding and printing.
 //!
-//! As in the Alertmanager, a key that is absent has its default, one without a value the zero value of its type, and one with the
-//! zero value is not printed unless it is marked `always`, or has another default.
+//! As in the Alertmanager, an absent key gets its default, and a key without a value gets the zero value of its type. A
+//! key with the zero value is not printed, unless it is marked `always` or has a non-zero default.
 
 use pharos_yaml::Node;
 
@@ -10,13 +11,13 @@ use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Entry};
 
 /// A section that [`block!`] defines.
 pub(super) trait Block: Decode + Check {
-    /// Takes the value of a key that the section has; answers whether it has it.
+    /// Decodes the value of `pair` if its key belongs to this section, and returns whether it does.
     fn take(&mut self, decoder: &mut Decoder, pair: &Entry<'_, '_>) -> Result<bool, Abort>;
 
     fn print(&self, keys: &mut Vec<(String, YamlValue)>);
 }
 
-/// What has to hold between the keys of a section, and defaults that depend on other keys.
+/// Validates constraints between the keys of a section, and sets defaults that depend on other keys.
 pub(super) trait Check {
     fn check(&mut self) -> Result<(), String> {
         Ok(())
@@ -39,13 +40,14 @@ pub(super) fn decode<B: Block>(decoder: &mut Decoder, node: &Node<'_>) -> Decode
     Ok(Some(block))
 }
 
-/// Fails with the text when something is so that must not be.
+/// Returns `text` as an error if `when` is true.
 pub(super) fn reject(when: bool, text: &str) -> Result<(), String> {
     if when { Err(text.to_owned()) } else { Ok(()) }
 }
 
-/// Defines a section under the name that its type has in Go. [`Check`] is written beside it. `key as "name"` is for names that are
-/// Rust's own; the keys of the `inline` section stand among its own.
+/// Defines a section, with the name of its Go type for error messages. [`Check`] must be implemented separately.
+/// `key as "name"` sets a YAML name that differs from the field's, such as a Rust keyword. The keys of the `inline`
+/// section appear among the section's own keys.
 macro_rules! block {
     (
         $(#[$meta:meta])*

@@ -1,4 +1,4 @@
-//! The sections of the file, and what holds between them.
+//! The top-level sections of the file, and validation across them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,7 +24,7 @@ section! {
         "mute_time_intervals" mute_time_intervals: Vec<Located<RawTimeIntervals>>,
         "time_intervals" time_intervals: Vec<Located<RawTimeIntervals>>,
         "tracing" tracing: Option<Tracing>,
-        // Behind a feature flag of the Alertmanager; here nothing is recorded.
+        // The Alertmanager has this behind a feature flag. It is accepted here and ignored.
         "event_recorder" event_recorder: Value,
     }
 }
@@ -37,7 +37,7 @@ section! {
 }
 
 impl RawConfig {
-    /// Takes from `global` what receivers lack, and compiles matchers.
+    /// Fills in missing receiver settings from `global`, checks names, and compiles matchers.
     pub(super) fn complete(self, dir: &Path, grammar: Grammar) -> Result<Config, (Position, String)> {
         let mut global = self.global.unwrap_or_default();
         let mut names = Names { receivers: BTreeSet::new(), intervals: BTreeSet::new() };

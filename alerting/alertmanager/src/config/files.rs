@@ -1,4 +1,5 @@
-//! Files that receivers name, such as those with secrets. They are read at each notification; whether they are there is looked at before.
+//! An early check that the files which receivers refer to, such as secret files, are readable. The files themselves are
+//! read for each notification.
 
 use std::path::Path;
 
@@ -7,11 +8,11 @@ use pharos_fs::{ConfigFiles, read_text};
 use super::Config;
 use super::print::{ToYamlValue, YamlValue};
 
-/// Below them people choose the keys.
+/// Keys whose nested keys are chosen by the user, so that a `_file` suffix there has no meaning.
 const FREE: [&str; 8] = ["payload", "details", "fields", "headers", "attributes", "custom_fields", "props", "labels"];
 
 impl Config {
-    /// A remark on each that cannot be read now.
+    /// Returns a warning for each referenced file that cannot currently be read.
     pub fn unreadable_files(&self, fs: &dyn ConfigFiles) -> Vec<String> {
         let mut warnings = Vec::new();
         for receiver in &self.receivers {
@@ -21,7 +22,7 @@ impl Config {
                 if let Err(error) = read_text(fs, Path::new(&file)) {
                     let name = &receiver.name;
                     warnings.push(format!(
-                        "receiver {name:?}: {key} {file}: {error}; nobody is told by it until the file can be read"
+                        "receiver {name:?}: {key} {file}: {error}; its notifications will fail until the file is readable"
                     ));
                 }
             }
@@ -30,7 +31,7 @@ impl Config {
     }
 }
 
-/// The paths, each with its key.
+/// Collects the key and path of every `*_file` setting below `value`.
 fn find(key: &str, value: &YamlValue, found: &mut Vec<(String, String)>) {
     match value {
         YamlValue::Map(keys) => {

@@ -1,4 +1,4 @@
-//! `global`: what receivers take where they say nothing themselves.
+//! The `global` section, which provides defaults for receivers.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::scalar::{SecretUrl, Url, known_url};
 
 block! {
     pub struct Global as "config.plain" {
-        /// After this time an alert that was posted without an end, and not again, is over.
+        /// An alert that was posted without an end is resolved if it is not posted again within this time.
         resolve_timeout [always]: Duration = Duration::from_secs(5 * 60),
         http_config: Option<HttpClientConfig> = HttpClientConfig::default(),
         jira_api_url: Option<Url>,
@@ -77,7 +77,8 @@ impl Check for Global {
         ] {
             reject_both(value, file, key)?;
         }
-        // People who had tokens in each receiver before there was a key for them gave the address of Slack's API here.
+        // Before `slack_app_token` existed, users put a token in each receiver and set this URL to Slack's API. That
+        // combination stays valid.
         let is_app_url = match (&self.slack_api_url, &self.slack_app_url) {
             (Some(api), Some(app)) => api.is_masked() || api.expose() == app.as_str(),
             _ => false,
@@ -90,7 +91,7 @@ impl Check for Global {
     }
 }
 
-/// A value and a file that it is in are never given together.
+/// Fails if both `key` and `key_file` are set.
 pub(super) fn reject_both(value: bool, file: &str, key: &str) -> Result<(), String> {
     if value && !file.is_empty() {
         return Err(format!("at most one of {key} & {key}_file must be configured"));

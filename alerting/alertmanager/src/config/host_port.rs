@@ -7,10 +7,10 @@ use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder};
 
 use super::print::{ToYamlValue, YamlValue};
 
-/// Both are empty where no address is given.
+/// A host and a port. Both are empty if no address is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostPort {
-    /// Without the brackets of an IPv6 address.
+    /// The host, without the brackets of an IPv6 address.
     pub host: String,
     pub port: String,
 }

@@ -1,4 +1,4 @@
-//! Sections that `prometheus.yml` has too, with the same keys and rules: they are read and checked as there.
+//! Sections that are shared with `prometheus.yml`. They are decoded and validated by the same code.
 
 use pharos_config::remote_auth::SigV4Config;
 use pharos_config::{IsZero, Secret};

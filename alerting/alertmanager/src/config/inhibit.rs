@@ -1,4 +1,4 @@
-//! `inhibit_rules` as they are written. What they do is in `mute`.
+//! Parsing of `inhibit_rules`. The `mute` module applies them.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use pharos_yaml::decode::{Located, section};
 use super::matchers::{MatcherFields, MatcherParser, is_label_name};
 use super::print::{ToYamlValue, YamlValue};
 
-/// Alerts that match the target are quiet while one that matches the source fires.
+/// A rule that mutes alerts which match the target while an alert that matches the source is firing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InhibitRule {
     pub name: String,
     pub source_matchers: Vec<Matcher>,
     pub target_matchers: Vec<Matcher>,
-    /// Labels that source and target must have in common; an absent one is empty.
+    /// Labels that must have the same value in source and target. A missing label counts as empty.
     pub equal: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Time intervals as they are written: `{times, weekdays, days_of_month, months, years, location}`.
+//! Parsing of time intervals: `{times, weekdays, days_of_month, months, years, location}`.
 
 use std::borrow::Cow;
 use std::ops::{Range, RangeInclusive};
@@ -9,19 +9,21 @@ use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, section};
 
 use super::print::{ToYamlValue, YamlValue};
 
-/// Holds while each field that is given holds, and of a field one range suffices. An empty list never holds.
+/// A time interval. It matches a time if every field that is set matches, and a field matches if any of its ranges
+/// does. An empty list never matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimeInterval {
-    /// Minutes of the day, the end out: 22:00 to 24:00 is `1320..1440`. A night needs two of them.
+    /// Minutes of the day, excluding the end: 22:00 to 24:00 is `1320..1440`. A period that crosses midnight needs two
+    /// ranges.
     pub times: Option<Vec<Range<u16>>>,
-    /// Sunday is 0.
+    /// Days of the week, where Sunday is 0.
     pub weekdays: Option<Vec<RangeInclusive<u8>>>,
-    /// From 1, or from -1 for the last one backwards.
+    /// Days of the month, counted from 1. Negative days count backwards, and -1 is the last day.
     pub days_of_month: Option<Vec<RangeInclusive<i8>>>,
-    /// From 1.
+    /// Months, where January is 1.
     pub months: Option<Vec<RangeInclusive<u8>>>,
     pub years: Option<Vec<RangeInclusive<i32>>>,
-    /// UTC if there is none. The rules of all zones are in the program.
+    /// The time zone, UTC by default. The time zone database is compiled into the binary.
     pub location: Option<Tz>,
 }
 
@@ -65,7 +67,7 @@ fn ranges<K, T>(written: Option<Vec<Members<K>>>, number: impl Fn(i32) -> T) -> 
     written.map(|list| list.into_iter().map(|range| number(range.first)..=number(range.last)).collect())
 }
 
-/// Minutes of a day.
+/// A range of minutes within a day.
 #[derive(Debug, Default)]
 pub(super) struct Times(Range<u16>);
 
@@ -88,7 +90,7 @@ impl Decode for Times {
     }
 }
 
-/// The minute of the day that `HH:MM` is.
+/// Parses `HH:MM` into the minute of the day.
 fn minute(text: &str) -> Result<u16, String> {
     let number =
         |digits: &str| (digits.len() == 2 && digits.bytes().all(|b| b.is_ascii_digit())).then(|| digits.parse().ok());
@@ -100,15 +102,15 @@ fn minute(text: &str) -> Result<u16, String> {
     }
 }
 
-/// What a range is of.
+/// The unit of a range: weekday, day of the month, month or year.
 pub(super) trait Kind: Default {
     fn number(text: &str) -> Result<i32, String>;
 
-    /// What is wrong with a range; it need not be in order.
+    /// Validates a range. `first` may be greater than `last`.
     fn check(first: i32, last: i32, text: &str) -> Result<(), String>;
 }
 
-/// A range such as `monday:friday`, or one member of its kind.
+/// A range such as `monday:friday`, or a single value.
 #[derive(Debug, Default)]
 pub(super) struct Members<K> {
     first: i32,
@@ -187,7 +189,7 @@ impl Kind for Day {
         if first < 0 && last > 0 {
             return Err("end day must be negative if start day is negative".to_owned());
         }
-        // In the shortest month.
+        // Negative days are resolved against the shortest month.
         let counted = |day: i32| if day < 0 { 28 + day } else { day };
         match counted(first) > counted(last) {
             true => Err(format!("end day {last} is always before start day {first}")),
@@ -206,7 +208,7 @@ impl Kind for Month {
     }
 
     fn check(first: i32, last: i32, text: &str) -> Result<(), String> {
-        // Upstream takes the thirteenth month, which never comes.
+        // The Alertmanager accepts months such as 13, which never match.
         if !(1..=12).contains(&first) || !(1..=12).contains(&last) {
             return Err(format!("{text} is not a valid month"));
         }

@@ -1,11 +1,11 @@
-//! Items of lists that Go keeps as pointers, so that one without a value is none.
+//! Items of lists that the Alertmanager decodes as pointers, so that an item without a value is nil.
 
 use std::borrow::Cow;
 
 use pharos_yaml::decode::{Decode, Decoded, Decoder};
 use pharos_yaml::{Node, Position};
 
-/// One of a list, which may lack its value.
+/// A list item that may have no value.
 #[derive(Debug, Default)]
 pub(super) struct Item<T> {
     pub(super) value: Option<T>,

@@ -1,4 +1,5 @@
-//! Matchers of routes and inhibition: a list in the Alertmanager's grammars, and two older keys.
+//! Matchers of routes and inhibition rules: the `matchers` list in one of the Alertmanager's grammars, and the legacy
+//! keys `match` and `match_re`.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +11,14 @@ use pharos_yaml::decode::Located;
 use super::print::{ToYamlValue, YamlValue};
 use crate::matcher::{DisplayMatcher, Grammar, GrammarWarning, matcher, parse_matchers, sort};
 
-/// How matchers are read, and what is to be said of them.
+/// The grammar with which matchers are parsed, and the warnings collected so far.
 #[derive(Debug)]
 pub(super) struct MatcherParser {
     pub(super) grammar: Grammar,
     pub(super) warnings: Vec<String>,
 }
 
-/// The three keys that say which alerts are meant. All have to hold.
+/// The three keys that select alerts. An alert must match all of them.
 #[derive(Debug)]
 pub(super) struct MatcherFields {
     pub(super) equal: BTreeMap<String, String>,
@@ -26,7 +27,8 @@ pub(super) struct MatcherFields {
 }
 
 impl MatcherFields {
-    /// `position` is that of the section, which is told for the older keys.
+    /// Compiles all three keys into one sorted list. `position` is that of the section, and is reported for errors in
+    /// the legacy keys.
     pub(super) fn compile(
         self,
         position: Position,
@@ -45,7 +47,7 @@ impl MatcherFields {
             older(&name)?;
             let value = value.ok_or_else(|| (position, format!("invalid regexp value for {}", quote(&name))))?;
             let mut regex = matcher(MatchOp::Regex, &name, &value).map_err(|error| (position, error.to_string()))?;
-            // Keys of groups have the pattern as upstream compiles it.
+            // Group keys must contain the anchored pattern, as they do in the Alertmanager.
             regex.value = format!("^(?:{value})$");
             compiled.push(regex);
         }
@@ -65,17 +67,17 @@ fn warning_for(text: &str, (line, _): Position, warning: &GrammarWarning) -> Str
     match warning {
         GrammarWarning::Incompatible { reason, suggestion } => {
             format!(
-                "line {line}: utf8-strict-mode does not read the matcher {text} ({reason}); write {}",
+                "line {line}: the matcher {text} is invalid in utf8-strict-mode ({reason}); write {}",
                 quote(suggestion)
             )
         }
         GrammarWarning::Ambiguous => {
-            format!("line {line}: utf8-strict-mode reads the matcher {text} otherwise; the older meaning holds")
+            format!("line {line}: the matcher {text} has a different meaning in utf8-strict-mode; the classic meaning is used")
         }
     }
 }
 
-/// Whether a label may have this name.
+/// Returns whether `name` is a valid label name in `grammar`.
 pub(super) fn is_label_name(name: &str, grammar: Grammar) -> bool {
     match grammar {
         Grammar::Classic => is_legacy_label_name(name),

@@ -1,4 +1,5 @@
-//! The configuration as YAML, with all defaults and without secrets: what the API and `amtool config show` answer.
+//! Printing of the configuration as YAML, with defaults filled in and secrets masked, for the API and
+//! `amtool config show`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +8,10 @@ use pharos_model::duration;
 use pharos_model::labels::quote;
 use pharos_yaml::{Content, Value, first_document};
 
-/// A value as it is printed.
+/// A YAML value to be printed.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum YamlValue {
-    /// As it stands: numbers, `true`, `null`.
+    /// A scalar that is printed verbatim, such as a number, `true` or `null`.
     Plain(String),
     Text(String),
     List(Vec<YamlValue>),
@@ -20,19 +21,20 @@ pub(super) enum YamlValue {
 pub(super) trait ToYamlValue {
     fn to_yaml_value(&self) -> YamlValue;
 
-    /// Whether it is Go's zero value, which most keys are not printed with.
+    /// Returns whether this is Go's zero value. Most keys are omitted when they have it.
     fn is_zero(&self) -> bool;
 }
 
 impl YamlValue {
-    /// A document of this value.
+    /// Formats this value as a YAML document.
     pub(super) fn to_yaml(&self) -> String {
         let mut out = String::new();
         self.write(&mut out, 0);
         out
     }
 
-    /// Writes the value where a line was begun; its further lines are indented. Ends its last line.
+    /// Writes the value, continuing the current line. Further lines are indented by `indent`, and the output ends with
+    /// a newline.
     fn write(&self, out: &mut String, indent: usize) {
         match self {
             Self::Plain(text) => out.push_str(text),
@@ -77,14 +79,14 @@ impl YamlValue {
     }
 }
 
-/// All but the first item begin a line of their own.
+/// Indents every item except the first, which continues the current line.
 fn begin_line(out: &mut String, item: usize, indent: usize) {
     if item > 0 {
         out.extend(std::iter::repeat_n(' ', indent));
     }
 }
 
-/// Whether a text reads as itself without quotes.
+/// Returns whether YAML parses `text` as the same string when it is not quoted.
 fn is_plain(text: &str) -> bool {
     let Ok((Some(root), false)) = first_document(text) else { return false };
     match &root.node.content {

@@ -1,5 +1,5 @@
-//! Receivers: a name and any number of integrations of 18 kinds. Each kind's keys, defaults and rules are in a file of its own; what
-//! the keys do is the senders' matter.
+//! Receivers. A receiver has a name and any number of integrations, of which there are 18 kinds. Each kind's keys,
+//! defaults and validation are in a submodule. The senders implement what the keys do.
 
 mod prelude;
 
@@ -53,36 +53,36 @@ pub use webex::Webex;
 pub use webhook::Webhook;
 pub use wechat::Wechat;
 
-/// Where alerts go.
+/// A named destination of notifications.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Receiver {
     pub name: String,
-    /// For filters of the API; `name` is always among them.
+    /// Labels by which the API can filter receivers. They always include `name`.
     pub labels: BTreeMap<String, String>,
-    /// By kind, in the order of the file. None: nobody is notified of alerts that come here.
+    /// The integrations, sorted by kind and then in file order. A receiver without integrations sends nothing.
     pub integrations: Vec<Integration>,
 }
 
-/// Takes from `global` what an integration lacks; fails if it is nowhere.
+/// Fills in an integration's missing settings from `global`. Fails if a required setting is in neither.
 pub(super) trait Inherit {
     fn inherit(&mut self, global: &Global) -> Result<(), String>;
 }
 
-/// The kinds, in the order in which a receiver's integrations are notified.
+/// Defines the kinds of integration, in the order in which a receiver's integrations are notified.
 macro_rules! kinds {
     ($($kind:ident $name:literal $key:literal $($http:ident)?,)*) => {
-        /// One way to notify somebody, complete: nothing is left to take from `global`.
+        /// The configuration of one integration, with the defaults from `global` already applied.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Integration {
             $($kind(Box<$kind>),)*
         }
 
-        /// Names of all kinds, as metrics have them.
+        /// The names of all kinds, as they appear in metrics.
         pub const KINDS: &[&str] = &[$($name),*];
         const KEYS: &[&str] = &[$($key),*];
 
         impl Integration {
-            /// As metrics and logs name it.
+            /// Returns the name of the kind, as it appears in metrics and logs.
             pub fn kind(&self) -> &'static str {
                 match self { $(Self::$kind(_) => $name,)* }
             }
@@ -91,12 +91,12 @@ macro_rules! kinds {
                 match self { $(Self::$kind(_) => $key,)* }
             }
 
-            /// Whether it is notified of the end of alerts, too.
+            /// Returns whether the integration is also notified of resolved alerts.
             pub fn send_resolved(&self) -> bool {
                 match self { $(Self::$kind(config) => config.send_resolved,)* }
             }
 
-            /// The client that it sends with; mail has none.
+            /// Returns the HTTP client configuration, or `None` for email.
             pub fn http(&self) -> Option<&HttpClientConfig> {
                 match self { $(Self::$kind(_config) => None$(.or(_config.$http.as_ref()))?,)* }
             }
@@ -114,7 +114,7 @@ macro_rules! kinds {
             }
         }
 
-        /// The integrations of a key; `None` if it is another key.
+        /// Decodes the integrations under a key such as `webhook_configs`. Returns `None` for any other key.
         fn integrations(decoder: &mut Decoder, pair: &Entry<'_, '_>) -> Result<Option<Vec<Located<Integration>>>, Abort> {
             Ok(match &*pair.key {
                 $($key => {
@@ -152,7 +152,7 @@ kinds! {
     Incidentio "incidentio" "incidentio_configs" http_config,
 }
 
-/// A receiver before it has taken anything from `global`.
+/// A receiver before the defaults from `global` are applied.
 #[derive(Debug, Default)]
 pub(super) struct RawReceiver {
     pub(super) name: String,
@@ -202,7 +202,8 @@ impl RawReceiver {
         }
     }
 
-    /// Completes the integrations; their paths are relative to `dir`, the folder of the file.
+    /// Applies the defaults from `global` to the integrations, and resolves their paths against `dir`, the directory of
+    /// the file.
     pub(super) fn complete(self, global: &Global, dir: &Path) -> Result<Receiver, (Position, String)> {
         let Self { name, labels, integrations, .. } = self;
         let mut complete = Vec::with_capacity(integrations.len());

@@ -1,4 +1,5 @@
-//! `route`: the tree by which alerts find their receivers, as it is written. What follows from it is in [`crate::route`].
+//! Parsing of the `route` section, the tree that assigns alerts to receivers. [`crate::route`] resolves and evaluates
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,37 +14,37 @@ use super::matchers::{MatcherFields, MatcherParser, is_label_name};
 use super::print::{ToYamlValue, YamlValue};
 use super::scalar::check_template;
 
-/// A node of the tree. What it does not say it takes from the one above.
+/// A node of the routing tree as configured. Settings that it omits are inherited from its parent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Route {
     pub receiver: Option<String>,
     pub group_by: Option<GroupBy>,
-    /// All have to hold. Sorted; the older keys are among them.
+    /// The matchers, which must all match. They are sorted, and include those from `match` and `match_re`.
     pub matchers: Vec<Matcher>,
-    /// These two are not taken from above.
+    /// Neither this nor `active_time_intervals` is inherited.
     pub mute_time_intervals: Vec<String>,
     pub active_time_intervals: Vec<String>,
-    /// Whether the nodes beside it see its alerts, too.
+    /// Whether a matching alert is also tested against the following sibling routes.
     pub continues: bool,
     pub routes: Vec<Route>,
     pub group_wait: Option<Duration>,
     pub group_interval: Option<Duration>,
     pub repeat_interval: Option<Duration>,
-    /// Texts are templates.
+    /// Route labels, whose values are templates.
     pub labels: BTreeMap<String, String>,
 }
 
-/// Which alerts are in one notification.
+/// How alerts are grouped into notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupBy {
-    /// Those with equal values of these labels.
+    /// Alerts with equal values for these labels form a group.
     Labels(BTreeSet<String>),
-    /// Each alone (`...`).
+    /// Each alert forms its own group (`...`).
     All,
 }
 
 section! {
-    /// A node as the file has it.
+    /// A route as decoded from the file, before validation.
     struct RawRoute as "config.plain" {
         "receiver" receiver: Located<String>,
         "group_by" group_by: Option<Vec<String>>,
@@ -61,7 +62,7 @@ section! {
     }
 }
 
-/// What a route may name.
+/// The names of the receivers and time intervals that a route may refer to.
 #[derive(Debug)]
 pub(super) struct Names {
     pub(super) receivers: BTreeSet<String>,
@@ -71,7 +72,7 @@ pub(super) struct Names {
 type RouteError = (Position, String);
 
 impl RawRoute {
-    /// The tree below and with this node, which is the root.
+    /// Validates this node as the root route and compiles the whole tree.
     pub(super) fn root(
         self,
         position: Position,
@@ -109,7 +110,8 @@ impl RawRoute {
             if !is_label_name(name, matcher_parser.grammar) {
                 return Err(here(format!("invalid label name {} in route labels", quote(name))));
             }
-            // Upstream finds out when it prints the label, and leaves it out.
+            // This is only a warning, because the Alertmanager notices the error only when it renders the label, and
+            // then omits the label.
             let warning =
                 check_template(text).err().map(|error| format!("line {}: route label {name}: {error}", position.0));
             matcher_parser.warnings.extend(warning);

@@ -1,4 +1,4 @@
-//! Values of single keys: secrets, addresses, durations.
+//! Scalar configuration values: secrets, URLs and durations.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use pharos_yaml::{Content, Node, Value};
 
 use super::print::{ToYamlValue, YamlValue};
 
-/// An `http` or `https` address, as it was written.
+/// An `http` or `https` URL, exactly as it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url(String);
 
 impl Url {
-    /// Messages never have the address: it may hold a secret.
+    /// Validates a URL. Errors never include the URL, because it may contain a secret.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.contains(|c: char| c.is_ascii_control()) {
             return Err("net/url: invalid control character in URL".to_owned());
@@ -49,7 +49,7 @@ impl Url {
         &self.0
     }
 
-    /// The same with a path that ends with a slash, so that more can be put behind it.
+    /// Returns the URL with a trailing slash on its path, so that path segments can be appended.
     #[must_use]
     pub(super) fn as_folder(&self) -> Self {
         let end = self.0.find(['?', '#']).unwrap_or(self.0.len());
@@ -58,13 +58,13 @@ impl Url {
     }
 }
 
-/// One of ours.
+/// Wraps a built-in default URL without validating it.
 pub(super) fn known_url(text: &str) -> Option<Url> {
     Some(Url(text.to_owned()))
 }
 
 impl Default for Url {
-    /// No address, but what a list has in place of an item without a value.
+    /// Returns an empty URL. It is only a placeholder for a list item that has no value.
     fn default() -> Self {
         Self(String::new())
     }
@@ -91,7 +91,7 @@ impl ToYamlValue for Url {
     }
 }
 
-/// An address that is a secret itself, as those of most webhooks are.
+/// A URL that is itself a secret, as most webhook URLs are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretUrl(Secret);
 
@@ -100,7 +100,7 @@ impl SecretUrl {
         self.0.expose()
     }
 
-    /// Whether it was read from a printed configuration.
+    /// Returns whether the value is the mask that a printed configuration has in place of the secret.
     pub(super) fn is_masked(&self) -> bool {
         self.0.expose() == MASK
     }
@@ -111,7 +111,7 @@ impl Decode for SecretUrl {
         "string".into()
     }
 
-    /// A printed configuration has its mask there, and is to be read again.
+    /// Also accepts the secret mask, so that a printed configuration can be parsed again.
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
         if text != MASK {
@@ -131,7 +131,7 @@ impl ToYamlValue for SecretUrl {
     }
 }
 
-/// A secret address, or a template of one.
+/// A secret URL, or a template that renders to one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateUrl(Secret);
 
@@ -171,12 +171,12 @@ impl ToYamlValue for TemplateUrl {
     }
 }
 
-/// Whether a text reads as a template, if it has any action.
+/// Checks the template syntax of `text`. Text without actions is always valid.
 pub(super) fn check_template(text: &str) -> Result<(), String> {
     pharos_template::notification::check("", text)
 }
 
-/// A duration as Go writes them: `1.5h`, `100ms`.
+/// A duration in Go's syntax, such as `1.5h` or `100ms`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GoDuration(pub Duration);
 
@@ -189,7 +189,8 @@ impl Decode for GoDuration {
         let reject = |message: String| Abort::at(node, message);
         let ns = match &node.content {
             Content::Scalar(scalar) => match scalar.value().map_err(Abort)? {
-                // Upstream takes `10` for ten nanoseconds, which nobody means.
+                // The Alertmanager reads a bare `10` as ten nanoseconds, which is never intended. Only 0 is accepted
+                // without a unit.
                 Value::Int(0) => 0,
                 _ => go_duration::parse_ns(&scalar.text().map_err(Abort)?).map_err(reject)?,
             },

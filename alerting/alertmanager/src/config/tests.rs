@@ -4,7 +4,7 @@ fn parse(text: &str) -> Result<Config, String> {
     Config::parse(text, Path::new("/etc/am"), Grammar::Either).map_err(|error| error.to_string())
 }
 
-/// A file with this receiver in its last lines.
+/// Builds a configuration that ends with one receiver that has the given integration.
 fn with_receiver(global: &str, key: &str, config: &str) -> String {
     format!("global: {{{global}}}\nroute: {{receiver: a}}\nreceivers:\n- name: a\n  {key}:\n  - {{{config}}}")
 }
@@ -239,7 +239,7 @@ fn a_receivers_own_client_replaces_the_common_one_whole() {
 fn what_reads_otherwise_in_the_new_grammar_is_remarked() {
     let text = "route:\n  receiver: a\n  routes:\n  - matchers: ['a=~\\d+']\nreceivers: [{name: a}]\n---\nmore: 1";
     let warnings = parse(text).unwrap().warnings;
-    assert!(warnings[0].starts_with(r#"line 4: utf8-strict-mode does not read the matcher "a=~\\d+""#), "{warnings:?}");
+    assert!(warnings[0].starts_with(r#"line 4: the matcher "a=~\\d+" is invalid in utf8-strict-mode"#), "{warnings:?}");
     assert_eq!(warnings.len(), 2);
     let strict = Config::parse(text, Path::new(""), Grammar::Utf8).unwrap_err();
     assert!(strict.to_string().starts_with("line 4: "), "{strict}");

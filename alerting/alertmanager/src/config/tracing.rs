@@ -1,4 +1,4 @@
-//! `tracing`: read and checked, so that a file with it loads. Nothing is traced by it.
+//! The `tracing` section. It is parsed and validated so that existing files load, but it has no effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

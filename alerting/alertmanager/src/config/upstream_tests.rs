@@ -1,6 +1,7 @@
-//! The Alertmanager's own files, read in place: what it loads loads here, what it refuses is refused for the same reason.
+//! Compatibility tests with the Alertmanager's own configuration files. Files that it loads must load here, and files
+//! that it rejects must be rejected for the same reason.
 //!
-//! They are in the folder that `PHAROS_ALERTMANAGER` names, or in Go's module cache, where
+//! The files are read from the directory in `PHAROS_ALERTMANAGER`, or from Go's module cache, where
 //! `go mod download github.com/prometheus/alertmanager@v0.34.0` puts them.
 
 use std::io::Write as _;
@@ -11,8 +12,8 @@ use crate::matcher::Grammar;
 
 const MODULE: &str = "github.com/prometheus/alertmanager@v0.34.0";
 
-/// Files that are refused, and a part of what is said of each. The first is an exception: upstream takes `foo` for the address of a
-/// proxy, through which no request could go.
+/// Files that must be rejected, each with a part of the expected error. The first is a deliberate difference: the
+/// Alertmanager accepts `foo` as a proxy URL, although no request could be sent through it.
 const REJECTED: [(&str, &str); 28] = [
     ("conf.http-config.good.yml", "line 11: parse URL: relative URL without a base"),
     ("conf.bad.yml", "cannot unmarshal !!str `BAD` into config.plain"),

@@ -1,4 +1,4 @@
-//! Values of any kind, printed.
+//! Printing of arbitrary YAML values.
 
 use super::print::{ToYamlValue, YamlValue};
 

@@ -1,4 +1,4 @@
-//! How long the cluster waits after a failed attempt.
+//! The backoff between notification attempts.
 
 use std::time::Duration;
 
@@ -6,8 +6,9 @@ use pharos_model::backoff::Backoff;
 
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(60), factor: 1.5 };
 
-/// The wait before the next attempt, after attempt `attempt` (from 1) has failed. `jitter` is from 0 to 1 and varies it by half. What the
-/// receiver asks for (`Retry-After`) holds, but no longer than `rest`, the time until the next flush.
+/// Returns the wait after attempt number `attempt` (counted from 1) has failed. `jitter`, from 0 to 1, varies the wait
+/// by up to 50% in either direction. A `Retry-After` from the receiver takes precedence, but is capped at `rest`, the
+/// time until the next flush.
 pub fn wait(attempt: u32, retry_after: Option<Duration>, rest: Duration, jitter: f64) -> Duration {
     if let Some(asked) = retry_after {
         return asked.min(rest);

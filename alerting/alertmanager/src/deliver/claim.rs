@@ -1,4 +1,4 @@
-//! What nodes say to each other about a lease, and whose claim is the better one.
+//! The messages of the lease protocol, and the ordering of competing claims.
 
 use std::time::Duration;
 
@@ -7,72 +7,77 @@ use serde::{Deserialize, Serialize};
 use super::notification_log::LogKey;
 use super::{FlushNumber, NodeId};
 
-/// A node means to notify a receiver of what it is owed.
+/// A node's claim on the lease, made in order to send a notification that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     pub node: NodeId,
     pub flush: FlushNumber,
-    /// From 1. Counted on when the lease passes to another node.
+    /// The attempt number, counted from 1. It keeps increasing when the lease is transferred to another node.
     pub attempt: u32,
-    /// Of the configuration by which the node decides.
+    /// The version of the configuration that the claiming node uses.
     pub config_version: u64,
 }
 
-/// About one log key. Whoever sends an answer or a result adds its log entry where that is newer.
+/// A message about the lease for one log key. Except for `Renew` and `Stored`, it is sent together with the sender's
+/// log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LeaseMessage {
-    /// The sender claims the lease, and asks whether it may begin.
+    /// The sender claims the lease and asks for permission to begin.
     #[serde(rename = "claims")]
     Request(Claim),
-    /// Yes, to this claim.
+    /// The sender grants this claim.
     #[serde(rename = "agrees")]
     Grant(Claim),
-    /// No: this claim is better, or its node is sending.
+    /// The sender denies a request, because `claim` takes precedence or its node is already sending.
     #[serde(rename = "objects")]
     Deny { claim: Claim, is_sending: bool },
-    /// The claim holds. Said each second.
+    /// The claim is still held. The holder sends this every second.
     #[serde(rename = "holds")]
     Renew { claim: Claim, is_sending: bool },
-    /// The attempt failed for now. The lease is that of this claim's node, not before the wait is over.
+    /// The attempt failed and can be retried. The lease passes to the node in `claim`, which must not begin before
+    /// `wait` has elapsed.
     #[serde(rename = "passes")]
     Transfer { claim: Claim, wait: Duration },
-    /// The lease is over without a notification. Where the receiver refused it, so is the flush.
+    /// The lease is released without a successful notification. If the receiver rejected the notification, the flush is
+    /// finished too.
     #[serde(rename = "ends")]
     Release {
         claim: Claim,
         #[serde(rename = "is_refused")]
         is_rejected: bool,
     },
-    /// The receiver was notified; the entry is with this message.
+    /// The receiver was notified. The new log entry accompanies this message.
     #[serde(rename = "told")]
     Notified(Claim),
-    /// The sender has that entry.
+    /// Acknowledges `Notified`: the sender has the new log entry.
     Stored(Claim),
 }
 
 impl Claim {
-    /// Of two claims at once, which all nodes judge alike. An older configuration yields to a newer one; a lease that was passed
-    /// on goes on.
+    /// Returns whether this claim wins over a concurrent one. All nodes reach the same result. A newer configuration
+    /// wins first, then a later attempt, so that a transferred lease is kept. The nodes' order breaks ties.
     pub fn beats(&self, other: &Self, key: &LogKey) -> bool {
         let rank = |it: &Self| (it.config_version, it.attempt, weight(key, it.node), it.node);
         rank(self) > rank(other)
     }
 }
 
-/// The nodes in the order of their leases: rendezvous hashing, so that a node that comes or goes changes nobody else's place.
+/// Returns the order in which nodes claim the lease for `key`. It uses rendezvous hashing, so adding or removing a node
+/// does not reorder the others.
 pub fn order(key: &LogKey, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut order: Vec<_> = nodes.into_iter().collect();
     order.sort_unstable_by_key(|node| std::cmp::Reverse((weight(key, *node), *node)));
     order
 }
 
-/// FNV-1a over node and key. Nodes of different releases have to agree on it.
+/// Hashes the key and the node with FNV-1a. The result must be the same in all releases.
 fn weight(key: &LogKey, node: NodeId) -> u64 {
     let bytes = key.0.bytes().chain(node.to_le_bytes());
     let hash =
         bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-    // The last byte of FNV reaches only the low bits, which do not decide.
+    // FNV spreads the last input byte poorly into the high bits, which decide the order, so the hash is mixed once
+    // more.
     let hash = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     hash ^ (hash >> 29)
 }

@@ -1,5 +1,5 @@
-//! What a receiver is owed of a group's alerts. Asked when a flush is due and again before each attempt, so that it follows from what
-//! is true then: a retry never sends what is over.
+//! The decision of what an integration must be sent about an alert group. It is made at each flush and again before
+//! each attempt, so a retry always sends the current state and never reports a resolved alert as firing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,37 +11,39 @@ use super::notification_log::{Entry, NotifiedAlert};
 use crate::alerts::{Alert, AsOf, End};
 use crate::message::Reason;
 
-/// The alerts of a group, over or not.
+/// The alerts of a group, both firing and resolved.
 #[derive(Clone, Copy, Debug)]
 pub struct Group<'a> {
     pub alerts: &'a [GroupAlert],
-    /// The route is in a mute interval, or outside its active ones.
+    /// Whether the route is within a mute interval or outside its active intervals.
     pub is_time_muted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupAlert {
     pub alert: Arc<Alert>,
-    /// Silenced or inhibited.
+    /// Whether the alert is silenced or inhibited, or is no longer routed to this group.
     pub is_muted: bool,
 }
 
-/// What of an integration's kind and configuration matters here.
+/// The properties of an integration that affect the decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Integration {
     pub send_resolved: bool,
-    /// It opens an incident for the group and closes it with the last alert.
+    /// Whether the integration opens an incident for the group and closes it when the last alert is resolved.
     pub keeps_incidents: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flush {
     pub number: FlushNumber,
-    /// After how many flushes what fires is sent again.
+    /// The number of flushes after which firing alerts are sent again.
     pub repeat_flushes: u64,
-    /// Up to when the node has the alerts of all rule groups: one that began before and that it does not know is over. `None` if some are missing.
+    /// The time up to which this node has the evaluations of all rule groups, or `None` if some groups are missing. An
+    /// unknown rule alert that was reported before this time has been resolved.
     pub rules_known_until: Option<TimestampMs>,
-    /// Since when sources can post to a node whose alerts this one has.
+    /// The earliest start time of this node and the nodes whose posted alerts it has read. Sources have been able to
+    /// post since then.
     pub up_since: TimestampMs,
     pub as_of: AsOf,
 }
@@ -49,7 +51,7 @@ pub struct Flush {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     Nothing,
-    /// The receiver is sent nothing, but the log changes.
+    /// Nothing is sent, but the log entry must be updated.
     Record(Entry),
     Send(Box<Notification>),
 }
@@ -58,17 +60,19 @@ pub enum Decision {
 pub struct Notification {
     pub reason: Reason,
     pub firing: Vec<Arc<Alert>>,
-    /// Their ends are over.
+    /// The resolved alerts, whose end times have passed.
     pub resolved: Vec<Arc<Alert>>,
-    /// For the log before it is sent, here on disk and on its way to others. If this node dies or the connection breaks, nobody knows what
-    /// the receiver has got, and whatever it may believe to be firing will be sent again, or sent as resolved.
+    /// The log entry that is written to disk and sent to peers before the attempt. If this node dies or the connection
+    /// breaks, it is unknown what the receiver got. This entry ensures that every alert which the receiver may believe
+    /// to be firing is later sent again, as firing or as resolved.
     pub begun: Entry,
-    /// For the log once the receiver has accepted it.
+    /// The log entry to write once the receiver has accepted the notification.
     pub notified: Entry,
 }
 
 impl Notification {
-    /// For the log if the receiver has certainly not accepted it: as it was before.
+    /// Returns the log entry to write if the receiver has certainly not accepted the notification. It restores the
+    /// content of `last` under a newer version.
     pub fn withdrawn(&self, last: Option<&Entry>) -> Entry {
         Entry { version: self.notified.version, ..last.cloned().unwrap_or_default() }
     }
@@ -82,7 +86,7 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
     let is_news = |alert: &&Arc<Alert>| notified.get(&alert.labels).is_none_or(|notified| notified.renotify);
     let changes: Vec<_> = now.firing.iter().copied().filter(is_news).collect();
 
-    // An incident stays open for an alert that was sent and still fires, though it is mute.
+    // An incident must stay open while an alert that was sent is still firing, even if that alert is muted.
     let keeps_open = integration.keeps_incidents && now.firing.is_empty() && !notified.is_empty();
     let mut resolved = Vec::new();
     if group.is_time_muted || keeps_open {
@@ -100,7 +104,7 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
         (true, false) if notified.is_empty() => Reason::AllResolved,
         (_, false) => Reason::SomeResolved,
         (false, true) if repeats() => Reason::Repeat,
-        // An alert may have ended without a word, or become mute.
+        // Even without a notification the entry may change, because an alert was resolved silently or became muted.
         _ if notified == last.notified => return Decision::Nothing,
         _ => return Decision::Record(entry(version, notified)),
     };
@@ -122,22 +126,23 @@ fn with(
     notified
 }
 
-/// The group as it is.
+/// The current state of the group.
 struct Now<'a> {
     as_of: AsOf,
     rules_known_until: Option<TimestampMs>,
     up_since: TimestampMs,
     is_time_muted: bool,
     all: BTreeMap<&'a LabelSet, &'a GroupAlert>,
-    /// Those that may be sent, by labels.
+    /// The firing alerts that are not muted, sorted by labels.
     firing: Vec<&'a Arc<Alert>>,
 }
 
-/// The alerts that a receiver believes to be firing.
+/// The alerts that a receiver believes to be firing, split into those that still fire and those that have been
+/// resolved.
 #[derive(Default)]
 struct NotifiedBefore {
     goes_on: BTreeMap<LabelSet, NotifiedAlert>,
-    /// As they ended, and as they were sent.
+    /// Each resolved alert, paired with the state in which it was sent.
     ended: Vec<(Arc<Alert>, NotifiedAlert)>,
 }
 
@@ -149,9 +154,12 @@ impl<'a> Now<'a> {
         Self { as_of, rules_known_until, up_since, is_time_muted: group.is_time_muted, all, firing }
     }
 
-    /// Nobody here knows the alert. If it is one of a rule, its group does not have it any more, unless a later evaluation than those that are known
-    /// here said so first. A posted one may just not have come here yet, and fires as long as its source had asked for when it was sent;
-    /// that time begins anew after all nodes were down.
+    /// Returns whether a notified alert that this node does not know can be treated as resolved. This requires a
+    /// quorum.
+    ///
+    /// An alert from a rule is resolved, because its group no longer has it, unless it came from a later evaluation
+    /// than this node has seen. A posted alert may simply not have arrived yet, so it fires for the validity that it
+    /// had when it was sent. That period restarts after all nodes were down.
     fn is_resolved(&self, notified: &Alert) -> bool {
         let is_of_rule = notified.end == End::Open;
         let is_gone = || self.rules_known_until.is_some_and(|until| notified.updated_at.min(self.as_of.now) <= until);
@@ -164,18 +172,21 @@ impl<'a> Now<'a> {
         let mut became = NotifiedBefore::default();
         for (labels, notified) in notified {
             let mut notified = notified.clone();
-            // One that was over before the one in the log began is what this node knew before: another one has received more.
+            // Ignore a local state that ended before the logged alert started. It is stale, and another node has
+            // received newer reports.
             let is_newer =
                 |it: &&&GroupAlert| it.alert.fires(self.as_of) || it.alert.end.at() >= Some(notified.alert.starts_at);
             match self.all.get(labels).filter(is_newer) {
                 Some(it) if !it.alert.fires(self.as_of) => became.ended.push((it.alert.clone(), notified)),
                 Some(it) => {
-                    // One that ended and fires again is sent again, as one is that was muted, as soon as it may be sent.
+                    // An alert that was muted, or that was resolved and fires again, is sent again as soon as that is
+                    // allowed.
                     let is_another = it.alert.starts_at > notified.alert.starts_at;
                     notified.renotify |= self.is_time_muted || it.is_muted || is_another;
                     became.goes_on.insert(labels.clone(), notified);
                 }
-                // Nobody has it any more, which only the side of a split that has most members can say.
+                // The alert is gone from the cluster. In a network partition, only the side with a quorum may conclude
+                // that.
                 None if self.is_resolved(&notified.alert) => {
                     let ended = Alert { end: End::Resolved(self.as_of.now), ..Alert::clone(&notified.alert) };
                     became.ended.push((Arc::new(ended), notified));

@@ -1,8 +1,8 @@
-//! The lease by which one node at a time notifies an integration of a group of alerts.
+//! The state machine of the lease that lets one node at a time notify an integration about an alert group.
 //!
-//! A node notes its claim first and asks then: so of two at once, one sees the other. There is one attempt at a time in the whole
-//! cluster, and what is sent is decided anew before each. Times here are those of a monotonic clock: a clock that is set makes nobody
-//! silent.
+//! A node records its own claim before it asks its peers, so of two concurrent claimants at least one sees the other's
+//! claim. Among nodes that can reach each other there is one attempt at a time, and the content is decided again before
+//! each attempt. All times are from a monotonic clock, so adjusting the wall clock cannot expire a lease.
 
 mod messages;
 #[cfg(test)]
@@ -15,13 +15,14 @@ use super::claim::{Claim, LeaseMessage, order};
 use super::notification_log::LogKey;
 use super::{FlushNumber, NodeId};
 
-/// A node begins so much later than the one before it in the order, unless it has received a claim or a result.
+/// The delay between the claims of consecutive nodes in the order. A node that receives a claim or a result in the
+/// meantime does not claim.
 const STAGGER: Duration = Duration::from_secs(2);
-/// How often whoever has the lease says so.
+/// How often the holder renews the lease.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest attempt, where the integration has no shorter timeout.
+/// The timeout of one attempt, unless the integration has a shorter one.
 pub const ATTEMPT_MAX: Duration = Duration::from_secs(30);
-/// Silence that ends a claim.
+/// A claim expires if it is not renewed for this long.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The lease for one log key.
@@ -30,37 +31,38 @@ pub struct Lease {
     key: LogKey,
     me: NodeId,
     state: State,
-    /// The newest flush, here or at another node.
+    /// The newest flush that this node knows of, whether it happened here or on a peer.
     flush: FlushNumber,
-    /// Something was owed then, and was not sent since.
+    /// Whether a notification was due at that flush and has not been sent since.
     is_due: bool,
 }
 
-/// What a lease depends on besides its events.
+/// The inputs to a lease other than its events.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseContext<'a> {
-    /// Monotonic.
+    /// The time on the monotonic clock.
     pub now: Duration,
     /// Other nodes that are alive.
     pub alive_peers: &'a BTreeSet<NodeId>,
     pub config_version: u64,
-    /// Not before this node has all alerts and the log of another one, at its start and whenever it reaches a majority again: it would take
-    /// what it has missed for what nobody has. Nor once it is to end. Without leases it gives away what waits, begins nothing, and finishes
-    /// what it sends.
+    /// Whether this node may acquire leases. After it starts or regains a quorum, this is false until it has all alerts
+    /// and a peer's notification log, because it would otherwise treat what it missed as nonexistent. It is also false
+    /// during shutdown. While it is false, the node transfers waiting leases, begins no attempts, and completes the
+    /// attempts in flight.
     pub acquires_leases: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A flush is due. Owed is what [`super::decide`] says but `Nothing`.
+    /// The group is flushed. `is_due` is true if [`super::decide`] returned anything other than `Nothing`.
     Flush { number: FlushNumber, is_due: bool },
-    /// The entry that came with the message is in the log already.
+    /// A message from a peer. The log entry that came with it has already been merged.
     Message { from: NodeId, message: LeaseMessage },
-    /// What became of [`Command::Attempt`].
+    /// The outcome of a [`Command::Attempt`].
     Attempted(Outcome),
-    /// The log is on disk, or that failed: other nodes have the entry too.
+    /// The log was written to disk. This is also reported if the write failed, because other nodes have the entry too.
     Saved,
-    /// Time went by, or the context changed.
+    /// Time has passed, or the context has changed.
     Tick,
 }
 
@@ -68,11 +70,12 @@ pub enum Event {
 pub enum Outcome {
     /// The decision before the attempt was `Nothing`.
     NotDue,
-    /// The receiver has accepted it, or nothing had to be sent: the new entry is in this node's log.
+    /// The receiver accepted the notification, or only the log had to change. The new entry is in this node's log.
     Notified,
-    /// It failed for now, or its outcome is unknown; the log says which. The wait is that of [`super::backoff`].
+    /// The attempt failed temporarily or its outcome is unknown, and the log entry records which. The duration is the
+    /// wait from [`super::backoff`].
     Later(Duration),
-    /// Another attempt would be refused too.
+    /// The receiver rejected the notification, and would reject a retry too.
     Rejected,
 }
 
@@ -82,7 +85,7 @@ pub enum Command {
         to: NodeId,
         message: LeaseMessage,
     },
-    /// Decide anew, and send what is owed, for no longer than [`ATTEMPT_MAX`].
+    /// Repeat the decision and send what is due, taking no longer than [`ATTEMPT_MAX`].
     Attempt(Claim),
     /// Write the log to disk.
     Save,
@@ -90,33 +93,33 @@ pub enum Command {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Waits for the answers of some nodes.
+    /// Waiting for peers to grant the claim.
     Requesting,
-    /// Decides and sends.
+    /// Deciding on the notification and sending it.
     Notifying,
-    /// Waits until the entry is on disk and at another node.
+    /// Waiting until the new entry is on disk and another node has it.
     Saving { is_on_disk: bool, is_elsewhere: bool },
-    /// Waits with the next attempt.
+    /// Waiting for the backoff before the next attempt.
     BackingOff { until: Duration },
 }
 
 #[derive(Debug)]
 enum State {
     Idle,
-    /// For its place in the order.
+    /// A notification is due, and this node waits for its turn in the order to claim the lease.
     Waiting {
         since: Duration,
         attempt: u32,
         without: Option<NodeId>,
     },
-    /// It has the lease, or claims it.
+    /// This node holds or is claiming the lease.
     Held {
         claim: Claim,
         step: Step,
         unanswered: BTreeSet<NodeId>,
         renewed_at: Duration,
     },
-    /// Another node has it.
+    /// Another node holds or is claiming the lease.
     HeldByPeer {
         claim: Claim,
         is_sending: bool,
@@ -130,12 +133,12 @@ impl Lease {
         Self { key, me, state: State::Idle, flush: 0, is_due: false }
     }
 
-    /// Whether nothing is under way: no time matters until the next flush or message.
+    /// Returns whether nothing is in progress. An idle lease needs no ticks until the next flush or message.
     pub fn is_idle(&self) -> bool {
         matches!(self.state, State::Idle)
     }
 
-    /// When the next [`Event::Tick`] is needed at the latest.
+    /// Returns the time by which the next [`Event::Tick`] is needed.
     pub fn wake_at(&self, ctx: LeaseContext<'_>) -> Option<Duration> {
         match &self.state {
             State::Idle => None,
@@ -148,7 +151,7 @@ impl Lease {
         }
     }
 
-    /// The commands are to be carried out in their order.
+    /// Handles an event and returns commands, which must be executed in order.
     pub fn handle(&mut self, event: Event, ctx: LeaseContext<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
         match event {
@@ -175,12 +178,12 @@ impl Lease {
         match self.state {
             State::Idle => self.wait_if_due(ctx.now, 1, None),
             State::Waiting { .. } if !self.is_due => self.state = State::Idle,
-            // An attempt under way goes on; the next one decides anew.
+            // An attempt in flight continues. The next attempt makes a new decision.
             _ => {}
         }
     }
 
-    /// Follows from time and from which peers are alive.
+    /// Makes the state transitions that depend on the time and on which peers are alive.
     fn advance(&mut self, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         match &mut self.state {
             State::Idle => {}
@@ -224,7 +227,7 @@ impl Lease {
         }
     }
 
-    /// Notes the own claim, and asks.
+    /// Records this node's claim, then asks the peers to grant it.
     fn claim(&mut self, attempt: u32, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let claim = Claim { node: self.me, flush: self.flush, attempt, config_version: ctx.config_version };
         let unanswered = ctx.alive_peers.clone();
@@ -235,7 +238,7 @@ impl Lease {
         }
     }
 
-    /// Says to everybody where the lease is, and repeats what was not answered.
+    /// Sends a renewal to every peer, or repeats the request or result if that is still unacknowledged.
     fn renew(&self, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let State::Held { claim, step, unanswered, .. } = &self.state else { return };
         let claim = *claim;
@@ -275,10 +278,10 @@ impl Lease {
         }
     }
 
-    /// Gives the lease to the next node in the order, which may have the way to the receiver that this one lacks.
+    /// Transfers the lease to the next node in the order, which may be able to reach a receiver that this node cannot.
     fn transfer(&mut self, wait: Duration, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let State::Held { claim, renewed_at, .. } = &self.state else { return };
-        // A later attempt beats what others know of this one.
+        // The higher attempt number makes the new claim win over the one that peers know.
         let (claim, renewed_at) = (Claim { attempt: claim.attempt + 1, ..*claim }, *renewed_at);
         let until = ctx.now + wait;
         let order = order(&self.key, ctx.alive_peers.iter().copied().chain([self.me]));
@@ -295,7 +298,8 @@ impl Lease {
         self.state = State::HeldByPeer { claim, is_sending: false, last_contact: ctx.now, not_before: until };
     }
 
-    /// This node takes no leases now: what waits goes to another, what is sent is finished.
+    /// Gives up the lease because this node may not acquire leases. A lease that is waiting is transferred, and an
+    /// attempt in flight is completed.
     fn release(&mut self, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         self.is_due = false;
         match &self.state {
@@ -309,7 +313,8 @@ impl Lease {
         self.state = State::Idle;
     }
 
-    /// What was owed up to a flush is sent or given up. What a later one owes is not.
+    /// Marks the notification of `flush` as sent or abandoned. A notification that is due from a later flush remains
+    /// due.
     fn finish_flush(&mut self, flush: FlushNumber, now: Duration) {
         self.is_due &= self.flush > flush;
         self.wait_if_due(now, 1, None);
@@ -319,7 +324,8 @@ impl Lease {
         self.state = if self.is_due { State::Waiting { since, attempt, without } } else { State::Idle };
     }
 
-    /// By its place among the nodes that are alive now: nobody waits for one that is gone.
+    /// Returns when this node may claim the lease, based on its rank among the live nodes other than `without`. Nodes
+    /// that are down cause no delay.
     fn starts_at(&self, since: Duration, without: Option<NodeId>, ctx: LeaseContext<'_>) -> Duration {
         let others = ctx.alive_peers.iter().copied().filter(|node| Some(*node) != without);
         let order = order(&self.key, others.chain([self.me]));

@@ -1,7 +1,8 @@
-//! The notification log: what was sent to each receiver last.
+//! The notification log, which records the last notification that each integration was sent about each alert group.
 //!
-//! Of two entries the one counts that was written with the other at hand; clocks decide nothing. Each node numbers the changes of its own log; another one that has read up
-//! to a number fetches what came after it.
+//! Entries are merged with version vectors: an entry wins if it includes all changes of the other, regardless of
+//! clocks. Each node also gives the changes to its own log sequence numbers, so that a peer can fetch those after the
+//! last number it has read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,53 +13,56 @@ use serde::{Deserialize, Serialize};
 use super::{FlushNumber, NodeId};
 use crate::alerts::Alert;
 
-/// Names a route, a group's labels, a receiver and one of its integrations.
+/// Identifies a log entry by route, group labels, receiver and integration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogKey(pub Arc<str>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     pub version: Version,
-    /// How far each node's changes are in it.
+    /// A version vector that holds, for each node, the latest of its changes that this entry includes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub writes: BTreeMap<NodeId, u64>,
-    /// The last flush that sent something: repeats are counted from here.
+    /// The last flush that sent a notification. The repeat interval is counted from it.
     pub sent_flush: FlushNumber,
     /// The alerts that the receiver believes to be firing.
     #[serde(rename = "told", with = "notified")]
     pub notified: BTreeMap<LabelSet, NotifiedAlert>,
-    /// What the integration has to know next time, such as the message that it updates.
+    /// State that the integration needs for its next notification, such as the id of the message to update.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub receiver_data: BTreeMap<String, String>,
-    /// What an Alertmanager sent that was there before.
+    /// Alerts that a previous Alertmanager sent, imported from its notification log.
     #[serde(rename = "inherited", default, skip_serializing_if = "Option::is_none")]
     pub imported: Option<ImportedAlerts>,
-    /// For people and for expiry.
+    /// When the entry was written. This is for display and expiry, and does not order entries in a merge.
     pub written_at: TimestampMs,
 }
 
-/// Alerts that a receiver believes to be firing and of which only hashes are known. Each goes to those that were sent once it comes in.
+/// Imported alerts that a receiver believes to be firing, known only by their hashes. Each is moved to the entry's
+/// notified alerts when it arrives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedAlerts {
-    /// [`crate::import::nflog::alert_hash`] of each.
+    /// The [`crate::import::nflog::alert_hash`] of each alert.
     pub alerts: BTreeSet<u64>,
     /// When the receiver was notified.
     #[serde(rename = "told_at")]
     pub notified_at: TimestampMs,
-    /// One that comes in later and began after it was sent is another.
+    /// Until this time, any alert with a matching hash counts as notified. Afterwards, an alert that started after
+    /// `notified_at` counts as new.
     pub any_until: TimestampMs,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifiedAlert {
-    /// As it was sent.
+    /// The alert as it was sent.
     pub alert: Arc<Alert>,
-    /// If it still fires when it may be sent, it is sent again: it was muted since, or nobody knows whether the receiver has got it.
+    /// Whether the alert must be sent again if it still fires when sending is allowed. This is set if the alert has
+    /// since been muted or has restarted, or if it is unknown whether the receiver got it.
     #[serde(rename = "tell_again")]
     pub renotify: bool,
 }
 
-/// The flush that wrote an entry, and the place among those that it wrote.
+/// The flush that wrote an entry, and the entry's position among the writes of that flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {
     pub flush: FlushNumber,
@@ -66,20 +70,21 @@ pub struct Version {
 }
 
 impl Version {
-    /// Of an entry that a flush writes, knowing the one with this version.
+    /// Returns the version of the entry that `flush` writes on top of an entry with this version.
     pub fn next(self, flush: FlushNumber) -> Self {
         if flush > self.flush { Self { flush, step: 0 } } else { Self { step: self.step + 1, ..self } }
     }
 }
 
 impl Entry {
-    /// A node changes it. Its clock only keeps the numbers of a node that has lost its disk apart from those before.
+    /// Records a change by `node` in the version vector. The counter is at least the current time, only so that a node
+    /// which has lost its disk does not reuse earlier values.
     pub fn written_by(&mut self, node: NodeId, now: TimestampMs) {
         let number = self.writes.entry(node).or_default();
         *number = (*number + 1).max(now as u64);
     }
 
-    /// The same with the texts of alerts that are known, so that memory has them once.
+    /// Returns a copy that shares its strings with the alerts that `known` returns, to save memory.
     pub fn sharing<'a>(&self, known: impl Fn(&LabelSet) -> Option<&'a Arc<Alert>>) -> Self {
         let shared = |(labels, notified): (&LabelSet, &NotifiedAlert)| {
             let Some(known) = known(labels) else { return (labels.clone(), notified.clone()) };
@@ -96,13 +101,14 @@ impl Entry {
         }
     }
 
-    /// Whether it was written with all changes of the other one at hand.
+    /// Returns whether this entry includes all changes of `other`.
     pub fn follows(&self, other: &Self) -> bool {
         other.writes.iter().all(|(node, number)| self.writes.get(node).is_some_and(|known| known >= number))
     }
 
-    /// The later of two entries. Where neither follows the other, two nodes did not reach each other: whatever one of them sent
-    /// counts, for one end too many is better than none.
+    /// Returns the entry that includes the other. If neither does, they were written by nodes that could not reach each
+    /// other, and the result holds the alerts that either has sent. A duplicate resolved notification is better than a
+    /// missing one.
     pub fn merge(&self, other: &Self) -> Self {
         match (self.follows(other), other.follows(self)) {
             (true, false) => return self.clone(),
@@ -133,7 +139,8 @@ impl Entry {
 impl ImportedAlerts {
     fn merge(one: Option<&Self>, other: Option<&Self>) -> Option<Self> {
         match (one, other) {
-            // One that came in on either node is among those that were sent.
+            // Keep the intersection: an alert that has arrived on either node has already been moved to the notified
+            // alerts.
             (Some(one), Some(other)) if one.notified_at == other.notified_at => Some(Self {
                 alerts: one.alerts.intersection(&other.alerts).copied().collect(),
                 notified_at: one.notified_at,
@@ -144,18 +151,18 @@ impl ImportedAlerts {
     }
 }
 
-/// A node's log.
+/// One node's copy of the notification log.
 #[derive(Debug, Default)]
 pub struct Log {
     entries: BTreeMap<LogKey, (u64, Arc<Entry>)>,
     by_number: BTreeMap<u64, LogKey>,
     newest: u64,
-    /// Where alerts are expected that only hashes are known of. Mostly there are none.
+    /// An index from the hashes of imported alerts that have not arrived yet to their entries. It is usually empty.
     imported: BTreeSet<(u64, LogKey)>,
 }
 
 impl Log {
-    /// Takes an entry of this node or of another. False if it says nothing new.
+    /// Merges an entry from this node or a peer into the log. Returns false if that changed nothing.
     pub fn put(&mut self, key: &LogKey, entry: &Entry) -> bool {
         let known = self.entries.get(key);
         let merged = known.map_or_else(|| entry.clone(), |(_, known)| known.merge(entry));
@@ -180,28 +187,28 @@ impl Log {
         self.entries.get(key).map(|(_, entry)| entry)
     }
 
-    /// The number of the newest change, which other nodes are sent.
+    /// Returns the sequence number of the newest change, which is announced to peers.
     pub fn newest(&self) -> u64 {
         self.newest
     }
 
-    /// What changed after a number, oldest first.
+    /// Returns the entries that changed after `number`, oldest change first.
     pub fn since(&self, number: u64) -> impl Iterator<Item = (&LogKey, &Arc<Entry>)> {
         self.numbered(number).map(|(_, key, entry)| (key, entry))
     }
 
-    /// The same, each with its number.
+    /// Returns the entries that changed after `after` with their sequence numbers, oldest change first.
     pub fn numbered(&self, after: u64) -> impl Iterator<Item = (u64, &LogKey, &Arc<Entry>)> {
         let later = self.by_number.range(after.saturating_add(1)..);
         later.filter_map(|(number, key)| Some((*number, key, self.get(key)?)))
     }
 
-    /// Whether alerts have to be looked for by [`Self::take_imported`].
+    /// Returns whether incoming alerts need to be looked up with [`Self::take_imported`].
     pub fn has_imported(&self) -> bool {
         !self.imported.is_empty()
     }
 
-    /// The entries that may name an alert by its hash. They are asked once.
+    /// Returns the keys of the entries that may contain `hash` as an imported alert, and removes them from the index.
     pub fn take_imported(&mut self, hash: u64) -> Vec<LogKey> {
         let of_hash = (hash, LogKey("".into()))..;
         let keys: Vec<_> = self.imported.range(of_hash).take_while(|(other, _)| *other == hash).cloned().collect();
@@ -209,7 +216,8 @@ impl Log {
         keys.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Forgets entries that are older than the retention and by which nothing fires, or whose receivers can be notified of nothing any more.
+    /// Removes entries that are older than the retention, unless they list firing alerts and their receiver is still
+    /// configured.
     pub fn forget_outdated(&mut self, now: TimestampMs, retention_ms: i64, is_configured: impl Fn(&LogKey) -> bool) {
         let is_owed = |key: &LogKey, entry: &Entry| !entry.notified.is_empty() && is_configured(key);
         let is_young = |entry: &Entry| now.saturating_sub(entry.written_at) <= retention_ms;
@@ -219,7 +227,7 @@ impl Log {
     }
 }
 
-/// As a list: their labels say which is which.
+/// Serializes the notified alerts as a list. The map's keys are restored from the alerts' labels.
 mod notified {
     use std::collections::BTreeMap;
 

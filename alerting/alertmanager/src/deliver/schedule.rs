@@ -1,12 +1,13 @@
-//! When a group's flushes are: the first one `group_wait` after its first alert, each further one `group_interval` later. All nodes come to
-//! the same times, through reloads and restarts: schedules travel between them with alerts and log.
+//! The flush schedule of an alert group. The first flush is `group_wait` after the first alert, and further flushes
+//! follow every `group_interval`. Nodes exchange schedules along with log entries, so they agree on the times across
+//! reloads and restarts.
 
 use pharos_model::TimestampMs;
 use serde::{Deserialize, Serialize};
 
 use super::FlushNumber;
 
-/// Of the group's route. Changes of it hold from the last flush on.
+/// The timing settings of the group's route. Changed settings apply from the last flush on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     pub group_wait_ms: i64,
@@ -14,7 +15,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// After how many flushes alerts are sent again: a repeat comes with a flush, the first one that is not too early.
+    /// Returns the number of flushes after which alerts are repeated. A repeat is sent with the first flush at which
+    /// the repeat interval has elapsed.
     pub fn repeat_flushes(self, repeat_interval_ms: i64) -> u64 {
         let interval = self.group_interval_ms.max(1);
         (repeat_interval_ms.max(1) as u64).div_ceil(interval as u64)
@@ -25,25 +27,28 @@ impl Timing {
 pub struct Schedule {
     /// The number of the next flush.
     pub next: FlushNumber,
-    /// When the last flush was, or else when the group's first alert reached its first node.
+    /// The time of the last flush or, before the first flush, the time at which the group's first alert first reached
+    /// any node.
     pub since: TimestampMs,
-    /// There was no flush since the group was empty.
+    /// Whether the group has not been flushed since it was last empty.
     pub is_opening: bool,
 }
 
-/// The alert by which a group begins.
+/// The alert that opens a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FirstAlert {
     pub starts_at: TimestampMs,
     pub reached_at: TimestampMs,
-    /// The node has the alerts of all rule groups and those of another node. Before that, what would mute this one may be missing.
+    /// Whether the node has the alerts of all rule groups and those of a peer. Until then, an alert that would inhibit
+    /// this one may be missing.
     pub has_all_alerts: bool,
 }
 
 impl Schedule {
-    /// For a group that was empty. `next` goes on where its numbers ended.
+    /// Creates the schedule of a group that was empty. `next` continues the group's earlier flush numbers.
     pub fn open(first: FirstAlert, next: FlushNumber, timing: Timing) -> Self {
-        // It has waited elsewhere already, before the nodes were there or its route was.
+        // An alert that is already older than `group_wait` is flushed immediately. It started before the nodes or its
+        // route existed.
         let has_waited =
             first.has_all_alerts && first.starts_at.saturating_add(timing.group_wait_ms) <= first.reached_at;
         let since = if has_waited { first.reached_at - timing.group_wait_ms } else { first.reached_at };
@@ -54,9 +59,10 @@ impl Schedule {
         self.since.saturating_add(if self.is_opening { timing.group_wait_ms } else { timing.group_interval_ms })
     }
 
-    /// The flush that is due, if one is. Of those that were missed only the last is made up for.
+    /// Returns the flush that is due, if any, and advances the schedule. If several flushes were missed, only the last
+    /// is returned.
     pub fn due(&mut self, timing: Timing, now: TimestampMs) -> Option<FlushNumber> {
-        // The clock was set back: nothing waits until it is where it was.
+        // If the clock was set back, do not wait for it to reach its former time.
         self.since = self.since.min(now);
         let (first, interval) = (self.next_at(timing), timing.group_interval_ms.max(1));
         if now < first {
@@ -68,7 +74,7 @@ impl Schedule {
         Some(due)
     }
 
-    /// Takes what another node knows: it is further, or received the first alert earlier.
+    /// Adopts another node's schedule if it has a higher flush number, or the same number and an earlier time.
     pub fn merge(&mut self, other: Self) {
         if other.next > self.next || (other.next == self.next && other.since < self.since) {
             *self = other;
@@ -86,7 +92,7 @@ mod tests {
         FirstAlert { starts_at, reached_at, has_all_alerts: true }
     }
 
-    /// All flushes up to a time, each `NUMBER@TIME`, by a node that looks every 10.
+    /// Polls the schedule in steps of 10 and formats each flush as `NUMBER@TIME`.
     fn flushes(schedule: &mut Schedule, timing: Timing, times: std::ops::Range<i64>) -> String {
         let due = |now| schedule.due(timing, now).map(|number| format!("{number}@{now}"));
         times.step_by(10).filter_map(due).collect::<Vec<_>>().join(" ")

@@ -1,4 +1,4 @@
-//! A configuration, with what follows from it for each alert.
+//! The configuration in effect, with the routing tree and the index of integrations that are derived from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,24 +7,24 @@ use crate::config::Config;
 use crate::deliver::decide::Integration;
 use crate::route::Tree;
 
-/// Kinds of receivers that open an incident for a group of alerts, and close it.
+/// The kinds of integration that open an incident for an alert group and later close it.
 const KEEP_INCIDENTS: [&str; 5] = ["pagerduty", "opsgenie", "victorops", "jira", "incidentio"];
 
 #[derive(Debug)]
 pub struct ActiveConfig {
     pub config: Config,
     pub routes: Tree,
-    /// Of two nodes the one with the higher version is right.
+    /// The version of the configuration. If the lease claims of two nodes compete, the higher version wins.
     pub version: u64,
     integrations: BTreeMap<String, Vec<IntegrationRef>>,
 }
 
-/// An integration of a receiver, by its kind and its place among those of that kind.
+/// Identifies an integration of a receiver by its kind and its index among the integrations of that kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IntegrationRef {
     pub kind: &'static str,
     pub index: usize,
-    /// Among all of the receiver.
+    /// The position among all integrations of the receiver.
     pub position: usize,
     pub integration: Integration,
 }
@@ -48,7 +48,7 @@ impl ActiveConfig {
         Arc::new(Self { config, routes, version, integrations })
     }
 
-    /// In the order in which they are notified; none for a receiver that is not configured.
+    /// Returns a receiver's integrations in notification order. The list is empty if the receiver is not configured.
     pub fn integrations(&self, receiver: &str) -> &[IntegrationRef] {
         self.integrations.get(receiver).map_or(&[], Vec::as_slice)
     }

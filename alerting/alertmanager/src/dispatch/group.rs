@@ -1,4 +1,4 @@
-//! Groups of alerts: which alerts they have, when their flushes are, and what is owed then.
+//! Aggregation groups: which alerts belong to each, when each is flushed, and which notifications are due at a flush.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,18 +20,20 @@ use crate::route::Node;
 #[derive(Debug)]
 pub(super) struct AggregationGroup {
     pub route_options: RouteOptions,
-    /// The route of the configuration in force that has led here, by its place. Others may know of the group before its alerts are here.
+    /// The position of the route in the current configuration that leads to this group. It is `None` until an alert is
+    /// routed here, for example if the group is only known from peers.
     routed_by: Option<usize>,
-    /// Where its alerts go, itself among these groups: mostly they all go the same ways.
+    /// The list of groups, including this one, to which this group's alerts are routed. It is usually the same for all
+    /// of them, so they share this allocation.
     group_ids: Arc<[GroupId]>,
-    /// Those of which somebody may be notified, or was.
+    /// The alerts that may need a notification or have been notified.
     pub alerts: BTreeSet<LabelSet>,
-    /// Missing while it is empty.
+    /// The flush schedule, or `None` while the group is empty.
     pub schedule: Option<Schedule>,
     pub pipelines: Vec<LogKey>,
 }
 
-/// What a route says to its groups.
+/// The settings that a group takes from its route.
 #[derive(Clone, Debug)]
 pub(super) struct RouteOptions {
     pub timing: Timing,
@@ -56,7 +58,7 @@ impl RouteOptions {
 }
 
 impl AggregationGroup {
-    /// Another configuration may lead other alerts here, or none.
+    /// Clears the group's route and alerts, because a new configuration may route different alerts here, or none.
     pub(super) fn clear_route(&mut self) {
         self.routed_by = None;
         self.alerts.clear();
@@ -68,7 +70,7 @@ impl AggregationGroup {
 }
 
 impl Dispatcher {
-    /// Finds the groups of an alert, and opens those that were empty.
+    /// Adds a firing alert to its groups, and opens those that were empty.
     pub(super) fn route(&mut self, alert: &Arc<Alert>, ctx: &Context) {
         if !alert.fires(ctx.as_of()) {
             return;
@@ -99,7 +101,8 @@ impl Dispatcher {
         }
     }
 
-    /// A group that had another receiver goes on in its rhythm.
+    /// Returns the schedule of the same group under its former receiver, so that changing the receiver keeps the flush
+    /// times.
     fn schedule_of_former(&self, id: &GroupId) -> Option<Schedule> {
         let first = GroupId { receiver: "".into(), ..id.clone() };
         let beside = self.groups.range(first..).take_while(|(other, _)| other.is_beside(id));
@@ -157,8 +160,8 @@ impl Dispatcher {
         }
     }
 
-    /// An entry of the log says that somebody believes alerts to be firing: their group is there until he was notified of the end, also if no
-    /// route leads to it any more.
+    /// Ensures that a log entry with notified alerts has a scheduled group. The group exists until the receiver has
+    /// been notified of their resolution, even if no route leads to it any more.
     pub(super) fn track_notified(&mut self, key: &LogKey, entry: &Entry, ctx: &Context) {
         let Some(parts) = LogKeyParts::of(key).filter(|_| !entry.notified.is_empty()) else { return };
         self.ensure_group(&parts).alerts.extend(entry.notified.keys().cloned());
@@ -169,7 +172,8 @@ impl Dispatcher {
         }
     }
 
-    /// A group of which others know more. Its route says the rest with its first alert.
+    /// Returns the group for a log key, creating it if it is not known yet. A new group uses the root route's settings
+    /// until its first alert is routed.
     pub(super) fn ensure_group(&mut self, parts: &LogKeyParts) -> &mut AggregationGroup {
         let active_config = self.active_config.clone();
         self.group(&parts.group, active_config.routes.root());
@@ -182,7 +186,7 @@ impl Dispatcher {
         entries.map(|entry| entry.version.flush + 1).max().unwrap_or(1)
     }
 
-    /// Takes what another node knows of a group's flushes, or what this one knew before it ended.
+    /// Merges a schedule from a peer or from this node's disk into the group's schedule.
     pub(super) fn merge_schedule(&mut self, id: &GroupId, other: Option<Schedule>) {
         let (Some(group), Some(other)) = (self.groups.get(id), other) else { return };
         let merged = match group.schedule {
@@ -190,7 +194,7 @@ impl Dispatcher {
                 known.merge(other);
                 known
             }
-            // The group is empty here, and will open anew.
+            // The group is empty on this node, and its next alert will open it again.
             None if self.settling.has_log => return,
             None => other,
         };
@@ -204,12 +208,12 @@ impl Dispatcher {
         group.next_at().into_iter().for_each(|at| _ = self.flushes.insert((at, id.clone())));
     }
 
-    /// Looks anew when flushes are due.
+    /// Rebuilds the index of flush times from the groups' schedules.
     pub(super) fn schedule_all(&mut self) {
         self.flushes = self.groups.iter().filter_map(|(id, group)| Some((group.next_at()?, id.clone()))).collect();
     }
 
-    /// The time of a group's flush has come.
+    /// Flushes a group whose flush time has been reached.
     pub(super) fn flush(&mut self, id: &GroupId, ctx: &Context, commands: &mut Vec<Command>) {
         self.forget_unnotified(id, ctx.as_of());
         let Some(group) = self.groups.get(id) else { return };
@@ -220,7 +224,7 @@ impl Dispatcher {
         let is_notified = |key: &LogKey| self.log.get(key).is_some_and(|entry| !entry.notified.is_empty());
         let is_empty = group.alerts.is_empty() && !keys.iter().any(is_notified);
         let due = schedule.due(timing, ctx.now);
-        // One that is empty opens anew with its next alert.
+        // An empty group loses its schedule. Its next alert opens it again.
         self.set_schedule(id, Some(schedule).filter(|_| !is_empty));
         let Some(number) = due else { return };
         for key in &keys {
@@ -234,7 +238,7 @@ impl Dispatcher {
         }
     }
 
-    /// Alerts that are over leave the group once nobody has to be notified of it.
+    /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.
     pub(super) fn forget_unnotified(&mut self, id: &GroupId, as_of: AsOf) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let (log, alerts, routed, unsaved) = (&self.log, &self.alerts, &self.routed, &mut self.unsaved);
@@ -250,7 +254,7 @@ impl Dispatcher {
         });
     }
 
-    /// What an integration is owed now.
+    /// Decides what the integration for `key` must be sent at this moment.
     pub(super) fn decide(&self, key: &LogKey, number: FlushNumber, as_of: AsOf) -> Decision {
         let Some(pipeline) = self.pipelines.get(key) else { return Decision::Nothing };
         let (id, integration) = (&pipeline.group, pipeline.integration_ref.integration);
@@ -269,25 +273,26 @@ impl Dispatcher {
         decide(Group { alerts: &alerts, is_time_muted }, integration, notified, flush)
     }
 
-    /// The time intervals that keep a group quiet.
+    /// Returns the names of the time intervals that mute a group.
     pub(super) fn muted_by_intervals<'a>(&self, group: &'a AggregationGroup, as_of: AsOf) -> Vec<&'a str> {
         let RouteOptions { mute, active, .. } = &group.route_options;
         interval::muted_by(&self.active_config.config.time_intervals, mute, active, as_of.now)
     }
 
     fn is_muted(&self, id: &GroupId, labels: &LabelSet, as_of: AsOf) -> bool {
-        // The same for a route that it does not take any more, or that has another receiver: this one is notified only of their ends.
+        // An alert that is no longer routed to this group, because its route or the route's receiver changed, counts as
+        // muted. This receiver is then only notified of its resolution.
         !routes_to(&self.routed, labels, id) || self.mutes(labels, as_of)
     }
 
-    /// Whether a silence or another alert keeps people from being notified of an alert.
+    /// Returns whether an alert is silenced or inhibited.
     pub fn mutes(&self, labels: &LabelSet, as_of: AsOf) -> bool {
         self.silences.silenced_by(labels, as_of.now).next().is_some()
             || self.inhibitor.inhibited_by(labels, as_of).is_some()
     }
 }
 
-/// Whether a route leads an alert to a group.
+/// Returns whether an alert is routed to the group `id`.
 fn routes_to(routed: &Routed, labels: &LabelSet, id: &GroupId) -> bool {
     routed.get(labels).is_some_and(|ids| ids.contains(id))
 }

@@ -1,4 +1,5 @@
-//! Takes over the notification log of another Alertmanager, so that receivers are not notified again of what they know, and are of its end.
+//! Import of another Alertmanager's notification log, so that receivers get no duplicates of its notifications and are
+//! still notified when those alerts are resolved.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use crate::import::nflog::{NflogEntry, alert_hash};
 use crate::matcher::{Grammar, parse_matchers};
 use crate::route::Node;
 
-/// For so long after it was taken over, an alert is the one that was sent, whenever it began: its source may have started anew, too, and
-/// names another start since.
+/// For this long after the import, an alert with a matching hash counts as notified regardless of its start time. Its
+/// source may have restarted too, and then reports a later start.
 const ANY_START_MS: TimestampMs = 15 * 60 * 1000;
 
 impl Dispatcher {
-    /// To be called before anything else happens. What is known already changes nothing. Returns how many
-    /// entries were news, and what has no place here, and why.
+    /// Imports entries of another Alertmanager's log. Must be called before any other event. Entries that are already
+    /// known change nothing. Returns the number of new entries, and a reason for each entry that was skipped.
     pub fn import_log(&mut self, notified: Vec<NflogEntry>, ctx: &Context) -> (usize, Vec<String>) {
         let (mut entries, mut left_out) = (0, Vec::new());
         for one in notified.into_iter().filter(|one| one.expires_at > ctx.now) {
@@ -31,7 +32,7 @@ impl Dispatcher {
         (entries, left_out)
     }
 
-    /// False if later news of it are known.
+    /// Imports one entry under `key`. Returns false if the log already has an entry that is at least as recent.
     fn import_entry(&mut self, key: &LogKey, one: &NflogEntry, ctx: &Context) -> bool {
         let known = self.log.get(key).map(|known| Entry::clone(known)).unwrap_or_default();
         if known.written_at >= one.at {
@@ -56,7 +57,8 @@ impl Dispatcher {
         self.log.put(key, &entry)
     }
 
-    /// The log keys of a group that the other Alertmanager knew by its key alone. Routes that look the same had one entry there.
+    /// Returns the log keys for an imported entry, which identifies its group only by the group key. There may be
+    /// several, because the other Alertmanager had one entry for all routes with the same key.
     fn log_keys(&self, one: &NflogEntry) -> Result<Vec<LogKey>, String> {
         let NflogEntry { group_key, receiver, kind, index, .. } = one;
         if self.active_config.integration(receiver, kind, *index).is_none() {
@@ -68,7 +70,8 @@ impl Dispatcher {
             return Err("no route of this configuration has this key".to_owned());
         }
         let of_receiver: Vec<_> = groups.iter().filter(|(node, _)| *node.receiver == **receiver).collect();
-        // Where the route has another receiver now, the former one is owed the end alone.
+        // If the route has a different receiver in this configuration, the former receiver is only notified of the
+        // resolution.
         let groups = if of_receiver.is_empty() { vec![&groups[0]] } else { of_receiver };
         let parts = |group: &GroupId| LogKeyParts {
             group: GroupId { receiver: receiver.as_str().into(), ..group.clone() },
@@ -78,7 +81,7 @@ impl Dispatcher {
         Ok(groups.into_iter().map(|(_, group)| parts(group).key()).collect())
     }
 
-    /// An alert that came in may be one that receivers were notified of before.
+    /// Marks an incoming alert as notified in the imported log entries that contain its hash.
     pub(super) fn match_imported(&mut self, alert: &Arc<Alert>, ctx: &Context) {
         if !self.log.has_imported() {
             return;
@@ -101,7 +104,8 @@ impl Dispatcher {
     }
 }
 
-/// The groups that a key may stand for: routes with the first part of it, and the labels that are the rest.
+/// Collects the groups that `group_key` may refer to. The key consists of a route's key, a colon, and the group's
+/// labels.
 fn find<'a>(node: &'a Node, group_key: &str, found: &mut Vec<(&'a Node, GroupId)>) {
     let labels = group_key.strip_prefix(&*node.key).and_then(|rest| rest.strip_prefix(':'));
     if let Some(labels) = labels.and_then(labels_of) {
@@ -116,7 +120,7 @@ fn find<'a>(node: &'a Node, group_key: &str, found: &mut Vec<(&'a Node, GroupId)
     node.children.iter().for_each(|child| find(child, group_key, found));
 }
 
-/// `{alertname="Down", job="db"}`
+/// Parses group labels such as `{alertname="Down", job="db"}`.
 fn labels_of(text: &str) -> Option<BTreeMap<String, String>> {
     let matchers = parse_matchers(text, Grammar::Utf8).ok()?.value;
     let pair = |matcher: pharos_model::Matcher| (matcher.op == MatchOp::Equal).then_some((matcher.name, matcher.value));

@@ -1,4 +1,4 @@
-//! Alerts that come in: posted ones, and those of the cluster's own rules.
+//! Intake of alerts, both posted by clients and produced by the cluster's own rules.
 
 use std::sync::Arc;
 
@@ -9,22 +9,23 @@ use crate::alerts::merge::{AcceptOptions, InvalidAlert, PostedAlert};
 use crate::alerts::store::{AsOfEvaluation, DigestMatch, LimitReached, RuleGroupAlerts, VersionedAlert};
 use crate::alerts::{Alert, digest};
 
-/// What became of posted alerts.
+/// The result of posting alerts.
 #[derive(Debug, Default)]
 pub struct PostResult {
-    /// To be taken in by other nodes, too.
+    /// The accepted alerts, which the caller must forward to the other nodes.
     pub accepted: Vec<VersionedAlert>,
     pub invalid: Vec<InvalidAlert>,
     pub limited: Vec<LimitReached>,
 }
 
 impl Dispatcher {
-    /// Whether the node knows what the others know of posted alerts. Before that, what a source says to it could pass for older than that.
+    /// Returns whether this node has caught up enough to accept posted alerts. Before that, a new report could get a
+    /// lower version than the state that peers have, and lose against it.
     pub fn accepts_alerts(&self, ctx: &Context) -> bool {
         self.settling.has_log || ctx.members == 1 || self.settling.is_done(ctx, self.options.settle_timeout)
     }
 
-    /// Alerts from outside. The valid ones are taken whatever the others are.
+    /// Applies alerts that a client posted. Valid alerts are accepted even if others in the request are invalid.
     pub fn post(&mut self, alerts: Vec<PostedAlert>, legacy_names: bool, ctx: &Context) -> PostResult {
         let resolve_timeout_ms = self.active_config.config.global.resolve_timeout.as_millis() as i64;
         let accept_options = AcceptOptions { now: ctx.now, resolve_timeout_ms, legacy_names };
@@ -50,19 +51,21 @@ impl Dispatcher {
         Ok(versioned)
     }
 
-    /// What another node knows of a posted alert, or this one's disk.
+    /// Merges the state of a posted alert that comes from a peer or from this node's disk.
     pub(super) fn merge_posted(&mut self, versioned: VersionedAlert, ctx: &Context) {
         let labels = versioned.alert.labels.clone();
         let was_unconfirmed = self.settling.unconfirmed.remove(&labels).is_some();
         match self.alerts.merge_posted(versioned, ctx.as_of()) {
             Some(alert) => self.process(&alert, ctx),
-            // Others have asked for changes before it was certain that this one holds.
+            // The alert was withheld from peers that fetched changes while it was unconfirmed, so it needs a new
+            // sequence number.
             None if was_unconfirmed => self.alerts.republish(&labels),
             None => {}
         }
     }
 
-    /// All alerts of a rule group that this node evaluates, and what it says of them to the others: all that there is, or that it is as it was.
+    /// Applies all alerts of a rule group that this node has evaluated. Returns messages for the peers, which contain
+    /// either all alerts or, if they are unchanged, only their digest.
     pub fn evaluated(
         &mut self,
         group: &Arc<str>,
@@ -84,8 +87,9 @@ impl Dispatcher {
         ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }).collect()
     }
 
-    /// The same between evaluations. A node that was away may have been the group's leader before and not know yet that another one is: until it has
-    /// received how the group is, what it knew does not count.
+    /// Like `evaluated`, for alerts that are repeated between evaluations. A node that was disconnected may not know
+    /// yet that it has lost the group's leadership, so its alerts are ignored until it has received the group's current
+    /// state.
     pub fn repeated(
         &mut self,
         group: &Arc<str>,
@@ -101,7 +105,7 @@ impl Dispatcher {
         }
     }
 
-    /// All alerts of a rule group, from whoever evaluates it.
+    /// Applies all alerts of a rule group, from whichever node evaluates it.
     pub(super) fn apply_rule_alerts(&mut self, group: &Arc<str>, group_alerts: &RuleGroupAlerts, ctx: &Context) {
         self.settling.missing_rule_groups.remove(group);
         if let Some(before) = self.alerts.replace_rule_group(group, group_alerts) {
@@ -111,7 +115,8 @@ impl Dispatcher {
         }
     }
 
-    /// The alerts of a rule group are those that a digest stands for. False if this node does not know them.
+    /// Records that a rule group's alerts at an evaluation are those with `digest`. Returns false if this node does not
+    /// have these alerts.
     pub(super) fn confirm_rule_alerts(
         &mut self,
         group: &Arc<str>,
@@ -126,7 +131,8 @@ impl Dispatcher {
         self.settling.missing_rule_groups.remove(group);
         if confirmed == DigestMatch::Yes {
             self.rule_group_evaluated(group, as_of, ctx);
-            // They are in their groups. What came from elsewhere since may have taken their place as sources, or name them.
+            // The alerts are already routed. Since then, however, other reports may have replaced them as inhibition
+            // sources, or imported log entries may have arrived that refer to them.
             if !self.active_config.config.inhibit_rules.is_empty() || self.log.has_imported() {
                 let alerts = self.alerts.rule_group(group).expect("it was just confirmed").alerts.clone();
                 for alert in alerts.iter() {
@@ -142,7 +148,7 @@ impl Dispatcher {
         self.rule_groups.get_mut(group).into_iter().for_each(|it| it.record_evaluation(as_of.slot, ctx.monotonic));
     }
 
-    /// Alerts that nobody has any more keep no others quiet.
+    /// Removes those of the alerts in `had` that are no longer in the store from the inhibition sources.
     pub(super) fn forget_inhibitors<'a>(&mut self, had: impl IntoIterator<Item = &'a LabelSet>, ctx: &Context) {
         if !self.active_config.config.inhibit_rules.is_empty() {
             let as_of = ctx.as_of();

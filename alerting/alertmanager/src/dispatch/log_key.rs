@@ -1,4 +1,4 @@
-//! Names of aggregation groups and of their log entries, the same on every node and in every release.
+//! Identifiers of aggregation groups and their log entries. They must be the same on every node and in every release.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,20 +9,24 @@ use pharos_model::labels::quote;
 use crate::deliver::notification_log::LogKey;
 use crate::route::{Node, group_labels};
 
-/// Routes with the same key may group by different labels, and come to the same ones for an alert that lacks some. So the receiver is part
-/// of the name: each is notified by its own route. One that both routes have is notified once.
+/// Identifies an aggregation group.
+///
+/// Routes with the same key may group by different labels, and still produce the same group labels for an alert that
+/// lacks some of them. The receiver is therefore part of the id, so that each route notifies its own receiver. A
+/// receiver that both routes share is notified once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupId {
     /// The route's key.
     pub route: Arc<str>,
-    /// The route's place among those with the same key that group by the same labels.
+    /// The route's index among the routes that have the same key and group by the same labels.
     pub duplicates_before: usize,
-    /// What the group's alerts have in common.
+    /// The group labels, which all alerts of the group have in common.
     pub labels: LabelSet,
     pub receiver: Arc<str>,
 }
 
-/// Where a log entry belongs: a group, and an integration of its receiver by its kind and its place among those of that kind.
+/// The components of a log key: a group, and an integration of its receiver, identified by its kind and its index
+/// within that kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogKeyParts {
     pub group: GroupId,
@@ -31,7 +35,7 @@ pub struct LogKeyParts {
 }
 
 impl GroupId {
-    /// The group of an alert that has come to a route.
+    /// Returns the id of the group that `route` assigns to an alert.
     pub fn of(route: &Node, alert: &LabelSet) -> Self {
         Self {
             route: route.key.clone(),
@@ -41,12 +45,12 @@ impl GroupId {
         }
     }
 
-    /// Whether they differ by their receivers alone.
+    /// Returns whether the two ids are equal except for their receivers.
     pub fn is_beside(&self, other: &Self) -> bool {
         (&self.route, self.duplicates_before, &self.labels) == (&other.route, other.duplicates_before, &other.labels)
     }
 
-    /// As receivers see it, and know their incidents by.
+    /// Returns the group key that receivers are sent and by which they identify incidents.
     pub fn group_key(&self) -> String {
         let labels: Vec<_> = self.labels.iter().map(|label| format!("{}={}", label.name, quote(label.value))).collect();
         format!("{}:{{{}}}", self.route, labels.join(", "))
@@ -54,7 +58,7 @@ impl GroupId {
 }
 
 impl LogKeyParts {
-    /// JSON, so that any name can be read back.
+    /// Encodes the key as JSON, so that it can be parsed back whatever characters the names contain.
     pub fn key(&self) -> LogKey {
         let Self { group: GroupId { route, duplicates_before, labels, receiver }, kind, index } = self;
         let labels: BTreeMap<_, _> = labels.iter().map(|label| (label.name, label.value)).collect();
@@ -63,7 +67,7 @@ impl LogKeyParts {
         LogKey(text.into())
     }
 
-    /// `None` for a key that no release has made.
+    /// Parses a log key. Returns `None` if it is malformed.
     pub fn of(key: &LogKey) -> Option<Self> {
         let (route, duplicates_before, labels, receiver, kind, index) = serde_json::from_str(&key.0).ok()?;
         let labels: BTreeMap<String, String> = labels;

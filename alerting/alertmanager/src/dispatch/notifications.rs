@@ -10,21 +10,21 @@ use crate::alerts::Annotations;
 use crate::deliver::notification_log::LogKey;
 use crate::rfc3339::shown;
 
-/// A group of alerts.
+/// The notification status of one alert group.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupNotifications {
-    /// As receivers see it.
+    /// The group key that receivers are sent.
     pub key: String,
     pub labels: BTreeMap<String, String>,
-    /// When it is looked next whether somebody is to be notified.
+    /// The time of the next flush.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_flush: Option<String>,
-    /// Time intervals that keep the group quiet.
+    /// The time intervals that currently mute the group.
     #[serde(rename = "quietBy")]
     pub muted_by_intervals: Vec<String>,
     pub receivers: Vec<ReceiverNotifications>,
-    /// Alerts that fire and of which nobody is notified, with the reason.
+    /// The firing alerts that are silenced or inhibited, each with the reason.
     pub muted: Vec<MutedAlert>,
 }
 
@@ -32,9 +32,9 @@ pub struct GroupNotifications {
 #[serde(rename_all = "camelCase")]
 pub struct ReceiverNotifications {
     pub receiver: String,
-    /// Kind and number, as logs have it.
+    /// The integration's kind and index, as they appear in the process log.
     pub integration: String,
-    /// `idle`, `waiting` for its lease or for another attempt, or `sending`; as this node sees it.
+    /// The state on this node: `idle`, `waiting` (for the lease or the next attempt), or `sending`.
     pub state: &'static str,
     /// When the notification log last changed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,9 +60,9 @@ pub struct ShownAlert {
 #[serde(rename_all = "camelCase")]
 pub struct MutedAlert {
     pub labels: BTreeMap<String, String>,
-    /// Ids of silences.
+    /// Ids of the silences that match the alert.
     pub silenced_by: Vec<String>,
-    /// An alert that fires.
+    /// The labels of a firing alert that inhibits this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inhibited_by: Option<BTreeMap<String, String>>,
 }

@@ -1,4 +1,5 @@
-//! Messages between the nodes' Alertmanagers. `docs/format/notification-log.md` has them as JSON.
+//! Messages between the Alertmanagers of a cluster, and their handling. `docs/format/notification-log.md` describes the
+//! JSON encoding.
 
 use std::sync::Arc;
 
@@ -14,13 +15,14 @@ use crate::deliver::lease::Event;
 use crate::deliver::notification_log::{Entry, LogKey};
 use crate::deliver::schedule::Schedule;
 
-/// Most alerts of a message, but for an entry that has more.
+/// The number of alerts at which a `Changes` message is cut off. A log entry is never split, so a message can exceed
+/// it.
 const ALERTS_MAX: usize = 1000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerMessage {
-    /// About a lease, with the sender's log entry and schedule.
+    /// A message of the lease protocol, with the sender's log entry and schedule.
     #[serde(rename = "turn")]
     Lease {
         key: LogKey,
@@ -30,18 +32,18 @@ pub enum PeerMessage {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         schedule: Option<Schedule>,
     },
-    /// The sender begins to send this notification.
+    /// The sender is starting to send this notification.
     Begun { key: LogKey, entry: Arc<Entry> },
-    /// How far the sender's log and posted alerts are.
+    /// Announces the sequence numbers of the sender's newest changes to its log and its posted alerts.
     Newest(Read),
-    /// Asks for what comes after that.
+    /// Requests the changes after these sequence numbers.
     Fetch(Read),
-    /// What the sender has up to there.
+    /// The response to `Fetch`.
     #[serde(rename = "news")]
     Changes(Changes),
-    /// Alerts from outside.
+    /// Alerts that a client posted to the sender.
     Posted(Vec<VersionedAlert>),
-    /// All alerts of a rule group at an evaluation, from whoever evaluates it.
+    /// All alerts of a rule group at one evaluation, usually sent by the node that evaluates it.
     Rules {
         group: Arc<str>,
         #[serde(flatten)]
@@ -50,21 +52,22 @@ pub enum PeerMessage {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         digest: Option<u64>,
     },
-    /// At this evaluation they are those that came with the digest.
+    /// At this evaluation, the group's alerts are still those that were sent with `digest`.
     Unchanged {
         group: Arc<str>,
         #[serde(flatten)]
         as_of: AsOfEvaluation,
         digest: u64,
     },
-    /// The sender does not know these.
+    /// Requests a `Rules` message, because the sender does not have the group's current alerts.
     FetchRules { group: Arc<str> },
 }
 
-/// Numbers of changes on one node. They begin anew with each of its starts.
+/// A position in one node's changes to its log and its posted alerts. The sequence numbers restart each time that node
+/// starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Read {
-    /// When the node started.
+    /// The time at which the node started, which identifies the run that the numbers belong to.
     pub run: TimestampMs,
     pub log: u64,
     pub alerts: u64,
@@ -73,9 +76,10 @@ pub struct Read {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Changes {
     pub up_to: Read,
-    /// There is no more.
+    /// Whether the sender has no further changes.
     pub is_last: bool,
-    /// The sender has received all that others know: alerts that it lacks are over.
+    /// Whether the sender has caught up with the cluster, which suggests that posted alerts it lacks have been
+    /// resolved.
     pub is_settled: bool,
     pub entries: Vec<LogRow>,
     pub alerts: Vec<VersionedAlert>,
@@ -97,7 +101,7 @@ impl PeerMessage {
 }
 
 impl Dispatcher {
-    /// Another node has sent a message.
+    /// Handles a message from a peer.
     pub fn receive(&mut self, from: NodeId, message: PeerMessage, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         let mut answer = |message| commands.push(Command::Send { to: from, message });
@@ -122,7 +126,8 @@ impl Dispatcher {
                 let nothing = Read { run: self.run, log: 0, alerts: 0 };
                 let after = if after.run == self.run { after } else { nothing };
                 answer(PeerMessage::Changes(self.changes_after(after, ctx)));
-                // Without a majority nobody evaluates rules, who would send their alerts to a node that starts.
+                // Without a quorum, no rules are evaluated, so a starting node would not get their alerts. Send it
+                // those that this node has.
                 if after == nothing && !ctx.as_of().has_quorum() && self.has_settled(ctx) {
                     let known = self.rule_groups.keys().filter_map(|name| Some((name, self.alerts.rule_group(name)?)));
                     known.for_each(|(name, of)| answer(PeerMessage::of_rules(name.clone(), of.clone(), ctx)));
@@ -195,8 +200,9 @@ impl Dispatcher {
         self.groups.get(&self.pipelines.get(key)?.group)?.schedule
     }
 
-    /// Takes an entry, and the schedule that came with it. Flushes are counted on from the log when a group opens anew, so a schedule that
-    /// goes with an outdated entry may have counted further, and would bring repeats too early.
+    /// Merges a log entry and the schedule that came with it. The schedule is ignored if the entry is outdated. A group
+    /// that reopens continues its flush numbers from the log, so such a schedule may have counted further and would
+    /// trigger repeats too early.
     pub(super) fn merge_entry(&mut self, key: &LogKey, entry: &Entry, schedule: Option<Schedule>, ctx: &Context) {
         let as_of = ctx.as_of();
         let entry = entry.sharing(|labels| self.alerts.get(labels, as_of));
@@ -212,14 +218,15 @@ impl Dispatcher {
         } else if !is_outdated {
             self.merge_schedule(&id, schedule);
         }
-        // The group may have opened here before its log came.
+        // The group may have opened on this node before its log entry arrived, and then has too low a flush number.
         let flush = entry.version.flush;
         if let Some(own) = self.schedule_of(key).filter(|own| own.is_opening && own.next < flush) {
             self.set_schedule(&id, Some(Schedule { next: flush + 1, ..own }));
         }
     }
 
-    /// Others agree on leases for a group whose alerts have not come here yet. They need an answer.
+    /// Creates the pipeline for `key` if it is missing. Peers may negotiate a lease for a group whose alerts have not
+    /// arrived here yet, and they need a response.
     fn ensure_pipeline(&mut self, key: &LogKey) {
         if !self.pipelines.contains_key(key) {
             LogKeyParts::of(key).into_iter().for_each(|parts| _ = self.ensure_group(&parts));

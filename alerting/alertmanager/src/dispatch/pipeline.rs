@@ -1,4 +1,5 @@
-//! One pipeline for each group and integration: its lease, the attempts to notify, and what became of them.
+//! Notification pipelines. There is one for each group and integration, and it tracks the lease, the attempts and their
+//! outcomes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,22 +14,22 @@ use crate::deliver::notification_log::{Entry, LogKey};
 use crate::deliver::{FlushNumber, NodeId, backoff};
 use crate::send::{Message, SendResult};
 
-/// One integration and one group.
+/// The notification state of one integration for one group.
 #[derive(Debug)]
 pub(super) struct Pipeline {
     pub group: GroupId,
     pub integration_ref: IntegrationRef,
     pub lease: Lease,
-    /// Where it is among those that want to be looked at.
+    /// The time under which this pipeline is registered in the dispatcher's timers.
     wake_at: Option<Duration>,
-    /// The attempt that this node is to make, or makes.
+    /// The attempt that this node is making or is about to make.
     sending: Option<Sending>,
 }
 
 #[derive(Debug)]
 struct Sending {
     claim: Claim,
-    /// What is sent, and the log's entry before it.
+    /// The notification being sent, and the log entry from before the attempt.
     begun: Option<(Notification, Option<Arc<Entry>>)>,
 }
 
@@ -37,7 +38,7 @@ struct Sending {
 pub struct Attempt {
     pub receiver: Arc<str>,
     pub integration_ref: IntegrationRef,
-    /// From 1.
+    /// The attempt number, counted from 1.
     pub number: u32,
     pub message: Message,
 }
@@ -59,7 +60,8 @@ impl Dispatcher {
         for command in pipeline.lease.handle(event, lease_context) {
             commands.push(match command {
                 lease::Command::Send { to, message } => {
-                    // What is said each second, or answers an entry, needs none.
+                    // Renewals, which are sent every second, and acknowledgements of an entry do not need to carry the
+                    // entry.
                     let needs_none = matches!(message, LeaseMessage::Renew { .. } | LeaseMessage::Stored(_));
                     let entry = self.log.get(key).filter(|_| !needs_none).cloned();
                     let schedule = self.groups.get(&pipeline.group).and_then(|group| group.schedule);
@@ -80,15 +82,16 @@ impl Dispatcher {
         }
     }
 
-    /// The integration may send now. What it is owed is decided anew; if that is something to be sent, the log says so from now on, and has
-    /// to be on disk before it is sent.
+    /// Begins an attempt once the integration may send, by repeating the decision. If there is something to send, the
+    /// log records the attempt, and the caller must write the log to disk before sending.
     pub fn begin(&mut self, key: &LogKey, ctx: &Context) -> (Vec<Command>, Option<Attempt>) {
         let mut commands = Vec::new();
         let sending = self.pipelines.get(key).and_then(|pipeline| pipeline.sending.as_ref());
         let Some(claim) = sending.filter(|sending| sending.begun.is_none()).map(|sending| sending.claim) else {
             return (commands, None);
         };
-        // Who has known the group for longer has counted further, and repeats are counted in flushes.
+        // Use the highest known flush number, because repeats are counted in flushes and a node that has known the
+        // group for longer has counted further.
         let newest = self.schedule_of(key).map_or(0, |schedule| schedule.next.saturating_sub(1));
         match self.decide(key, claim.flush.max(newest), ctx.as_of()) {
             Decision::Nothing => self.ended(key, Outcome::NotDue, ctx, &mut commands),
@@ -114,7 +117,7 @@ impl Dispatcher {
         (commands, None)
     }
 
-    /// An attempt has ended. `jitter` is from 0 to 1.
+    /// Records the result of an attempt. `jitter` is a random number from 0 to 1.
     pub fn attempted(&mut self, key: &LogKey, send_result: SendResult, jitter: f64, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         let sending = self.pipelines.get_mut(key).and_then(|pipeline| pipeline.sending.take());
@@ -129,11 +132,12 @@ impl Dispatcher {
                 (retry(retry_after), Some(notification.withdrawn(last.as_deref())))
             }
             SendResult::Rejected(_) => (Outcome::Rejected, Some(notification.withdrawn(last.as_deref()))),
-            // The log says that nobody knows.
+            // The entry written before the attempt already records that the outcome is unknown.
             SendResult::Unknown(_) => (retry(None), None),
         };
         if let Some(mut entry) = entry {
-            // What came from others meanwhile is not in it.
+            // This entry does not include changes that arrived from peers during the attempt, so its version vector
+            // must not claim them.
             entry.writes = notification.begun.writes;
             entry.written_by(self.me, ctx.now);
             self.log.put(key, &entry);
@@ -142,12 +146,12 @@ impl Dispatcher {
         commands
     }
 
-    /// Who is notified by a log entry.
+    /// Returns the receiver and integration that a log key belongs to.
     pub fn integration(&self, key: &LogKey) -> Option<(Arc<str>, IntegrationRef)> {
         self.pipelines.get(key).map(|pipeline| (pipeline.group.receiver.clone(), pipeline.integration_ref))
     }
 
-    /// The log is on disk.
+    /// Reports that the log has been written to disk.
     pub fn saved(&mut self, key: &LogKey, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         self.handle(key, Event::Saved, ctx, &mut commands);
@@ -158,14 +162,15 @@ impl Dispatcher {
         let Some(pipeline) = self.pipelines.get_mut(key) else { return };
         pipeline.sending = None;
         if outcome == Outcome::Notified {
-            // The disk is to know with the entry that nobody has to be notified of them any more.
+            // Drop resolved alerts first, so that the same disk write as the entry records that they need no further
+            // notification.
             let group = pipeline.group.clone();
             self.forget_unnotified(&group, ctx.as_of());
         }
         self.handle(key, Event::Attempted(outcome), ctx, commands);
     }
 
-    /// Until the group's next flush.
+    /// Returns the time until the group's next flush.
     fn rest(&self, key: &LogKey, ctx: &Context) -> Duration {
         let group = self.pipelines.get(key).and_then(|pipeline| self.groups.get(&pipeline.group));
         let next_at = group.and_then(|group| Some(group.schedule?.next_at(group.route_options.timing)));

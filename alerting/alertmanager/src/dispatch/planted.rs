@@ -1,4 +1,4 @@
-//! Faults that the simulation plants, and has to find.
+//! Faults that the simulation injects to verify that its checks detect them.
 
 use pharos_model::TimestampMs;
 
@@ -6,7 +6,7 @@ use super::{Context, Dispatcher};
 use crate::deliver::notification_log::{Entry, LogKey};
 
 impl Dispatcher {
-    /// The log says something else from now on.
+    /// Corrupts a log entry by applying `change` to it.
     pub(crate) fn falsify(&mut self, key: &LogKey, now: TimestampMs, change: impl FnOnce(&mut Entry)) {
         let Some(mut entry) = self.log.get(key).map(|entry| Entry::clone(entry)) else { return };
         change(&mut entry);
@@ -14,7 +14,7 @@ impl Dispatcher {
         self.log.put(key, &entry);
     }
 
-    /// Groups of which no alert fires are gone, though somebody is being notified.
+    /// Removes the groups without firing alerts that still have a notification in flight.
     pub(crate) fn forget_groups_that_send(&mut self, ctx: &Context) {
         let as_of = ctx.as_of();
         let is_gone = |group: &super::AggregationGroup| {

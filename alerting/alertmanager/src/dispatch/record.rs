@@ -1,4 +1,4 @@
-//! What a node keeps on its disk. `docs/format/notification-log.md` has it as bytes.
+//! The records that a node persists on disk. `docs/format/notification-log.md` describes their encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use super::{Context, Dispatcher};
 use crate::alerts::store::VersionedAlert;
 use crate::alerts::{Alert, End};
 
-/// Later ones replace earlier ones about the same.
+/// A row of the journal. A later record replaces an earlier one about the same log key or alert.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
-    /// Of the notification log.
+    /// An entry of the notification log.
     Entry(LogRow),
-    /// From outside. Its end is as far from when it was reported as its source asked.
+    /// A posted alert. The time from its last update to its end is the validity that its source gave it.
     Alert(VersionedAlert),
-    /// A posted alert is over, and whoever had to be notified of that was.
+    /// Marks a posted alert that is resolved and needs no further notification.
     #[serde(rename = "over")]
     Resolved(#[serde(with = "crate::alerts::wire::labels")] LabelSet),
 }
 
-/// What the disk does not have yet.
+/// Tracks the changes that have not been written to disk yet.
 #[derive(Debug, Default)]
 pub(super) struct Unsaved {
-    /// The log and changes of posted alerts are on disk up to these numbers.
+    /// The sequence number up to which the log is on disk. `alerts` is the same for posted alerts.
     log: u64,
     alerts: u64,
     over: Vec<Record>,
@@ -40,7 +40,7 @@ impl Unsaved {
 }
 
 impl Dispatcher {
-    /// What changed since this was asked last, in its order.
+    /// Returns the records for all changes since the previous call, in the order in which they must be written.
     pub fn unsaved(&mut self) -> Vec<Record> {
         let mut records = std::mem::take(&mut self.unsaved.over);
         records.extend(self.alerts.changed_after(self.unsaved.alerts).map(|(_, versioned)| Record::Alert(versioned)));
@@ -50,7 +50,7 @@ impl Dispatcher {
         records
     }
 
-    /// All that the disk has to have, and nothing that is outdated.
+    /// Returns the records for the complete current state, with which the journal can be rewritten.
     pub fn records(&self) -> Vec<Record> {
         let alerts = self.alerts.changed_after(0).map(|(_, versioned)| Record::Alert(versioned));
         alerts.chain(self.entries_after(0)).collect()
@@ -68,7 +68,8 @@ impl Dispatcher {
     }
 
     pub(super) fn restore(&mut self, disk: Vec<Record>, ctx: &Context) {
-        // Of an alert the last row counts: it may have ended and begun anew since an earlier one.
+        // Only the last row of an alert counts, because the alert may have been resolved and restarted since an earlier
+        // row.
         let (mut alerts, mut entries) = (BTreeMap::new(), Vec::new());
         for record in disk {
             match record {
@@ -80,7 +81,7 @@ impl Dispatcher {
             }
         }
         for (labels, (VersionedAlert { version, alert }, is_resolved)) in alerts {
-            // What is over is not forgotten: other nodes may still take it for firing.
+            // Resolved alerts are restored too, because other nodes may still believe them to be firing.
             let end = if is_resolved { ended(&alert, ctx.now) } else { renewed(&alert, ctx.now) };
             let validity = alert.validity();
             let alert = Arc::new(Alert { end, ..Arc::unwrap_or_clone(alert) });
@@ -96,12 +97,13 @@ impl Dispatcher {
     }
 }
 
-/// Its time was over, though it was not said so.
+/// Returns the end of an alert that is marked as resolved on disk. It may have expired without an explicit resolution.
 fn ended(alert: &Alert, now: i64) -> End {
     End::Resolved(alert.end.at().map_or(now, |at| at.min(now)))
 }
 
-/// While no node was up, the source could not report again what still fires. It gets its time anew.
+/// Returns an end that gives the alert its full validity again, counted from `now`. Its source could not renew it while
+/// no node was up.
 fn renewed(alert: &Alert, now: i64) -> End {
     let from_now = |at: i64| now.saturating_add(at.saturating_sub(alert.updated_at));
     match alert.end {

@@ -1,4 +1,4 @@
-//! What a changed configuration means for receivers that believe that alerts fire.
+//! Warnings about configuration changes that affect integrations which have been notified of firing alerts.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::{ActiveConfig, Dispatcher, LogKeyParts};
 use crate::config::Integration;
 
 impl Dispatcher {
-    /// What people should know of a configuration before it takes the place of the one in force.
+    /// Returns the warnings that an operator should see before `next` replaces the current configuration.
     pub fn warnings_for(&self, next: &ActiveConfig) -> Vec<String> {
         let mut notified: BTreeMap<(String, String, usize), usize> = BTreeMap::new();
         for (key, entry) in self.log.since(0).filter(|(_, entry)| !entry.notified.is_empty()) {
@@ -16,18 +16,19 @@ impl Dispatcher {
         let warning = |((receiver, kind, index), alerts): ((String, String, usize), usize)| {
             let now = configured(&self.active_config, &receiver, &kind, index)?;
             let name = format!("{kind}[{index}] of receiver {receiver:?}");
-            // Integrations are told apart by their position in the list.
+            // Integrations are identified by their position in the list, so moving one separates it from its log
+            // entries.
             let mut positions = next.integrations(&receiver).iter().filter(|it| it.kind == kind).map(|it| it.index);
             let moved = positions.find(|at| configured(next, &receiver, &kind, *at) == Some(now));
             match (moved, next.integration(&receiver, &kind, index)) {
                 (Some(at), _) if at == index => None,
                 (Some(at), Some(_)) => Some(format!(
-                    "{name} is {kind}[{at}] now, and {alerts} alerts fire that it was told of: that counts for the one at its old position. New ones belong below the others"
+                    "{name} moves to {kind}[{at}] while {alerts} alerts that it was notified of are firing: these notifications will be attributed to the integration at its old position. Add new integrations at the end of the list"
                 )),
                 (_, None) => Some(format!(
-                    "{name} is removed while {alerts} alerts fire that it was told of: it will not hear of their end"
+                    "{name} is removed while {alerts} alerts that it was notified of are firing: it will not be notified when they are resolved"
                 )),
-                // Its configuration was changed.
+                // The integration was edited in place.
                 (None, Some(_)) => None,
             }
         };

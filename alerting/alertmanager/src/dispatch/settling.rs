@@ -1,5 +1,6 @@
-//! What a node has to receive before it takes leases: alerts of all rule groups, and what the others sent meanwhile. So it is at its start,
-//! whenever it reaches most members again, and when it has stood still.
+//! Settling: how a node catches up before it acquires leases. It must receive the alerts of all rule groups, and the
+//! log of the notifications that its peers have sent. A node settles when it starts, whenever it regains a quorum, and
+//! after it has stalled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,27 +14,27 @@ use crate::alerts::Validity;
 use crate::alerts::store::{RESOLVED_RETENTION_AWAY_MS, RESOLVED_RETENTION_MS};
 use crate::deliver::NodeId;
 
-/// A node that has done nothing for so long was not alive to the others, and messages to it were lost.
+/// A node that has not ticked for this long has stalled. Its peers considered it dead, and messages to it were lost.
 const STANDSTILL_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Settling {
     since: Duration,
-    /// When the node was last at work.
+    /// The time of the last tick, on the monotonic clock.
     last_tick_at: Duration,
-    /// Has read the log of a node that has all, or of all that are alive.
+    /// Whether this node has read the log of a settled peer, or the logs of all live peers.
     pub has_log: bool,
-    /// The start of this node, or of the oldest one that has said all that it knows and lacks nothing.
+    /// The start time of this node or, if earlier, of the oldest settled peer whose state it has read completely.
     pub up_since: TimestampMs,
-    /// Nodes that have said all that they know, and lack something themselves.
+    /// Peers whose state has been read completely, but which have not settled themselves.
     unsettled_peers: BTreeSet<NodeId>,
-    /// Rule groups whose alerts have not come since.
+    /// Rule groups whose alerts have not arrived since settling began.
     pub missing_rule_groups: BTreeSet<Arc<str>>,
     had_quorum: bool,
-    /// Posted alerts that were on disk and which nobody has posted since: they may have ended meanwhile, and other nodes do not receive them.
-    /// Each as the disk had it.
+    /// Posted alerts that were restored from disk and have not been reported since, with their validity on disk. They
+    /// may have been resolved while this node was down, so they are not sent to peers.
     pub unconfirmed: BTreeMap<LabelSet, Validity>,
-    /// Up to where each other node's log and posted alerts were read.
+    /// The position up to which each peer's log and posted alerts have been read.
     pub read: BTreeMap<NodeId, Read>,
 }
 
@@ -52,13 +53,14 @@ impl Settling {
         }
     }
 
-    /// Another node has said all that it knows.
+    /// Records that a peer's state has been read completely.
     pub(super) fn peer_read(&mut self, node: NodeId, is_settled: bool, alive_peers: &BTreeSet<NodeId>) {
         self.unsettled_peers.insert(node);
         self.has_log = is_settled || alive_peers.is_subset(&self.unsettled_peers);
     }
 
-    /// A node that does not get all in time goes on without.
+    /// Returns whether the node has caught up, or whether `timeout` has passed and it proceeds without the missing
+    /// state.
     pub(super) fn is_done(&self, ctx: &Context, timeout: Duration) -> bool {
         let has_all = self.missing_rule_groups.is_empty() && (self.has_log || ctx.members == 1);
         has_all || ctx.monotonic >= self.since + timeout
@@ -66,7 +68,8 @@ impl Settling {
 }
 
 impl Dispatcher {
-    /// These are the configured rule groups, as `FILE;NAME`, with their intervals. Alerts of others are forgotten.
+    /// Sets the configured rule groups, named `FILE;NAME`, and their intervals. Drops the alerts of groups that were
+    /// removed.
     pub fn set_rule_groups(&mut self, groups: &BTreeMap<Arc<str>, Duration>, ctx: &Context) {
         let gone: Vec<_> = self.rule_groups.keys().filter(|name| !groups.contains_key(*name)).cloned().collect();
         for gone in &gone {
@@ -85,13 +88,15 @@ impl Dispatcher {
         self.rule_groups = groups.iter().map(group).collect();
     }
 
-    /// Up to when the alerts of all rule groups have come; `None` while some are missing.
+    /// Returns the time up to which the evaluations of all rule groups have arrived, or `None` while some groups are
+    /// missing.
     pub(super) fn rules_known_until(&self) -> Option<TimestampMs> {
         let slots = self.rule_groups.values().map(|group| group.slot().unwrap_or(TimestampMs::MIN));
         self.settling.missing_rule_groups.is_empty().then(|| slots.min().unwrap_or(TimestampMs::MAX))
     }
 
-    /// Whether the node was away since it was last at work. What it knows is old then.
+    /// Restarts settling if the node has stalled or has regained a quorum since its last tick, because its state is
+    /// then stale. A single node that has stalled extends the ends of its posted alerts instead.
     pub(super) fn detect_standstill(&mut self, ctx: &Context) {
         let has_quorum = ctx.as_of().has_quorum();
         let rest = ctx.monotonic.saturating_sub(self.settling.last_tick_at);
@@ -101,10 +106,10 @@ impl Dispatcher {
         }
         self.settling.last_tick_at = ctx.monotonic;
         if has_quorum && (stood_still || !self.settling.had_quorum) {
-            // What it has is as old as the split or the standstill.
+            // The local state dates from before the network partition or the stall.
             self.settling.has_log = false;
             self.settling.unsettled_peers.clear();
-            // What only went on is not among the changes: all posted alerts are read again.
+            // Renewals have no sequence numbers, so all posted alerts must be fetched again.
             self.settling.read.values_mut().for_each(|read| read.alerts = 0);
             self.settling.since = ctx.monotonic;
             self.settling.missing_rule_groups = self.rule_groups.keys().cloned().collect();
@@ -112,7 +117,8 @@ impl Dispatcher {
         self.settling.had_quorum = has_quorum;
     }
 
-    /// Decides on what was on disk here and no other node has. Unless one that knows everything shows it to be over, others receive it.
+    /// Resolves or publishes the alerts that only this node's disk has. An alert is dropped if a settled peer lacks it
+    /// (`others_know`) and it must have been resolved meanwhile. Otherwise it is made available to peers.
     pub(super) fn forget_unconfirmed(&mut self, others_know: bool, ctx: &Context) {
         let unconfirmed = std::mem::take(&mut self.settling.unconfirmed);
         for (labels, validity) in &unconfirmed {
@@ -136,14 +142,16 @@ impl Dispatcher {
             self.gossiped_at = Some(ctx.monotonic);
             self.check_unevaluated(ctx);
         }
-        // A peer that comes does not wait for the interval: what it has missed may be known here alone, and be lost with this node.
+        // A peer that has just become alive is informed immediately. What it missed may be known only here, and would
+        // be lost if this node failed.
         let (before, _) = &self.seen;
         let peers = ctx.alive_peers.iter().filter(|peer| is_due || !before.contains(peer));
         commands.extend(peers.map(|to| Command::Send { to: *to, message: PeerMessage::Newest(self.newest()) }));
     }
 }
 
-/// Whether an alert from disk is over which nodes do not have that are up since a time. They may as well never have received it.
+/// Returns whether an alert from disk must have been resolved, given that peers which have been up since `up_since`
+/// lack it. Its absence alone proves nothing, because they may never have received it.
 fn has_ended_meanwhile(validity: Validity, up_since: TimestampMs, now: TimestampMs) -> bool {
     let age_ms = now.saturating_sub(validity.from);
     let end_would_be_known = age_ms < RESOLVED_RETENTION_MS && now < validity.until;

@@ -1,4 +1,4 @@
-//! One node, and several that are well. What goes wrong between them is the simulation's.
+//! Tests of the dispatcher on a single node and in a healthy cluster. The simulation covers faults between nodes.
 
 mod imported;
 mod json;
@@ -36,13 +36,13 @@ receivers:
   - {name: db, webhook_configs: [{url: "http://b", send_resolved: false}]}
 "#;
 
-/// A node alone, and what its receivers got.
+/// A single node, and the notifications that its receivers got.
 struct SingleNode {
     config: &'static str,
     dispatcher: Dispatcher,
     now: i64,
     disk: Vec<Record>,
-    /// What an attempt comes to.
+    /// Produces the result of each attempt.
     send_result: fn() -> SendResult,
 }
 
@@ -107,7 +107,8 @@ impl SingleNode {
         self.disk.extend(self.dispatcher.unsaved());
     }
 
-    /// All notifications up to a time, as `SECOND RECEIVER/KIND: ALERTS firing, ALERTS resolved (REASON)`.
+    /// Runs until `end` and returns the notifications, each as `SECOND RECEIVER/KIND: ALERTS firing, ALERTS resolved
+    /// (REASON)`.
     fn notified_until(&mut self, end: i64) -> Vec<String> {
         let mut notified = Vec::new();
         while self.now < end {
@@ -198,7 +199,7 @@ fn a_restart_repeats_no_notification_and_omits_none() {
     node.post("alertname=Down job=b", 100);
     assert_eq!(node.notified_until(20).len(), 2);
     node.restart(500);
-    // Its source has the time again that it had asked for.
+    // After the restart, the alert has its full validity again.
     assert_eq!(node.notified_until(600), Vec::<String>::new());
     assert_eq!(
         node.notified_until(700),
@@ -236,11 +237,11 @@ fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_nam
     let without = active_config(&CONFIG.replace(", pagerduty_configs: [{routing_key: x}]", ""));
     assert_eq!(node.dispatcher.warnings_for(&without), Vec::<String>::new(), "it was not told yet");
     assert_eq!(node.notified_until(20).len(), 4);
-    let warning = "pagerduty[0] of receiver \"all\" is removed while 2 alerts fire that it was told of: it will not hear of their end";
+    let warning = "pagerduty[0] of receiver \"all\" is removed while 2 alerts that it was notified of are firing: it will not be notified when they are resolved";
     assert_eq!(node.dispatcher.warnings_for(&without), [warning]);
     assert_eq!(node.dispatcher.warnings_for(&active_config(CONFIG)), Vec::<String>::new());
     let above = active_config(&CONFIG.replace(r#"[{url: "http://a"}]"#, r#"[{url: "http://new"}, {url: "http://a"}]"#));
-    let warning = "webhook[0] of receiver \"all\" is webhook[1] now, and 2 alerts fire that it was told of: that counts for the one at its old position. New ones belong below the others";
+    let warning = "webhook[0] of receiver \"all\" moves to webhook[1] while 2 alerts that it was notified of are firing: these notifications will be attributed to the integration at its old position. Add new integrations at the end of the list";
     assert_eq!(node.dispatcher.warnings_for(&above), [warning]);
     let changed = active_config(&CONFIG.replace("http://a", "http://changed"));
     assert_eq!(node.dispatcher.warnings_for(&changed), Vec::<String>::new());
@@ -275,7 +276,7 @@ fn silenced_and_inhibited_alerts_are_not_sent() {
     );
 }
 
-/// An alert of a rule group, evaluated at a second.
+/// Builds an alert of a rule group that was evaluated at `second`.
 fn of_rule(second: i64) -> Arc<Alert> {
     Arc::new(Alert {
         labels: LabelSet::from_pairs([("alertname", "R"), ("job", "r"), ("team", "db")]),

@@ -1,4 +1,5 @@
-//! Rule groups that nobody evaluates: their partition has no leader, or its node is stuck. No rule can tell of that, so each node does.
+//! Alerts about rule groups that are not being evaluated, because their partition has no leader or the leader is stuck.
+//! No rule can detect this, so each node raises the alert itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,16 +12,16 @@ use crate::alerts::store::{AsOfEvaluation, RuleGroupAlerts};
 use crate::alerts::{Alert, End};
 
 const ALERT_NAME: &str = "RuleGroupNotEvaluated";
-/// What alerts of this kind belong to, as those of rules belong to their group.
+/// The pseudo rule group under which these alerts are stored.
 pub(super) const GROUP: &str = "pharos;unevaluated";
-/// So long, and two intervals, a group may go without a word.
+/// A group is overdue if no evaluation has arrived for two of its intervals plus this time.
 const EVALUATION_GRACE: Duration = Duration::from_secs(60);
 
-/// A configured rule group.
+/// Tracks when a configured rule group was last evaluated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RuleGroupHealth {
     interval: Duration,
-    /// When its alerts came last, or else since when they are waited for.
+    /// The monotonic time at which the group's alerts last arrived or, if none have, at which the group was configured.
     last_contact: Duration,
     slot: Option<TimestampMs>,
 }
@@ -38,7 +39,7 @@ impl RuleGroupHealth {
         (self.slot, self.last_contact) = (Some(slot), at);
     }
 
-    /// Of its newest alerts.
+    /// Returns the evaluation time of the group's newest alerts.
     pub(super) fn slot(&self) -> Option<TimestampMs> {
         self.slot
     }
@@ -49,7 +50,7 @@ impl RuleGroupHealth {
 }
 
 impl Dispatcher {
-    /// Raises an alert for each such group, and ends it when it is evaluated again.
+    /// Raises an alert for each overdue rule group, and resolves it once the group is evaluated again.
     pub(super) fn check_unevaluated(&mut self, ctx: &Context) {
         let is_overdue = |it: &RuleGroupHealth| ctx.monotonic > it.last_contact + it.timeout();
         let overdue: Vec<_> =
@@ -83,8 +84,8 @@ impl Dispatcher {
     fn unevaluated(&self, name: &str, labels: LabelSet, group: RuleGroupHealth, ctx: &Context) -> Alert {
         let minutes = (ctx.monotonic - group.last_contact).as_secs() / 60;
         let summary =
-            format!("Nobody has evaluated rule group {name} for {minutes} minutes: its alerts stay as they were.");
-        // All nodes have to mean the same alert.
+            format!("Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state.");
+        // All nodes must use the same start time, so that they treat this as the same alert.
         let from_slot = || Some(group.slot? + group.timeout().as_millis() as i64);
         let starts_at = self.notified_start(&labels).or_else(from_slot).unwrap_or(ctx.now);
         Alert {
@@ -97,7 +98,7 @@ impl Dispatcher {
         }
     }
 
-    /// When an alert began that another node has sent.
+    /// Returns the start time of an alert according to the notification log, in case another node has already sent it.
     fn notified_start(&self, labels: &LabelSet) -> Option<TimestampMs> {
         self.log.since(0).find_map(|(_, entry)| Some(entry.notified.get(labels)?.alert.starts_at))
     }

@@ -1,4 +1,5 @@
-//! The file `nflog` of an Alertmanager: what it sent to its receivers last. It knows alerts by hashes of their labels alone.
+//! Reader for an Alertmanager's `nflog` file, which records the last notification to each receiver. The file identifies
+//! alerts only by hashes of their labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +11,15 @@ use super::{Imported, Timestamp, rows};
 /// The last notification of an integration about a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NflogEntry {
-    /// As receivers see it.
+    /// The group key that receivers are sent.
     pub group_key: String,
     pub receiver: String,
     pub kind: String,
-    /// Among those of the kind.
+    /// The index among the receiver's integrations of this kind.
     pub index: usize,
     pub at: TimestampMs,
     pub expires_at: TimestampMs,
-    /// [`alert_hash`] of those that the receiver believes to be firing.
+    /// The [`alert_hash`] of each alert that the receiver believes to be firing.
     pub firing: BTreeSet<u64>,
     pub receiver_data: BTreeMap<String, String>,
 }
@@ -55,14 +56,14 @@ struct Receiver {
     index: u32,
 }
 
-/// Numbers are not used.
+/// A value of the receiver data. Only strings are decoded, because numeric values are not used.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Value {
     #[prost(string, tag = "1")]
     text: String,
 }
 
-/// Entries by which a receiver believes that something fires.
+/// Decodes the file and returns the entries that have firing alerts.
 pub fn read(bytes: &[u8]) -> Imported<NflogEntry> {
     let Imported { items, mut left_out } = rows::read::<MeshEntry>(bytes);
     let mut notified = Vec::with_capacity(items.len());
@@ -91,7 +92,7 @@ pub fn read(bytes: &[u8]) -> Imported<NflogEntry> {
     Imported { items: notified, left_out }
 }
 
-/// By which an Alertmanager's log knows an alert.
+/// Returns the hash by which an Alertmanager's log identifies an alert.
 pub fn alert_hash(labels: &LabelSet) -> u64 {
     let mut bytes = Vec::new();
     for label in labels.iter() {
@@ -107,7 +108,7 @@ pub fn alert_hash(labels: &LabelSet) -> u64 {
 mod tests {
     use super::*;
 
-    /// Alertmanager 0.25 of Debian has written it.
+    /// Written by Debian's build of Alertmanager 0.25.
     const FIXTURE: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/nflog");
 
     #[test]

@@ -1,10 +1,10 @@
-//! Files of protobuf messages, each behind its length.
+//! Reader for files of length-delimited protobuf messages.
 
 use prost::Message;
 
 use super::Imported;
 
-/// Reads all rows that can be read. One that is damaged is passed over; what comes after a wrong length is lost.
+/// Decodes as many rows as possible. A corrupt row is skipped, and everything after an invalid length is lost.
 pub(super) fn read<M: Message + Default>(bytes: &[u8]) -> Imported<M> {
     let (mut items, mut left_out) = (Vec::new(), Vec::new());
     let mut rest = bytes;

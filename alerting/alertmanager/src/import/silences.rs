@@ -1,4 +1,4 @@
-//! The file `silences` of an Alertmanager.
+//! Reader for an Alertmanager's `silences` file.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ struct MeshSilence {
     ends_at: Option<Timestamp>,
     #[prost(message, optional, tag = "5")]
     updated_at: Option<Timestamp>,
-    /// Of releases before 0.5, which had several.
+    /// Used by Alertmanager releases before 0.5, in which a silence could have several comments.
     #[prost(message, repeated, tag = "7")]
     comments: Vec<Comment>,
     #[prost(string, tag = "8")]
@@ -35,7 +35,7 @@ struct MeshSilence {
     comment: String,
     #[prost(btree_map = "string, string", tag = "10")]
     annotations: BTreeMap<String, String>,
-    /// One of them suffices. The first is `matchers` too.
+    /// Alternative sets of matchers, of which any one must match. The first set is duplicated in `matchers`.
     #[prost(message, repeated, tag = "11")]
     matcher_sets: Vec<MatcherSet>,
     #[prost(message, repeated, tag = "12")]
@@ -66,7 +66,7 @@ struct SilenceMatcher {
     pattern: String,
 }
 
-/// Silences as they are there, those that have ended too.
+/// Decodes the file and returns its silences, including expired ones.
 pub fn read(bytes: &[u8]) -> Imported<Silence> {
     let Imported { items, mut left_out } = rows::read::<MeshEntry>(bytes);
     let mut silences = Vec::with_capacity(items.len());
@@ -83,14 +83,14 @@ pub fn read(bytes: &[u8]) -> Imported<Silence> {
 impl MeshSilence {
     fn read(mut self) -> Result<Silence, String> {
         if !self.receiver_matcher_sets.is_empty() {
-            return Err("it mutes some receivers alone, which there is not here".to_owned());
+            return Err("silences that apply only to some receivers are not supported".to_owned());
         }
         let matchers = match (self.matcher_sets.pop(), self.matcher_sets.is_empty()) {
             (None, _) => self.matchers,
             (Some(only), true) => only.matchers,
             (Some(_), false) => {
                 return Err(
-                    "it has several sets of matchers, which there are not here: make a silence of each".to_owned()
+                    "silences with several sets of matchers are not supported: create one silence for each set".to_owned()
                 );
             }
         };
@@ -120,7 +120,7 @@ impl SilenceMatcher {
             1 => MatchOp::Regex,
             2 => MatchOp::NotEqual,
             3 => MatchOp::NotRegex,
-            other => return Err(format!("its matcher of {name:?} is of the unknown kind {other}")),
+            other => return Err(format!("the matcher for {name:?} has the unknown type {other}")),
         };
         matcher(op, &name, &pattern).map_err(|error| format!("pattern {pattern:?}: {error}"))
     }
@@ -134,7 +134,7 @@ mod tests {
     use crate::matcher::display_all;
     use crate::mute::silence::SilenceState;
 
-    /// Alertmanager 0.25 of Debian has written it.
+    /// Written by Debian's build of Alertmanager 0.25.
     const FIXTURE: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/silences");
     const NOW: i64 = 1_798_084_000_000;
 
@@ -193,7 +193,7 @@ mod tests {
             |kind, pattern: &str| vec![SilenceMatcher { kind, name: "a".to_owned(), pattern: pattern.to_owned() }];
         for (silence, reason) in [
             (MeshSilence { matcher_sets: vec![set.clone(), set.clone()], ..stored() }, "several sets of matchers"),
-            (MeshSilence { receiver_matcher_sets: vec![set.clone()], ..stored() }, "some receivers alone"),
+            (MeshSilence { receiver_matcher_sets: vec![set.clone()], ..stored() }, "only to some receivers"),
             (MeshSilence { ends_at: None, ..stored() }, "no end"),
             (MeshSilence { matchers: matcher(1, "("), ..stored() }, "pattern \"(\""),
             (MeshSilence { matchers: matcher(9, "b"), ..stored() }, "unknown kind 9"),

@@ -1,4 +1,5 @@
-//! The older grammar: names of ASCII letters, values of nearly anything, quoted or not.
+//! The classic matcher grammar. Names are restricted to ASCII, and values may contain nearly anything, with or without
+//! quotes.
 
 use pharos_model::matcher::{MatchOp, Matcher};
 
@@ -9,7 +10,7 @@ pub(super) fn matchers(text: &str) -> Result<Vec<Matcher>, MatcherError> {
     split(inner.strip_suffix('}').unwrap_or(inner)).into_iter().map(matcher).collect()
 }
 
-/// What stands between commas outside of quotes. The last may be missing, others may not.
+/// Splits at commas outside quotes. An empty last part is dropped, but other empty parts are kept and fail to parse.
 fn split(text: &str) -> Vec<&str> {
     let (mut parts, mut start) = (Vec::new(), 0);
     let (mut is_quoted, mut is_escaped) = (false, false);
@@ -19,7 +20,7 @@ fn split(text: &str) -> Vec<&str> {
                 parts.push(&text[start..at]);
                 start = at + 1;
             }
-            // A comma leaves an escape open.
+            // A comma does not consume a pending escape.
             ',' => {}
             '"' if is_escaped => is_escaped = false,
             '"' => is_quoted = !is_quoted,
@@ -53,12 +54,13 @@ fn parts(text: &str) -> Option<(&str, MatchOp, &str)> {
     Some((name, op, rest[op.as_str().len()..].trim_start_matches(is_space)))
 }
 
-/// What `\s` stands for in Go's regular expressions.
+/// Returns whether `c` matches `\s` in Go's regular expressions.
 fn is_space(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\x0c' | '\r' | ' ')
 }
 
-/// `None` if a quote is missing or too many. Only `\"`, `\\` and `\n` are escapes, all other backslashes stay.
+/// Unquotes a value, or returns `None` if its quotes are unbalanced. Only `\"`, `\\` and `\n` are escapes, and all
+/// other backslashes are kept.
 fn unescape(written: &str) -> Option<String> {
     let (inner, mut is_open) = match written.strip_prefix('"') {
         Some(inner) => (inner, true),

@@ -1,10 +1,10 @@
-//! The newer grammar's tokens.
+//! The lexer of the UTF-8 matcher grammar.
 
 use std::ops::Range;
 
 use super::MatcherError;
 
-/// Whether a character ends a text without quotes.
+/// Returns whether `c` ends an unquoted name or value.
 pub(super) fn is_reserved(c: char) -> bool {
     c.is_whitespace() || "{}!=~,\\\"'`".contains(c)
 }
@@ -23,12 +23,12 @@ pub(super) enum Kind {
 pub(super) struct Token<'t> {
     pub(super) kind: Kind,
     pub(super) text: &'t str,
-    /// Characters of the input before it.
+    /// The token's offset in the input, in characters.
     start: usize,
 }
 
 impl Token<'_> {
-    /// `5:9`, the characters that it goes over.
+    /// Returns the token's character range, such as `5:9`.
     pub(super) fn span(&self) -> String {
         format!("{}:{}", self.start, self.start + self.text.chars().count())
     }
@@ -37,7 +37,7 @@ impl Token<'_> {
 #[derive(Clone, Debug)]
 pub(super) struct Lexer<'t> {
     input: &'t str,
-    /// Bytes that were read.
+    /// The number of bytes consumed.
     at: usize,
 }
 
@@ -46,7 +46,7 @@ impl<'t> Lexer<'t> {
         Self { input, at: 0 }
     }
 
-    /// Characters that were read.
+    /// Returns the number of characters consumed.
     pub(super) fn column(&self) -> usize {
         self.column_at(self.at)
     }
@@ -55,7 +55,7 @@ impl<'t> Lexer<'t> {
         self.input[..byte].chars().count()
     }
 
-    /// What comes next, without reading it; `None` at the end.
+    /// Returns the next token without consuming it, or `None` at the end of the input.
     pub(super) fn peek(&self) -> Result<Option<Token<'t>>, MatcherError> {
         self.clone().next()
     }
@@ -95,7 +95,7 @@ impl<'t> Lexer<'t> {
     }
 }
 
-/// Bytes up to the closing quote, it included.
+/// Returns the length of a quoted string in bytes, including both quotes.
 fn quoted_len(text: &str) -> Option<usize> {
     let mut is_escaped = false;
     for (at, byte) in text.bytes().enumerate().skip(1) {

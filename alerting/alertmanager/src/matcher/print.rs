@@ -1,4 +1,5 @@
-//! Matchers as the Alertmanager writes them, which is not PromQL's way: group keys and incident keys are made of these texts.
+//! Formatting of matchers in the Alertmanager's style, which differs from PromQL's. Group keys and incident keys are
+//! built from this output.
 
 use std::fmt;
 
@@ -7,7 +8,7 @@ use pharos_model::matcher::Matcher;
 
 use super::lex::is_reserved;
 
-/// `name="value"`, the name in quotes too if it needs them.
+/// Formats a matcher as `name="value"`. The name is quoted too if necessary.
 #[derive(Clone, Copy, Debug)]
 pub struct DisplayMatcher<'a>(pub &'a Matcher);
 
@@ -17,13 +18,13 @@ impl fmt::Display for DisplayMatcher<'_> {
         if name.contains(is_reserved) {
             return write!(f, "{}{}{}", quote(name), op.as_str(), quote(value));
         }
-        // Here other control characters stay as they are.
+        // In this form, other control characters are not escaped.
         let escaped = value.replace('\\', r"\\").replace('\n', r"\n").replace('"', r#"\""#);
         write!(f, r#"{name}{}"{escaped}""#, op.as_str())
     }
 }
 
-/// Matchers with commas between them, without braces.
+/// Formats matchers separated by commas, without braces.
 pub fn display_all(matchers: &[Matcher]) -> String {
     let shown: Vec<String> = matchers.iter().map(|matcher| DisplayMatcher(matcher).to_string()).collect();
     shown.join(",")

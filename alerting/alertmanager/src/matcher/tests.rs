@@ -1,6 +1,6 @@
 use super::*;
 
-/// Matchers as they are shown, or the error.
+/// Parses `text` and returns the formatted matchers or the error.
 fn read(text: &str, grammar: Grammar) -> String {
     match parse_matchers(text, grammar) {
         Ok(parsed) => display_all(&parsed.value),

@@ -1,4 +1,5 @@
-//! The newer grammar: names and values of any text, in double quotes where they have a reserved character.
+//! The UTF-8 matcher grammar. Names and values may be any string, and need double quotes if they contain a reserved
+//! character.
 
 use pharos_model::escapes::unescape;
 use pharos_model::matcher::{MatchOp, Matcher};
@@ -83,7 +84,7 @@ fn expect<'t>(lexer: &mut Lexer<'t>, kinds: &[Kind], reason: &str) -> Result<Tok
     }
 }
 
-/// The kind of what comes next, which must be one of these or the end.
+/// Returns the kind of the next token, which must be one of `kinds`, or `None` at the end of the input.
 fn expect_or_end(lexer: &Lexer<'_>, kinds: &[Kind], reason: &str) -> Result<Option<Kind>, MatcherError> {
     match lexer.peek() {
         Ok(None) => Ok(None),

@@ -1,7 +1,7 @@
-//! Alerts of which nobody is notified because another one fires.
+//! Inhibition, which mutes alerts while other alerts are firing.
 //!
-//! Sources count whether anybody is notified of them or not. An alert that matches both sides of a rule is not muted by others that
-//! do: so none mutes itself, and a rule without matchers mutes nothing.
+//! A source inhibits even if it is muted itself. An alert that matches both sides of a rule is not inhibited by alerts
+//! that also match both sides. An alert therefore never inhibits itself, and a rule without matchers inhibits nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,14 +20,14 @@ pub struct Inhibitor {
 #[derive(Debug)]
 struct Rule {
     rule: InhibitRule,
-    /// By the values of the rule's equal labels.
+    /// The rule's source alerts, indexed by their values for its `equal` labels.
     sources: HashMap<LabelSet, Sources>,
 }
 
 #[derive(Debug, Default)]
 struct Sources {
     one_sided: BTreeMap<LabelSet, Arc<Alert>>,
-    /// Those that match the target too.
+    /// Sources that also match the rule's target matchers.
     two_sided: BTreeMap<LabelSet, Arc<Alert>>,
 }
 
@@ -37,7 +37,7 @@ impl Inhibitor {
         Self { rules: rules.into_iter().map(without_sources).collect() }
     }
 
-    /// An alert is new, or was reported again.
+    /// Adds or updates an alert as a source of the rules that it matches.
     pub fn put(&mut self, alert: &Arc<Alert>) {
         for rule in self.rules.iter_mut().filter(|rule| all_match(&rule.rule.source_matchers, &alert.labels)) {
             let sources = rule.sources.entry(rule.rule.equal_labels(&alert.labels)).or_default();
@@ -47,7 +47,7 @@ impl Inhibitor {
         }
     }
 
-    /// An alert is gone without having ended.
+    /// Removes an alert that has disappeared without being resolved.
     pub fn remove(&mut self, labels: &LabelSet) {
         for rule in self.rules.iter_mut().filter(|rule| all_match(&rule.rule.source_matchers, labels)) {
             if let Some(sources) = rule.sources.get_mut(&rule.rule.equal_labels(labels)) {
@@ -57,7 +57,8 @@ impl Inhibitor {
         }
     }
 
-    /// Forgets sources that are over, and those that `is_known` denies: what was removed without having ended.
+    /// Drops sources that are no longer firing, and those for which `is_known` is false because they were removed
+    /// without being resolved.
     pub fn retain(&mut self, as_of: AsOf, is_known: impl Fn(&LabelSet) -> bool) {
         let keep = |labels: &LabelSet, alert: &mut Arc<Alert>| alert.fires(as_of) && is_known(labels);
         for rule in &mut self.rules {
@@ -69,7 +70,7 @@ impl Inhibitor {
         }
     }
 
-    /// A firing alert that mutes the one with these labels, and the rule by which it does.
+    /// Returns a firing alert that inhibits the alert with `labels`, and the rule that applies.
     pub fn inhibited_by(&self, labels: &LabelSet, as_of: AsOf) -> Option<(&Arc<Alert>, &InhibitRule)> {
         let targeted = self.rules.iter().filter(|rule| all_match(&rule.rule.target_matchers, labels));
         targeted.filter_map(|rule| Some((rule.source_for(labels, as_of)?, &rule.rule))).next()

@@ -1,4 +1,4 @@
-//! Time intervals, in which routes are quiet or alone speak.
+//! Evaluation of time intervals, which mute a route or restrict when it is active.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,11 +8,13 @@ use pharos_model::TimestampMs;
 
 use crate::config::TimeInterval;
 
-/// The configured intervals by name. One of several entries under a name suffices; without any it never holds.
+/// The configured time intervals by name. A name is active if any of its entries matches, so a name without entries is
+/// never active.
 pub type TimeIntervals = BTreeMap<String, Vec<TimeInterval>>;
 
-/// The intervals because of which a route is quiet, as the API names them: those of `mute` that hold, or else all of `active` if none
-/// of them does. Empty if the route speaks.
+/// Returns the names of the intervals that mute a route, as the API reports them. These are the intervals in `mute`
+/// that match or, if there are none and no interval in `active` matches, all of `active`. The result is empty if the
+/// route is not muted.
 pub fn muted_by<'a>(
     intervals: &TimeIntervals,
     mute: &'a [String],
@@ -29,7 +31,7 @@ pub fn muted_by<'a>(
 
 impl TimeInterval {
     pub fn contains(&self, now: TimestampMs) -> bool {
-        // Beyond chrono's years, where nothing is alerted.
+        // A time outside chrono's range matches no interval.
         let Some(utc) = DateTime::<Utc>::from_timestamp_millis(now) else { return false };
         match self.location {
             Some(zone) => self.contains_local(&utc.with_timezone(&zone)),
@@ -57,7 +59,8 @@ fn any<R>(ranges: &Option<Vec<R>>, holds: impl Fn(&R) -> bool) -> bool {
     ranges.as_ref().is_none_or(|ranges| ranges.iter().any(holds))
 }
 
-/// By the calendar: where clocks change, a month has not its hours.
+/// Returns the length of a month from the calendar. It cannot be derived from elapsed hours, because daylight saving
+/// time changes those.
 fn days_in_month(year: i32, month: u32) -> i8 {
     (29..=31).rev().find(|day| NaiveDate::from_ymd_opt(year, month, *day).is_some()).unwrap_or(28) as i8
 }

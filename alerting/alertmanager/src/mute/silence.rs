@@ -1,7 +1,8 @@
-//! Silences: what a request changes, and which alerts they mute.
+//! Silences: validation of the requests that change them, and matching against alerts.
 //!
-//! Every node has the same silences from the metadata. So a request is only judged here ([`Silences::post`], [`Silences::expire`]);
-//! what follows from it is written there, and comes back to each node by [`Silences::put`].
+//! All nodes get the same silences from the metadata group. [`Silences::post`] and [`Silences::expire`] therefore only
+//! validate a request and compute its result. The caller writes the result to the metadata, from where it reaches each
+//! node through [`Silences::put`].
 
 mod stored;
 
@@ -15,7 +16,7 @@ use pharos_model::{LabelSet, MatchOp, Matcher, TimestampMs};
 pub use self::stored::StoredError;
 use crate::alerts::{Alert, AsOf};
 
-/// All matchers have to hold. Active from start to end, both in.
+/// A silence. It mutes alerts that match all its matchers, from its start to its end inclusive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
     pub id: String,
@@ -35,13 +36,13 @@ pub enum SilenceState {
     Expired,
 }
 
-/// A silence as `POST /api/v2/silences` has it.
+/// The body of `POST /api/v2/silences`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostedSilence {
-    /// The one to change.
+    /// The id of the silence to update, if any.
     pub id: Option<String>,
     pub matchers: Vec<Matcher>,
-    /// Now, if there is none.
+    /// Defaults to the current time.
     pub starts_at: Option<TimestampMs>,
     pub ends_at: TimestampMs,
     pub created_by: String,
@@ -49,7 +50,7 @@ pub struct PostedSilence {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Why a request about silences is refused, as the Alertmanager puts it.
+/// The reason why a silence request is rejected. The wording follows the Alertmanager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SilenceError {
     #[error("silence not found")]
@@ -67,7 +68,7 @@ pub enum SilenceError {
         quote(pattern)
     )]
     Pattern { at: usize, pattern: String, reason: String },
-    /// It would mute everything.
+    /// The silence would mute every alert.
     #[error("invalid silence: matcher set 0: at least one matcher must not match the empty string")]
     MatchesEmpty,
     #[error("exceeded maximum number of silences: {silences} (limit: {limit})")]
@@ -76,14 +77,14 @@ pub enum SilenceError {
     TooLarge { bytes: usize, limit: usize },
 }
 
-/// Limits of 0 are none.
+/// The retention and limits of silences. A limit of 0 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SilenceLimits {
-    /// How long a silence is shown after its end (`--data.retention`).
+    /// How long a silence is kept after it has expired (`--alertmanager.retention`).
     pub retention_ms: i64,
-    /// Expired ones count too (`--silences.max-silences`).
+    /// Maximum number of silences, including expired ones (`--silences.max-silences`).
     pub silences: usize,
-    /// Of all texts of a silence (`--silences.max-silence-size-bytes`).
+    /// Maximum total size of the strings in a silence (`--silences.max-silence-size-bytes`).
     pub silence_bytes: usize,
 }
 
@@ -93,12 +94,12 @@ impl Default for SilenceLimits {
     }
 }
 
-/// What follows from a request. Both silences are written at once, or none.
+/// The result of a request. Both silences must be written atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SilenceChange {
-    /// The silence that was asked for. Its id may be another than the one that was to be changed.
+    /// The requested silence. Its id may differ from the id of the silence that was to be updated.
     pub silence: Silence,
-    /// The one that it replaces, which ends now.
+    /// The silence that is replaced, which expires immediately.
     pub expired: Option<Silence>,
 }
 
@@ -113,8 +114,8 @@ impl Silences {
         Self { by_id: BTreeMap::new(), limits }
     }
 
-    /// Creates a silence, or changes one in place where what it muted stays as it was; else that one ends, and a new one takes its
-    /// place. `new_id` is a fresh UUID.
+    /// Creates or updates a silence. An update is made in place if it does not change what the silence has muted so
+    /// far. Otherwise the old silence expires and a new one replaces it. `new_id` must be a fresh UUID.
     pub fn post(&self, posted: PostedSilence, now: TimestampMs, new_id: String) -> Result<SilenceChange, SilenceError> {
         let id = posted.id.clone();
         let mut silence = posted.check(now)?;
@@ -133,18 +134,19 @@ impl Silences {
         Ok(SilenceChange { silence, expired: known.and_then(|known| known.expired(now)) })
     }
 
-    /// The silence as it is when it ends now; `None` if it has ended already.
+    /// Returns the silence with its end set to `now`, or `None` if it has already expired.
     pub fn expire(&self, id: &str, now: TimestampMs) -> Result<Option<Silence>, SilenceError> {
         Ok(self.by_id.get(id).ok_or(SilenceError::NotFound)?.expired(now))
     }
 
-    /// Whether a silence of another Alertmanager is to be written: it would still be shown, and what is known of it here is older.
+    /// Returns whether a silence from another Alertmanager should be imported: it is within the retention, and it is
+    /// unknown here or newer than the local version.
     pub fn lacks(&self, other: &Silence, now: TimestampMs) -> bool {
         let is_shown = now.saturating_sub(other.ends_at) <= self.limits.retention_ms;
         is_shown && self.by_id.get(&other.id).is_none_or(|known| known.updated_at < other.updated_at)
     }
 
-    /// A silence was written.
+    /// Applies a silence that was written to the metadata.
     pub fn put(&mut self, silence: Silence) {
         self.by_id.insert(silence.id.clone(), silence);
     }
@@ -161,7 +163,7 @@ impl Silences {
         self.by_id.values()
     }
 
-    /// Those that ended longer ago than they are shown: they are to be deleted.
+    /// Returns the expired silences that are past the retention and should be deleted.
     pub fn outdated(&self, now: TimestampMs) -> impl Iterator<Item = &Silence> {
         let is_over = move |silence: &&Silence| silence.state(now) == SilenceState::Expired;
         self.iter()
@@ -169,7 +171,7 @@ impl Silences {
             .filter(move |silence| now.saturating_sub(silence.ends_at) > self.limits.retention_ms)
     }
 
-    /// The silences that mute an alert now.
+    /// Returns the active silences that match `labels`.
     pub fn silenced_by(&self, labels: &LabelSet, now: TimestampMs) -> impl Iterator<Item = &Silence> {
         let active = self.iter().filter(move |silence| silence.state(now) == SilenceState::Active);
         active.filter(|silence| all_match(&silence.matchers, labels))
@@ -181,12 +183,13 @@ impl Silences {
     }
 }
 
-/// Whether none of a silence's matchers makes a choice. One that excludes a value does, though it matches the empty text.
+/// Returns whether all matchers match the empty string, so that the silence counts as muting everything. A negative
+/// matcher is always considered selective, even if it matches the empty string.
 pub fn mutes_everything(matchers: &[Matcher]) -> bool {
     matchers.iter().all(|it| matches!(it.op, MatchOp::Equal | MatchOp::Regex) && it.matches_empty())
 }
 
-/// The firing alerts that a silence with these matchers would mute, to be shown before there is one.
+/// Returns the firing alerts that a silence with these matchers would mute, for a preview before it is created.
 pub fn preview<'a>(
     matchers: &[Matcher],
     alerts: impl Iterator<Item = &'a Arc<Alert>>,
@@ -196,7 +199,7 @@ pub fn preview<'a>(
 }
 
 impl PostedSilence {
-    /// As a silence without an id.
+    /// Validates the request and converts it to a silence without an id.
     fn check(self, now: TimestampMs) -> Result<Silence, SilenceError> {
         let starts_at = self.starts_at.unwrap_or(now);
         if starts_at >= self.ends_at {
@@ -229,7 +232,7 @@ impl PostedSilence {
 
 impl Silence {
     pub fn state(&self, now: TimestampMs) -> SilenceState {
-        // One that was ended by hand is over within the same millisecond.
+        // A silence that was expired explicitly must count as expired within the same millisecond.
         if now > self.ends_at || self.ends_at <= self.updated_at {
             SilenceState::Expired
         } else if now < self.starts_at {
@@ -239,7 +242,7 @@ impl Silence {
         }
     }
 
-    /// Whether a change leaves what was muted until now as it was.
+    /// Returns whether this silence can be updated to `changed` without altering what it has muted so far.
     fn can_become(&self, changed: &Self, now: TimestampMs) -> bool {
         let has_same_matchers = || sorted(&self.matchers) == sorted(&changed.matchers);
         let second = |at: TimestampMs| at.div_euclid(1000);

@@ -1,4 +1,5 @@
-//! Random trees and alerts beside the real `amtool`: both find the same receivers.
+//! A differential test against the real `amtool`: for random routing trees and alerts, both must find the same
+//! receivers.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -11,11 +12,11 @@ use super::Tree;
 use crate::config::Config;
 use crate::matcher::Grammar;
 
-/// Alerts for each of [`TREES`]; `PHAROS_AMTOOL_ALERTS` sets another number.
+/// The number of alerts for each of the [`TREES`] trees. `PHAROS_AMTOOL_ALERTS` overrides it.
 const ALERTS: usize = 12;
 const TREES: u64 = 8;
 
-/// A random source of its own, so that a seed means the same for ever.
+/// A local random number generator, so that a seed always produces the same cases.
 struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! The tree of routes, each node with all that it has from those above it.
+//! The routing tree, with inherited settings resolved in each node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const GROUP_WAIT: Duration = Duration::from_secs(30);
 const GROUP_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(4 * 60 * 60);
 
-/// A node and those below it.
+/// A route and its children.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
     pub receiver: Arc<str>,
@@ -24,22 +24,22 @@ pub struct Node {
     pub repeat_interval: Duration,
     pub mute_time_intervals: Vec<String>,
     pub active_time_intervals: Vec<String>,
-    /// Those of the nodes above are among them. Texts are templates.
+    /// The route labels, including inherited ones. The values are templates.
     pub labels: BTreeMap<String, String>,
     pub matchers: Vec<Matcher>,
-    /// Whether the nodes behind it see its alerts, too.
+    /// Whether a matching alert is also tested against the following sibling routes.
     pub continues: bool,
-    /// Its part of the keys of its groups. Others may have the same.
+    /// The route's part of its group keys. It need not be unique.
     pub key: Arc<str>,
-    /// How many nodes before it in the file have the same key and group by the same labels. Receivers see no difference between their
-    /// groups, but notifications of one say nothing of the other.
+    /// The number of earlier routes in the file that have the same key and group by the same labels. Their groups look
+    /// identical to receivers, but their notifications are tracked separately.
     pub duplicates_before: usize,
-    /// How many nodes are before it in the file at all.
+    /// The index of this route among all routes, in file order.
     pub position: usize,
     pub children: Vec<Node>,
 }
 
-/// The root.
+/// The routing tree, represented by its root.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tree(Node);
 
@@ -68,7 +68,8 @@ impl Tree {
         &self.0
     }
 
-    /// Where an alert goes, in the order of the file; at least one node, since the root takes what no other does.
+    /// Returns the routes that an alert goes to, in file order. There is at least one, because the root matches every
+    /// alert.
     pub fn find(&self, alert: &LabelSet) -> Vec<&Node> {
         let mut found = Vec::new();
         self.0.find(alert, &mut found);
@@ -77,7 +78,8 @@ impl Tree {
 }
 
 impl Node {
-    /// The node of a route that stands below this one, or in its place.
+    /// Builds the node for `route`, which inherits its missing settings from `self`. For the root, `self` holds the
+    /// defaults.
     fn below(&self, route: &Route, above: Option<&str>, known: &mut Vec<(Arc<str>, GroupBy)>) -> Self {
         let mut labels = self.labels.clone();
         labels.extend(route.labels.clone());
@@ -104,7 +106,7 @@ impl Node {
         node
     }
 
-    /// Whether the node or one below it takes the alert.
+    /// Adds the matching routes of this subtree to `found`, and returns whether this node matches.
     fn find<'a>(&'a self, alert: &LabelSet, found: &mut Vec<&'a Self>) -> bool {
         if !all_match(&self.matchers, alert) {
             return false;
@@ -122,7 +124,7 @@ impl Node {
     }
 }
 
-/// The part of a group's key that a route has from its matchers and those above it.
+/// Builds a route's key from its parent's key and its own matchers.
 fn route_key(above: Option<&str>, matchers: &[Matcher]) -> String {
     let own = display_all(matchers);
     above.map_or_else(|| format!("{{{own}}}"), |above| format!("{above}/{{{own}}}"))

@@ -1,4 +1,4 @@
-//! Counts the attempts of any kind of integration.
+//! A wrapper that records metrics for the attempts of any sender.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use super::context::SenderContext;
 use super::{Message, SendResult, Sender};
 use crate::deliver::lease::ATTEMPT_MAX;
 
-/// Longest attempt of any sender. It is over a second before it would be cut, so that whoever waits for it gets what is known.
+/// The time limit of an attempt in any sender. It is one second shorter than the caller's timeout, so that the sender
+/// can report what it knows before it is cancelled.
 pub(super) const LIMIT: Duration = ATTEMPT_MAX.saturating_sub(Duration::from_secs(1));
 
 #[derive(Debug)]
@@ -18,7 +19,7 @@ pub(super) struct MeteredSender {
     context: SenderContext,
 }
 
-/// An attempt that is dropped has failed.
+/// Records an attempt when it is dropped. An attempt that is cancelled before it has a result counts as failed.
 struct Running<'a> {
     context: &'a SenderContext,
     since: Instant,

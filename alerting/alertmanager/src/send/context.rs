@@ -1,4 +1,4 @@
-//! What all senders of one integration work with.
+//! The dependencies of the sender of one integration.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::template::Templates;
 
 #[derive(Clone, Debug)]
 pub(super) struct SenderContext {
-    /// As metrics and logs name it.
+    /// The kind of integration, as it appears in metrics and logs.
     pub(super) kind: &'static str,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
@@ -33,7 +33,7 @@ impl SenderContext {
         Renderer::new(message, self.templates.texts(message), &*self.files)
     }
 
-    /// Tells what went wrong with templates, and gives a verdict without secrets.
+    /// Logs and counts the template failures of an attempt, and returns its result with secrets masked.
     pub(super) fn finish(&self, renderer: &Renderer<'_>, send_result: SendResult) -> SendResult {
         for reason in renderer.problems() {
             self.metrics.template_failed(self.kind);
@@ -44,15 +44,17 @@ impl SenderContext {
     }
 }
 
-/// About so many alerts a message is written sooner than another thread takes over the work of this one.
+/// Up to this many alerts, rendering a message is faster than moving the current thread's other tasks to another
+/// thread.
 const ALERTS_SOON_WRITTEN: usize = 32;
 
-/// What writing a message gives. One about thousands of alerts takes long enough to hold up others who share the thread.
+/// Runs `write`, which renders a message. For a large message it uses `block_in_place`, because rendering thousands of
+/// alerts would stall the other tasks on this thread.
 pub(super) fn written<T>(message: &Message, write: impl FnOnce() -> T) -> T {
     let is_long = message.firing.len() + message.resolved.len() > ALERTS_SOON_WRITTEN;
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) if is_long => tokio::task::block_in_place(write),
-        // Or there is no other thread.
+        // The message is small, or the runtime has no other thread.
         _ => write(),
     }
 }

@@ -1,4 +1,4 @@
-//! A message of one embed through a channel's webhook.
+//! The Discord integration, which posts a message with one embed to a channel's webhook.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Mail. What is written is in [`envelope`], how it gets to the server in [`super::smtp`].
+//! The email integration. `mime` composes the message, and [`super::smtp`] delivers it to the server.
 
 mod address;
 mod mime;
@@ -18,10 +18,10 @@ use super::smtp::{self, Credentials, Delivered, Envelope, Security, Server, Smtp
 use super::{FailureReason, Message, SendResult, Sender};
 use crate::config::Email;
 
-/// Where servers speak TLS from the first byte, if nothing else is said.
+/// The port on which implicit TLS is used, unless `force_implicit_tls` is set.
 const IMPLICIT_TLS_PORT: u16 = 465;
 
-/// Files with secrets and certificates are read at each attempt.
+/// Creates the sender for an email integration. Secret and certificate files are read on each attempt.
 pub(super) fn sender(config: &Email, context: SenderContext) -> Result<Box<dyn Sender>, String> {
     let port = port(&config.smarthost.port)?;
     Ok(Box::new(Mail { config: config.clone(), port, context }))
@@ -59,7 +59,8 @@ impl Mail {
         .map_or_else(|(error, in_doubt)| Err(failure(error, in_doubt)), |()| Ok(SendResult::accepted()))
     }
 
-    /// The error says whether the letter is in doubt. There is no other if its time was up.
+    /// Delivers one email. The error holds the SMTP error, or `None` on a timeout, and whether the server may have
+    /// accepted the email.
     async fn deliver(
         &self,
         renderer: &Renderer<'_>,
@@ -104,7 +105,8 @@ impl Mail {
     }
 }
 
-/// Without `require_tls` TLS is not even used where it is offered: people turn it off because of the server's certificate.
+/// Chooses how the connection is secured. If `require_tls` is false, TLS is not used even if the server offers it,
+/// because users turn it off to avoid problems with the server's certificate.
 fn security(config: &Email, port: u16) -> Security {
     if config.force_implicit_tls.unwrap_or(port == IMPLICIT_TLS_PORT) {
         Security::Implicit
@@ -115,7 +117,7 @@ fn security(config: &Email, port: u16) -> Security {
     }
 }
 
-/// A number, or the name of a service for mail.
+/// Parses a port number or the name of a mail service.
 fn port(text: &str) -> Result<u16, String> {
     match text {
         "smtp" => Ok(25),
@@ -125,7 +127,8 @@ fn port(text: &str) -> Result<u16, String> {
     }
 }
 
-/// Servers refuse much that they, or others that another node knows, take later: so another attempt helps, unless nobody can be asked.
+/// Converts an SMTP failure to a result. Nearly all failures are retried, because the same server, or one that another
+/// node reaches, often accepts the email later. Only errors that prevent any request are final.
 fn failure(error: Option<SmtpError>, in_doubt: bool) -> SendResult {
     let (reason, text) = match error {
         Some(error @ (SmtpError::ServerName(_) | SmtpError::LineBreak)) => {

@@ -1,6 +1,6 @@
-//! The way to services over HTTP.
+//! The sender for integrations that use HTTP.
 //!
-//! One limit holds for a whole attempt: names are looked up, tokens fetched and all requests made within it.
+//! One time limit covers a whole attempt, including DNS lookups, fetching tokens, and all requests.
 
 use std::time::Duration;
 
@@ -19,9 +19,10 @@ use super::service::Service;
 use super::{FailureReason, Message, SendResult, Sender, SenderOptions};
 use crate::config::GoDuration;
 
-/// Services tell by it how to read a message: this is the Alertmanager that ours speaks like.
+/// Services use the `User-Agent` to decide how to parse a message, so it names the Alertmanager version that Pharos is
+/// compatible with.
 const USER_AGENT: HeaderValue = HeaderValue::from_static("Alertmanager/0.34.0");
-/// Most of an answer's body that is read.
+/// Maximum number of bytes that are read from a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
@@ -30,7 +31,7 @@ pub(super) fn client(config: Option<&HttpClientConfig>, options: &SenderOptions)
     HttpClient::new(config.cloned().unwrap_or_default(), options).map_err(|error| error.to_string())
 }
 
-/// Notifies a receiver through a service.
+/// Sends the requests of a service over HTTP.
 #[derive(Debug)]
 pub(super) struct HttpSender {
     service: Box<dyn Service>,
@@ -40,7 +41,7 @@ pub(super) struct HttpSender {
 }
 
 impl HttpSender {
-    /// Without a timeout, or with a longer one, the limit is that of all attempts.
+    /// Creates a sender. If `timeout` is zero or exceeds the general limit for attempts, that limit applies.
     pub(super) fn new(
         service: Box<dyn Service>,
         client: HttpClient,
@@ -51,7 +52,8 @@ impl HttpSender {
         Self { service, client, limit, context }
     }
 
-    /// Asks the service until it has come to an end, which is the error, or has nothing to ask.
+    /// Sends the service's requests until it has no more (`Ok`) or returns a final result (`Err`), which may also be a
+    /// success.
     async fn converse(&self, renderer: &Renderer<'_>, until: Instant) -> Result<(), SendResult> {
         let mut responses = Vec::new();
         loop {
@@ -78,7 +80,7 @@ impl HttpSender {
     ) -> Result<Response, SendResult> {
         let Request { method, url, mut headers, body, step } = request;
         let url = Url::parse(url.expose()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url = url.ok_or_else(|| SendResult::rejected(FailureReason::Other, "the address is no HTTP URL"))?;
+        let url = url.ok_or_else(|| SendResult::rejected(FailureReason::Other, "the address is not a valid HTTP URL"))?;
         renderer.hide_address(&url);
         if method != Method::GET {
             let key = &renderer.message.idempotency_key;
@@ -88,7 +90,7 @@ impl HttpSender {
         let response = timeout_at(until, self.client.send(method, &url, &headers, body.into())).await;
         let mut response = match response {
             Err(_) => {
-                let text = format!("no answer within {:?}", self.limit);
+                let text = format!("no response within {:?}", self.limit);
                 return Err(SendResult::unknown(FailureReason::ContextDeadlineExceeded, text));
             }
             Ok(Err(error)) if error.may_have_arrived => {
@@ -106,7 +108,7 @@ impl HttpSender {
                 }
             }
         };
-        // The status is there: a body that never ends, or breaks off, does not make it unknown.
+        // The status has arrived, so a body that stalls or is cut off does not make the outcome unknown.
         let _ = timeout_at(until, read).await;
         body.truncate(RESPONSE_BYTES_MAX);
         let content_type = response.headers().get(http::header::CONTENT_TYPE);

@@ -1,4 +1,4 @@
-//! By which receivers know that they have got something already.
+//! Idempotency keys, with which receivers detect duplicate notifications.
 
 use std::fmt::Write as _;
 
@@ -6,8 +6,9 @@ use twox_hash::XxHash3_64;
 
 use super::Message;
 
-/// The same for all attempts of a flush that send the same. An alert may have ended between two attempts, and whoever got the first one must
-/// not take the second for a repetition.
+/// Returns a key that is the same for all attempts of a flush that send the same alerts. The alerts are part of the key
+/// because one may be resolved between two attempts, and the receiver must not discard the second attempt as a
+/// duplicate.
 pub(super) fn key(message: &Message) -> String {
     let mut sent = String::new();
     for (state, alerts) in [("firing", &message.firing), ("resolved", &message.resolved)] {

@@ -1,4 +1,4 @@
-//! Alerts for incident.io: the data that webhooks get.
+//! The incident.io integration, which sends the same payload as a webhook.
 
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ impl Service for Incidentio {
         let with_alerts = |max| Request::post(&*url, &renderer.data(max).of_version("1"));
         let mut request = with_alerts(self.max_alerts);
         if request.body.len() > BODY_BYTES_MAX {
-            // One alert opens the incident, the others only add to it.
+            // One alert is enough to open the incident. The others only add detail.
             request = with_alerts(1);
         }
         if self.alert_source_token.is_empty() && self.alert_source_token_file.is_empty() {

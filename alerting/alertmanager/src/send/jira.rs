@@ -1,5 +1,5 @@
-//! Issues of Jira. An issue has the group's key among its labels, by which it is found again: so each attempt may repeat what the one before
-//! it has done.
+//! The Jira integration. An issue has a label derived from the group key, by which it is found again, so an attempt can
+//! safely repeat the steps of the previous one.
 
 use http::Method;
 use http::header::ACCEPT_LANGUAGE;
@@ -23,7 +23,7 @@ impl Service for Jira {
         Ok(vec![self.request(Method::POST, "search", Some(&body))?])
     }
 
-    /// Looks for the issue, writes it, and moves it where it belongs.
+    /// Searches for the group's issue, creates or updates it, and transitions it if necessary.
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         let Some(last) = responses.last() else { return self.requests(renderer) };
         let send_result = self.send_result(last);
@@ -32,7 +32,7 @@ impl Service for Jira {
         }
         let issue = Issue::first(&responses[0].json()?);
         let request = match (responses.len(), issue) {
-            // Nobody was notified, or somebody has closed it.
+            // There is nothing to resolve: the issue was never created, or it has already been closed.
             (1, None) if renderer.is_resolved() => return Err(send_result),
             (1, None) => self.request(Method::POST, "issue", Some(&self.body(renderer, true)?))?.step("issue"),
             (1, Some(Issue { key, .. })) => {
@@ -61,10 +61,10 @@ impl Service for Jira {
     }
 }
 
-/// One that is there already.
+/// An existing issue.
 struct Issue {
     key: String,
-    /// None if the answer does not have it.
+    /// Whether the issue is done, or `None` if the response has no status.
     is_done: Option<bool>,
 }
 
@@ -84,7 +84,7 @@ impl Jira {
             kind => kind == "cloud",
         };
         if is_cloud && path == "search" {
-            // Only the newer version has it there, and only there.
+            // Jira Cloud offers search only in version 3 of its API, at `search/jql`.
             url.set_path(&format!("{}/jql", url.path()).replacen("/rest/api/2/", "/rest/api/3/", 1));
         }
         let mut request = Request::new(method, url);
@@ -94,11 +94,11 @@ impl Jira {
         request.header(ACCEPT_LANGUAGE, "en")
     }
 
-    /// The issue that is open, or was closed so lately that it is to be opened again.
+    /// Builds the JQL query for the group's issue that is open, or was closed recently enough to be reopened.
     fn query(&self, renderer: &Renderer<'_>) -> Result<String, SendResult> {
         let mut query = String::new();
         if !self.wont_fix_resolution.is_empty() {
-            // An open issue has no resolution, which is not unequal to any.
+            // An open issue has no resolution, and `!=` does not match an empty field in JQL.
             query += &format!("(resolution is EMPTY or resolution != {}) and ", quote(&self.wont_fix_resolution));
         }
         let minutes = self.reopen_duration.as_secs() / 60;
@@ -120,7 +120,7 @@ impl Jira {
         }
     }
 
-    /// What moves an issue to where it belongs, if it is not there.
+    /// Returns the name of the transition that reopens or resolves the issue, if one is needed and configured.
     fn transition(&self, renderer: &Renderer<'_>, issue: &Issue) -> Option<&str> {
         let name = match (renderer.is_resolved(), issue.is_done?) {
             (false, true) => &self.reopen_transition,
@@ -141,7 +141,7 @@ impl Jira {
         fields.insert("labels".to_owned(), labels.into());
         let is_written = |enable_update: Option<bool>| is_new || enable_update.unwrap_or(true);
         if is_written(self.summary.0.enable_update) {
-            // Jira takes one line.
+            // Jira requires the summary to be a single line.
             let summary =
                 renderer.text(&self.summary.0.template, &default.summary.0.template).replace(['\r', '\n'], " ");
             fields.insert("summary".to_owned(), truncate_chars(&summary, SUMMARY_CHARS_MAX).into());
@@ -163,13 +163,14 @@ impl Jira {
     }
 }
 
-/// By which the group's issue is found.
+/// Returns the label that identifies the group's issue.
 fn label(renderer: &Renderer<'_>) -> String {
     format!("ALERT{{{}}}", renderer.incident_key())
 }
 
-/// Version 3 of the API takes documents. People may write one; what is none, as the default text, becomes a paragraph.
-/// <https://developer.atlassian.com/cloud/jira/platform/apis/document/structure/>
+/// Converts a description to the document format that version 3 of the API requires. Text that is already such a
+/// document is passed through. Any other text, such as the default, becomes one paragraph. See
+/// <https://developer.atlassian.com/cloud/jira/platform/apis/document/structure/>.
 fn document(text: &str) -> Value {
     let written = serde_json::from_str(text).ok().filter(|value: &Value| value["type"] == "doc");
     written.unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! All kinds of integrations.
+//! Construction of the sender for each kind of integration.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use super::{Sender, SenderOptions, email, http, sns, wechat};
 use crate::config::{GoDuration, Integration};
 use crate::template::Templates;
 
-/// Who notifies the receiver of an integration. Fails for certificates that cannot be read and proxies that cannot be used; files with secrets
-/// are read at each attempt.
+/// Creates the sender for an integration. Fails if a certificate cannot be read or a proxy is unusable. Secret files
+/// are read later, on each attempt.
 pub fn sender(
     integration: &Integration,
     templates: &Arc<Templates>,
@@ -27,7 +27,8 @@ pub fn sender(
     Ok(Arc::new(MeteredSender::new(sender, context)))
 }
 
-/// The service of an integration, and the timeout of an attempt where it has one. Mail is the one kind that has no service.
+/// Returns an integration's HTTP service and its timeout, which is zero if it has none. Email is the only kind without
+/// a service, and its configuration is returned as the error.
 pub(super) fn service<'a>(
     integration: &'a Integration,
     options: &SenderOptions,

@@ -1,4 +1,5 @@
-//! Messages through a channel's webhook: one attachment, or those that are configured.
+//! The Mattermost integration, which posts to a channel's webhook. A message has the configured attachments, or one
+//! default attachment.
 
 use serde_json::{Value, json};
 
@@ -41,7 +42,7 @@ impl Service for Mattermost {
 }
 
 impl Mattermost {
-    /// The one that the receiver's own keys describe.
+    /// Builds the attachment that the integration's top-level keys describe.
     fn attachment(&self) -> MattermostAttachment {
         MattermostAttachment {
             fallback: self.fallback.clone(),
@@ -86,7 +87,8 @@ fn attachment(attachment: &MattermostAttachment, default: &MattermostAttachment,
     }))
 }
 
-/// `null` without a priority. What does not go with it would be refused, and is left out.
+/// Builds the `priority` field, or `null` if none is configured. Options that do not apply to the priority are omitted,
+/// because Mattermost would reject them.
 fn priority(priority: &MattermostPriority, renderer: &Renderer<'_>) -> Value {
     if priority.priority.is_empty() {
         return Value::Null;

@@ -1,4 +1,5 @@
-//! What is sent to receivers, under the Alertmanager's names. All series are there from the start, or `rate` would miss the first failure.
+//! Notification metrics, with the Alertmanager's metric names. All series are created at startup, because `rate` would
+//! otherwise miss the first failure.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::config::KINDS;
 
 const LABEL: &str = "integration";
 
-/// Clones count together.
+/// The notification metrics. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     notifications: IntCounterVec,
@@ -24,42 +25,42 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Creates the metrics and registers them. Fails when the registry has them already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str, labels: &[&str]| metrics::counters(registry, name, help, labels);
         let latency = HistogramOpts::new(
             "alertmanager_notification_latency_seconds",
-            "How long attempts to tell a receiver take.",
+            "Duration of notification attempts.",
         )
         .buckets(vec![1.0, 5.0, 10.0, 15.0, 20.0]);
         let latency = metrics::register(registry, HistogramVec::new(latency, &[LABEL])?)?;
         let recipients_rejected = metrics::counter(
             registry,
             "pharos_notification_recipients_refused_total",
-            "Recipients of mail that the mail server refused while it accepted others.",
+            "Email recipients that the mail server rejected while accepting others.",
         )?;
         let metrics = Self {
             recipients_rejected,
-            notifications: counter("alertmanager_notifications_total", "Notifications that were begun.", &[LABEL])?,
+            notifications: counter("alertmanager_notifications_total", "Notifications that were started.", &[LABEL])?,
             notifications_failed: counter(
                 "alertmanager_notifications_failed_total",
-                "Notifications that were given up.",
+                "Notifications that failed and were abandoned.",
                 &[LABEL, "reason"],
             )?,
             requests: counter(
                 "alertmanager_notification_requests_total",
-                "Attempts to tell a receiver. A notification may take several.",
+                "Attempts to notify a receiver. A notification may take several attempts.",
                 &[LABEL],
             )?,
             requests_failed: counter(
                 "alertmanager_notification_requests_failed_total",
-                "Attempts to tell a receiver that were not accepted.",
+                "Notification attempts that the receiver did not accept.",
                 &[LABEL],
             )?,
             latency,
             unknown: counter(
                 "pharos_notification_requests_unknown_total",
-                "Attempts of which nobody knows whether the receiver has accepted them: it may be told twice.",
+                "Notification attempts with an unknown outcome. The receiver may get a duplicate.",
                 &[LABEL],
             )?,
             templates_failed: counter(
@@ -81,17 +82,17 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// A notification of an integration is begun, whatever number of attempts it takes.
+    /// Counts the start of a notification, regardless of how many attempts it takes.
     pub fn begun(&self, kind: &str) {
         self.notifications.with_label_values(&[kind]).inc();
     }
 
-    /// A notification was given up. To be counted by the node that had the failure.
+    /// Counts a notification that was abandoned. The node that saw the failure calls this.
     pub fn failed(&self, kind: &str, reason: FailureReason) {
         self.notifications_failed.with_label_values(&[kind, reason.as_str()]).inc();
     }
 
-    /// An attempt is over. It has no verdict if it was dropped.
+    /// Records a finished attempt. `send_result` is `None` if the attempt was cancelled.
     pub(super) fn attempted(&self, kind: &str, took: Duration, send_result: Option<&SendResult>) {
         self.requests.with_label_values(&[kind]).inc();
         self.latency.with_label_values(&[kind]).observe(took.as_secs_f64());
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
     use crate::send::testing::{TestContext, message, test_context};
 
-    /// Series by their family's name, labels and value; histograms with their count. Those that are 0 are left out.
+    /// Formats each non-zero series with its name, labels and value. Histograms are represented by their count.
     fn counted(test_context: &TestContext) -> Vec<String> {
         let mut counted = Vec::new();
         for family in test_context.registry.gather() {

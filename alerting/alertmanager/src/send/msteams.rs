@@ -1,4 +1,5 @@
-//! Microsoft Teams: the older connectors, which take a card of their own, and workflows, which take an adaptive one.
+//! The Microsoft Teams integrations: legacy connectors, which accept a message card, and workflows, which accept an
+//! adaptive card.
 
 use serde_json::{Value, json};
 
@@ -9,9 +10,10 @@ use super::service::Service;
 use super::truncate::truncate_bytes;
 use crate::config::{Msteams, MsteamsV2};
 
-/// Teams takes about 28 KB, but counts more than is sent. Only what it has refused is cut.
+/// Teams accepts about 28 KB, but counts more bytes than are sent. A text is truncated to this size only after Teams
+/// has rejected it.
 const TEXT_BYTES_MAX: usize = 16 << 10;
-/// Behind it stands a status, in an answer that says 200.
+/// The text that precedes the real status code in the body of a 200 response.
 const ERROR_WITHIN: &str = "endpoint returned HTTP error ";
 
 impl Service for Msteams {
@@ -91,8 +93,8 @@ fn post(url: String, body: &Value, text_bytes_max: usize) -> Request {
     Request::post(url, body).step(if text_bytes_max == usize::MAX { "" } else { "short" })
 }
 
-/// What a connector really says: it answers 200 though Teams has refused the message.
-/// <https://learn.microsoft.com/en-us/microsoftteams/platform/webhooks-and-connectors/how-to/connectors-using>
+/// Returns the response with its real status. A connector responds with 200 even if Teams has rejected the message. See
+/// <https://learn.microsoft.com/en-us/microsoftteams/platform/webhooks-and-connectors/how-to/connectors-using>.
 fn outcome(response: &Response) -> Response {
     let within = response.body.split(ERROR_WITHIN).nth(1).and_then(|rest| rest.get(..3)?.parse().ok());
     let status = within.filter(|_| response.status == 200).unwrap_or(response.status);

@@ -1,4 +1,4 @@
-//! Alerts that Opsgenie knows by an alias. Each request may be repeated without harm: one with a known alias opens nothing new.
+//! The Opsgenie integration. Opsgenie identifies an alert by its alias, so all requests are idempotent.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ impl Service for Opsgenie {
             body["details"] = json!(self.details(renderer));
             let mut requests = vec![Request::post(below(self.api_url.as_ref(), "v2/alerts")?, &body)];
             if self.update_alerts {
-                // An alert that is open already keeps its texts otherwise.
+                // Without these requests, an alert that is already open keeps its old message and description.
                 for (step, text) in [("message", message), ("description", description)] {
                     let request = Request::new(Method::PUT, self.part(&alias, step)?);
                     requests.push(request.json(&filled(json!({ step: text }))).step(step));
@@ -56,14 +56,14 @@ impl Service for Opsgenie {
 }
 
 impl Opsgenie {
-    /// Of a part of the alert with that alias.
+    /// Returns the URL of a subresource of the alert with `alias`.
     fn part(&self, alias: &str, part: &str) -> Result<Url, SendResult> {
         let mut url = below(self.api_url.as_ref(), &format!("v2/alerts/{alias}/{part}"))?;
         url.query_pairs_mut().append_pair("identifierType", "alias");
         Ok(url)
     }
 
-    /// The labels that all alerts have, and over them what is configured.
+    /// Returns the labels that all alerts have in common, overridden by the configured details.
     fn details(&self, renderer: &Renderer<'_>) -> BTreeMap<String, String> {
         let mut details = common_labels(renderer);
         details.extend(self.details.iter().map(|(name, text)| (name.clone(), renderer.text(text, ""))));
@@ -80,7 +80,7 @@ fn common_labels(renderer: &Renderer<'_>) -> BTreeMap<String, String> {
     common
 }
 
-/// A responder as the API has it; several for `teams`, none if all is empty.
+/// Renders a responder for the API. The type `teams` expands to several responders, and an empty responder to none.
 fn responders(responder: &OpsgenieResponder, renderer: &Renderer<'_>) -> Vec<Value> {
     let OpsgenieResponder { id, name, username, kind } = responder;
     let [id, name, username, kind] = [id, name, username, kind].map(|template| renderer.name(template, ""));
@@ -91,7 +91,7 @@ fn responders(responder: &OpsgenieResponder, renderer: &Renderer<'_>) -> Vec<Val
     if responder == json!({}) { Vec::new() } else { vec![responder] }
 }
 
-/// What stands between commas.
+/// Splits a comma-separated list and drops empty items.
 fn list(text: &str) -> Vec<&str> {
     text.trim().split(',').filter(|item| !item.is_empty()).collect()
 }

@@ -1,4 +1,5 @@
-//! Events of an incident, by either version of the API. Whoever has a service key uses the older one.
+//! The PagerDuty integration. It uses version 1 of the Events API if a service key is configured, and version 2
+//! otherwise.
 
 use serde_json::{Map, Value, json};
 
@@ -9,13 +10,13 @@ use super::truncate::truncate_chars;
 use super::{Failure, FailureReason, SendResult};
 use crate::config::Pagerduty;
 
-/// The older version has one address for everybody.
+/// The fixed URL of the Events API v1.
 const V1: &str = "https://events.pagerduty.com/generic/2010-04-15/create_event.json";
-/// Of the one text that every event has, in both versions.
+/// Maximum length of an event's summary, in both API versions.
 const SUMMARY_CHARS_MAX: usize = 1024;
 const EVENT_BYTES_MAX: usize = 512_000;
-const TOO_LONG: &str = "The details are left out: with them the event is longer than the 512 kB that PagerDuty takes.";
-/// PagerDuty refuses events of any other.
+const TOO_LONG: &str = "The details were omitted because the event would exceed PagerDuty's limit of 512 kB.";
+/// The only severities that PagerDuty accepts.
 const SEVERITIES: [&str; 4] = ["critical", "error", "warning", "info"];
 
 impl Service for Pagerduty {
@@ -48,7 +49,7 @@ impl Service for Pagerduty {
             None => response.send_result(),
         };
         match send_result {
-            // That is how the older version says that there were too many events.
+            // Version 1 of the API signals rate limiting with a 403.
             SendResult::Rejected(failure) if self.is_v1() && response.status == 403 => SendResult::Later {
                 retry_after: response.retry_after,
                 failure: Failure { reason: FailureReason::RateLimited, ..failure },

@@ -1,4 +1,4 @@
-//! Messages to phones. All there is to say stands in the query.
+//! The Pushover integration. All parameters are sent in the query string.
 
 use http::Method;
 use url::form_urlencoded;
@@ -25,7 +25,7 @@ impl Service for Pushover {
             renderer.text(&self.message, &default.message)
         };
         let message = truncate_chars(&message, MESSAGE_CHARS_MAX);
-        // An empty one is refused.
+        // Pushover rejects an empty message.
         let message = if message.trim().is_empty() { "(no details)" } else { message.trim() };
         let seconds = |duration: crate::config::GoDuration| duration.0.as_secs().to_string();
         let is = |set: bool| if set { "1".to_owned() } else { String::new() };
@@ -57,7 +57,7 @@ mod tests {
     use crate::send::FailureReason;
     use crate::send::testing::{SentRequests, message, test_context};
 
-    /// What the query has, but for the token and the user.
+    /// Returns the query parameters, except the token and the user.
     fn asked(sent: &SentRequests) -> String {
         let uri = &sent.requests[0].uri;
         let pairs = form_urlencoded::parse(uri.query().unwrap().as_bytes());

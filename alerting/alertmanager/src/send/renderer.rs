@@ -1,6 +1,7 @@
-//! What a message is written with: templates that always yield something, and secrets as they are now.
+//! Rendering of a notification's fields from templates, and reading of the current secrets.
 //!
-//! A template that fails must not keep people from being notified: they get the default text, with the reason where there is room for it.
+//! A failing template must not prevent a notification. The field falls back to its default text, followed by the error
+//! where the field allows it.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ use super::{Failure, FailureReason, Message, SendResult};
 use crate::config::Value;
 use crate::template::{Texts, WebhookData};
 
-/// Of the reason in a text.
+/// Maximum length of a template error that is appended to a text.
 const REASON_CHARS_MAX: usize = 200;
 const SECRET_BYTES_MIN: usize = 4;
 
@@ -25,9 +26,9 @@ pub(super) struct Renderer<'a> {
     pub(super) message: &'a Message,
     texts: Texts<'a>,
     files: &'a dyn ConfigFiles,
-    /// Why templates failed.
+    /// The errors of the templates that failed.
     problems: Mutex<Vec<String>>,
-    /// What no error may say.
+    /// Strings that must be masked in error messages.
     hidden: Mutex<Vec<Secret>>,
 }
 
@@ -36,40 +37,44 @@ impl<'a> Renderer<'a> {
         Self { message, texts, files, problems: Mutex::default(), hidden: Mutex::default() }
     }
 
-    /// The same where templates see no more than so many alerts; 0 for all.
+    /// Limits the number of alerts that templates see. 0 means no limit.
     pub(super) fn with_first(self, alerts_max: u64) -> Self {
         Self { texts: self.texts.with_first(alerts_max), ..self }
     }
 
-    /// Whether none of the alerts fires any more.
+    /// Returns whether none of the alerts is firing.
     pub(super) fn is_resolved(&self) -> bool {
         self.message.firing.is_empty()
     }
 
-    /// By which services know the group's incident: the Alertmanager's SHA-256 of the group key.
+    /// Returns the key by which services identify the group's incident. As in the Alertmanager, it is the SHA-256 of
+    /// the group key.
     pub(super) fn incident_key(&self) -> String {
         let digest = ring::digest::digest(&ring::digest::SHA256, self.message.group_key.as_bytes());
         digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// A text that people read. `default` is the template of the same field where nothing is configured.
+    /// Renders a human-readable text. If `template` fails, the result is `default`, the field's default template,
+    /// followed by the error.
     pub(super) fn text(&self, template: &str, default: &str) -> String {
         let (text, reason) = self.print(|template| self.texts.text(template), template, default);
         with_reason(text, reason)
     }
 
-    /// The same as HTML.
+    /// Like `text`, but renders HTML.
     pub(super) fn html(&self, template: &str, default: &str) -> String {
         let (text, reason) = self.print(|template| self.texts.html(template), template, default);
         with_reason(text, reason.map(|reason| escape(&reason)))
     }
 
-    /// A text that has to be of some form: a name, an address, a colour. There is no room for a reason.
+    /// Renders a value with a fixed format, such as a name, URL or color. If `template` fails, `default` is used and
+    /// the error is not appended.
     pub(super) fn name(&self, template: &str, default: &str) -> String {
         self.print(|template| self.texts.text(template), template, default).0
     }
 
-    /// Any YAML with templates. What fails in it is replaced by the reason, and the rest stays.
+    /// Renders the templates in an arbitrary YAML value. A failing template is replaced by its error, and the rest of
+    /// the value is kept.
     pub(super) fn value(&self, template: &Value) -> Json {
         let reason = match self.texts.value(template) {
             Ok(value) => return value,
@@ -87,12 +92,13 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    /// The data of templates as webhooks get it, with no more than so many alerts; 0 for all.
+    /// Returns the template data as a webhook payload with at most `max_alerts` alerts. 0 means no limit.
     pub(super) fn data(&self, max_alerts: u64) -> WebhookData<'_> {
         self.texts.data(max_alerts)
     }
 
-    /// What stands in the configuration, or what its file has now. A file may be missing for a moment while it is changed.
+    /// Returns the current content of `file`, or `inline` if no file is configured. A read error is retryable, because
+    /// the file may be missing briefly while it is replaced.
     pub(super) fn current(&self, key: &str, inline: &str, file: &str) -> Result<String, SendResult> {
         if file.is_empty() {
             return Ok(inline.to_owned());
@@ -103,15 +109,15 @@ impl<'a> Renderer<'a> {
         Ok(text.trim().to_owned())
     }
 
-    /// The same of a secret.
+    /// Like `current`, and also masks the value in errors.
     pub(super) fn secret(&self, key: &str, inline: &str, file: &str) -> Result<String, SendResult> {
         let secret = self.current(key, inline, file)?;
         self.hide(&secret);
         Ok(secret)
     }
 
-    /// A secret that is a template. Another one in its place would notify somebody else, so a failing one fails the message; and it may not be
-    /// said why, since that may quote it.
+    /// Renders a secret that is a template. A failure rejects the notification, because a fallback could reach the
+    /// wrong recipient. The template error is not reported, because it may quote the secret.
     pub(super) fn secret_text(&self, key: &str, inline: &str, file: &str) -> Result<String, SendResult> {
         let template = self.secret(key, inline, file)?;
         let text = self.texts.text(&template);
@@ -124,15 +130,15 @@ impl<'a> Renderer<'a> {
         Ok(text)
     }
 
-    /// Keeps a text out of errors.
+    /// Registers a string to be masked in errors.
     pub(super) fn hide(&self, secret: &str) {
-        // Shorter ones are none, and would spoil the text.
+        // Shorter strings are not real secrets, and masking them would garble the error.
         if secret.len() >= SECRET_BYTES_MIN {
             self.hidden.lock().push(Secret::new(secret));
         }
     }
 
-    /// Keeps an address out of errors, and what services may repeat of it.
+    /// Registers a URL to be masked in errors, along with the parts of it that a service may echo.
     pub(super) fn hide_address(&self, url: &Url) {
         self.hide(url.as_str());
         let host = url.host_str().unwrap_or_default();
@@ -145,11 +151,11 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    /// A verdict as others may read it.
+    /// Returns the result with all registered secrets masked.
     pub(super) fn masked(&self, mut send_result: SendResult) -> SendResult {
         let hidden = std::mem::take(&mut *self.hidden.lock());
         let mut hidden: Vec<_> = hidden.iter().map(Secret::expose).collect();
-        // Longer ones hold shorter ones.
+        // Mask longer secrets first, because they may contain shorter ones.
         hidden.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         if let SendResult::Later { failure, .. } | SendResult::Rejected(failure) | SendResult::Unknown(failure) =
             &mut send_result
@@ -160,12 +166,12 @@ impl<'a> Renderer<'a> {
         send_result
     }
 
-    /// Why templates failed so far.
+    /// Takes the template errors collected so far.
     pub(super) fn problems(&self) -> Vec<String> {
         std::mem::take(&mut self.problems.lock())
     }
 
-    /// The text and why it is not the one that was asked for.
+    /// Renders `template`, or `default` if that fails. Returns the text, and the error in the latter case.
     fn print(
         &self,
         print: impl Fn(&str) -> Result<String, String>,
@@ -179,7 +185,7 @@ impl<'a> Renderer<'a> {
             Ok(text) => (text, None),
             Err(reason) => {
                 self.problems.lock().push(reason.clone());
-                // The default may fail too: it is made of templates that people can replace.
+                // The default can fail too, because it uses templates that users can override.
                 (print(default).unwrap_or_default(), Some(reason))
             }
         }

@@ -1,4 +1,4 @@
-//! Requests to services as values, and what their answers say in general.
+//! HTTP requests to services as plain values, and the default interpretation of their responses.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,16 +13,17 @@ use serde_json::Value;
 use super::truncate::truncate_bytes;
 use super::{Failure, FailureReason, SendResult};
 
-/// Of an answer's body in an error.
+/// Maximum number of bytes of a response body that are quoted in an error.
 pub(super) const DETAILS_BYTES_MAX: usize = 500;
 
 pub(super) struct Request {
     pub(super) method: Method,
-    /// Most of them hold a secret.
+    /// The URL, which usually contains a secret.
     pub(super) url: Secret,
     pub(super) headers: HeaderMap,
     pub(super) body: Vec<u8>,
-    /// Tells requests of one attempt apart whose repetition must not be taken for one of another. Empty for the first.
+    /// A suffix for the idempotency key, so that different requests of one attempt are not mistaken for duplicates. It
+    /// is empty for the first request.
     pub(super) step: &'static str,
 }
 
@@ -45,7 +46,8 @@ impl Request {
         self.header(AUTHORIZATION, value)
     }
 
-    /// Its value is a secret. Fails where it has letters that no header can have.
+    /// Adds a header and marks its value as sensitive. Fails if the value contains characters that are invalid in a
+    /// header.
     pub(super) fn header(mut self, name: HeaderName, value: &str) -> Result<Self, SendResult> {
         let text = || format!("the value for header {name} cannot be sent");
         let mut value = HeaderValue::try_from(value).map_err(|_| SendResult::rejected(FailureReason::Other, text()))?;
@@ -60,7 +62,7 @@ impl Request {
 }
 
 impl fmt::Debug for Request {
-    /// Bodies may hold secrets too.
+    /// Omits the body, which may contain secrets too.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { method, url, headers, step, .. } = self;
         let mut shown = f.debug_struct("Request");
@@ -69,7 +71,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// An object or list without those of its parts that are empty texts, lists or objects, or null.
+/// Removes the members of an object or array that are null or are empty strings, arrays or objects.
 pub(super) fn filled(value: Value) -> Value {
     let is_filled = |value: &Value| match value {
         Value::Null => false,
@@ -88,20 +90,20 @@ pub(super) fn filled(value: Value) -> Value {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Response {
     pub(super) status: u16,
-    /// What it asks for, as long as it is from now.
+    /// The delay that the `Retry-After` header requests.
     pub(super) retry_after: Option<Duration>,
     pub(super) is_json: bool,
-    /// Its beginning, if it is long or broke off.
+    /// The body, or only its beginning if it was too long or was cut off.
     pub(super) body: String,
 }
 
 impl Response {
-    /// What the status says of an attempt.
+    /// Derives the result of an attempt from the status code.
     pub(super) fn send_result(&self) -> SendResult {
         self.send_result_with(self.body.trim())
     }
 
-    /// The same with other details than the body.
+    /// Like `send_result`, but quotes `details` instead of the body.
     pub(super) fn send_result_with(&self, details: &str) -> SendResult {
         let reason = match self.status {
             200..=299 => return SendResult::accepted(),
@@ -113,8 +115,8 @@ impl Response {
         };
         let mut message = format!("unexpected status code {}", self.status);
         if matches!(self.status, 301..=303) {
-            // Whoever followed it would ask for the page there, and notify nobody.
-            message += ": the address has moved, and this redirect takes no messages along";
+            // Following these redirects would turn the request into a GET, which sends no notification.
+            message += ": the URL has moved, and following this redirect would drop the request body";
         } else if !details.is_empty() {
             message = format!("{message}: {}", truncate_bytes(details, DETAILS_BYTES_MAX));
         }
@@ -125,16 +127,17 @@ impl Response {
         }
     }
 
-    /// The body of an answer that says more than its status. One that cannot be read leaves open what became of the message.
+    /// Parses the body, for services whose status code does not show the outcome. If the body is not JSON, the outcome
+    /// is unknown.
     pub(super) fn json(&self) -> Result<Value, SendResult> {
         serde_json::from_str(&self.body).map_err(|_| {
             let body = truncate_bytes(self.body.trim(), DETAILS_BYTES_MAX);
-            SendResult::unknown(FailureReason::Other, format!("could not read the JSON of the answer: {body}"))
+            SendResult::unknown(FailureReason::Other, format!("could not parse the response as JSON: {body}"))
         })
     }
 }
 
-/// `Retry-After`: seconds, or a date.
+/// Parses `Retry-After`, which is either a number of seconds or a date.
 pub(super) fn retry_after(headers: &HeaderMap, now: TimestampMs) -> Option<Duration> {
     let value = headers.get(http::header::RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = value.parse() {

@@ -1,4 +1,4 @@
-//! A message of one attachment, sent by a user of Rocket.Chat.
+//! The Rocket.Chat integration, which posts a message with one attachment as a Rocket.Chat user.
 
 use http::HeaderName;
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ impl Service for Rocketchat {
         Ok(vec![request.header(TOKEN, &token)?.header(USER, &user)?])
     }
 
-    /// A status of 200 may come with an error.
+    /// Also checks the body, because a response with status 200 may report an error.
     fn send_result(&self, response: &Response) -> SendResult {
         let send_result = response.send_result();
         if send_result.failure().is_some() {
@@ -67,7 +67,7 @@ impl Rocketchat {
     }
 }
 
-/// Only buttons are supported, and of them what the Alertmanager sends.
+/// Renders an action. Only buttons are supported, with the fields that the Alertmanager sends.
 fn action(action: &RocketchatAction, renderer: &Renderer<'_>) -> Value {
     let RocketchatAction { text, url, msg, .. } = action;
     let (text, url, msg) = (renderer.text(text, ""), renderer.name(url, ""), renderer.text(msg, ""));
@@ -106,7 +106,7 @@ mod tests {
                 r#"{"success": false, "error": "invalid-channel"}"#,
                 "error response from Rocket.Chat: invalid-channel",
             ),
-            (200, "hello", "could not read the JSON of the answer: hello"),
+            (200, "hello", "could not parse the response as JSON: hello"),
             (401, "", "unexpected status code 401"),
         ] {
             let sent = test_context().send_to(receiver, &message(1), &[(status, body)]).await;

@@ -1,4 +1,5 @@
-//! What a kind of integration that is notified over HTTP has to say: pure functions of a message and of answers.
+//! The interface of integrations that use HTTP. Implementations build requests and interpret responses, and do no
+//! network I/O themselves.
 
 use std::fmt;
 
@@ -6,23 +7,26 @@ use super::SendResult;
 use super::renderer::Renderer;
 use super::request::{Request, Response};
 
-/// A service that receivers use, as the configuration describes it.
+/// The protocol of an HTTP notification service, usually implemented by the integration's configuration type.
 pub(super) trait Service: fmt::Debug + Send + Sync {
-    /// The requests for a message. They are made one after the other, until one is not accepted.
+    /// Builds the requests for a message. They are sent in order until one is not accepted.
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult>;
 
-    /// So many alerts are all that templates see; 0 for no limit.
+    /// Returns the maximum number of alerts that templates see, or 0 for no limit.
     fn alerts_max(&self) -> u64 {
         0
     }
 
-    /// What the answer to one of them means. Most services say it by the status.
+    /// Interprets the response to one request. The default uses the status code.
     fn send_result(&self, response: &Response) -> SendResult {
         response.send_result()
     }
 
-    /// Asked at the beginning and whenever there is an answer to all requests so far, or one was not accepted: further requests, or the end
-    /// of the attempt. None at all is a success. A service whose requests depend on answers has its own.
+    /// Returns the next requests, or the final result of the attempt as `Err`. An empty list ends the attempt
+    /// successfully.
+    ///
+    /// This is called at the start of an attempt, and again when all requests so far have a response or one was not
+    /// accepted. Services whose requests depend on earlier responses override it.
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         match responses.last() {
             None => self.requests(renderer),

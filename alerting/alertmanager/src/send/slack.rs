@@ -1,4 +1,5 @@
-//! A message of one attachment, through a channel's webhook or the API. The API may change a group's message instead of sending more.
+//! The Slack integration, which posts a message with one attachment to a channel's webhook or to the Web API. With the
+//! Web API, it can update a group's message instead of posting further ones.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +16,14 @@ use crate::message::Reason;
 const UPDATE: &str = "https://slack.com/api/chat.update";
 /// <https://api.slack.com/reference/messaging/attachments#legacy_fields>
 const TITLE_CHARS_MAX: usize = 1024;
-/// Under which the message is kept that is to be changed. Names are the Alertmanager's, whose log may be taken over.
+/// The keys in the receiver data that identify the message to update. They match the Alertmanager's, because its
+/// notification log may be imported.
 const MESSAGE: &str = "threadTs";
 const CHANNEL: &str = "channelId";
-/// Errors by which a message cannot be changed any more.
+/// Errors that mean that a message can no longer be updated.
 const LOST: [&str; 5] =
     ["message_not_found", "cant_update_message", "edit_window_closed", "channel_not_found", "is_inactive"];
-/// Errors of the service itself.
+/// Transient errors on Slack's side, which are retried.
 const PASSING: [&str; 5] = ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
 
 impl Service for Slack {
@@ -62,7 +64,7 @@ impl Service for Slack {
         SendResult::Accepted { receiver_data }
     }
 
-    /// A message that somebody has deleted is sent anew.
+    /// Posts a new message if the previous one can no longer be updated, for example because it was deleted.
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         match responses {
             [] => self.requests(renderer),
@@ -91,7 +93,8 @@ fn is_lost(response: &Response) -> bool {
 }
 
 impl Slack {
-    /// The group's message and its channel, if it is to be changed. A group that begins anew gets a new one.
+    /// Returns the id and channel of the group's message, if it should be updated. A group that starts firing again
+    /// gets a new message.
     fn sent_before<'a>(&self, renderer: &Renderer<'a>) -> Option<(&'a str, &'a str)> {
         let message = renderer.message;
         let stored = |key| message.receiver_data.get(key).map(String::as_str).filter(|value| !value.is_empty());

@@ -1,6 +1,6 @@
-//! Hands a letter to a mail server. What is said follows from [`reply`] and [`auth`], which know no sockets.
+//! An SMTP client that delivers one email to a mail server. The protocol logic in [`reply`] and [`auth`] does no I/O.
 //!
-//! Sets no time limit: the caller drops what takes too long.
+//! The client has no timeout. The caller cancels a delivery that takes too long.
 
 mod auth;
 mod reply;
@@ -23,40 +23,40 @@ use reply::Extensions;
 pub(super) use reply::Reply;
 use session::Session;
 
-/// A server, and how to speak with it.
+/// A mail server and the settings for connecting to it.
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) security: Security,
     pub(super) tls: Arc<ClientConfig>,
-    /// What the client calls itself.
+    /// The name that the client sends in `EHLO` or `HELO`.
     pub(super) hello: String,
     pub(super) credentials: Credentials,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Security {
-    /// TLS from the first byte.
+    /// The connection uses TLS from the first byte.
     Implicit,
-    /// The conversation begins in the clear, and nothing that matters is said before it is private.
+    /// The connection starts in plain text, and is upgraded to TLS before credentials or mail are sent.
     StartTls,
     None,
 }
 
-/// What is sent.
+/// An email with its envelope addresses.
 #[derive(Debug)]
 pub(super) struct Envelope {
-    /// Addresses without names.
+    /// The sender's address. Neither it nor those in `to` have display names.
     pub(super) from: String,
     pub(super) to: Vec<String>,
-    /// With its headers.
+    /// The message, including its headers.
     pub(super) text: String,
 }
 
 #[derive(Debug)]
 pub(super) struct Delivered {
-    /// Who does not get it, and why. Somebody does.
+    /// The recipients that the server rejected, with its replies. At least one other recipient was accepted.
     pub(super) rejected: Vec<(String, Reply)>,
 }
 
@@ -66,11 +66,11 @@ pub(super) enum SmtpError {
     Connect(io::Error),
     #[error("establish TLS connection to mail server: {0}")]
     Tls(io::Error),
-    #[error("{0:?} is no name that a certificate can have")]
+    #[error("{0:?} is not a valid TLS server name")]
     ServerName(String),
     #[error("'require_tls' is true (default) but the mail server does not offer STARTTLS")]
     NoStartTls,
-    #[error("no password or secret for any way to log in that the mail server offers: {0}")]
+    #[error("no password or secret is configured for any authentication mechanism that the mail server offers: {0}")]
     NoMechanism(String),
     #[error("the mail server wants a password over a connection without TLS")]
     NotEncrypted,
@@ -78,9 +78,9 @@ pub(super) enum SmtpError {
     Login(Reply),
     #[error("mail server refused {0}: {1}")]
     Rejected(&'static str, Reply),
-    #[error("a line break in an address or name")]
+    #[error("an address or name contains a line break")]
     LineBreak,
-    #[error("this is no mail server")]
+    #[error("the server sent an invalid SMTP reply")]
     NoSmtp,
     #[error("mail server closed the connection")]
     Closed,
@@ -89,14 +89,14 @@ pub(super) enum SmtpError {
 }
 
 impl SmtpError {
-    /// Whether a shorter letter may pass.
+    /// Returns whether the server rejected the email as too large, so that a shorter one may succeed.
     pub(super) fn is_about_size(&self) -> bool {
         matches!(self, Self::Rejected(_, reply) if reply.code == 552)
     }
 }
 
-/// Sends a letter to those whom the server accepts. `in_doubt` is true at the end, also when this is dropped, if nobody knows whether the
-/// server took it.
+/// Sends an email to the recipients that the server accepts. When the future completes or is dropped, `in_doubt` is
+/// true if it is unknown whether the server accepted the email.
 pub(super) async fn send(server: &Server, envelope: &Envelope, in_doubt: &mut bool) -> Result<Delivered, SmtpError> {
     let stream = TcpStream::connect((&*server.host, server.port)).await.map_err(SmtpError::Connect)?;
     match server.security {

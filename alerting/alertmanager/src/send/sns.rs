@@ -1,4 +1,4 @@
-//! Messages through Amazon's notification service: to a topic, a telephone or a device.
+//! The Amazon SNS integration, which publishes to a topic, a phone number or a device endpoint.
 
 mod keys;
 mod sign;
@@ -23,17 +23,17 @@ use sign::signed;
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const SMS_CHARS_MAX: usize = 1600;
-/// It has to be less than 100.
+/// SNS requires a subject of fewer than 100 characters.
 const SUBJECT_CHARS_MAX: usize = 99;
-/// Keys of a role are renewed that long before they end.
+/// The temporary credentials of a role are refreshed this long before they expire.
 const RENEWED_BEFORE_MS: i64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct Publisher {
     config: Sns,
-    /// Where AWS' tools look for credentials.
+    /// The environment variables in which AWS credentials are looked up.
     environment: BTreeMap<String, String>,
-    /// Keys of a role, and their end.
+    /// The cached credentials of the assumed role, and their expiry time.
     session: Mutex<Option<(Keys, TimestampMs)>>,
 }
 
@@ -48,7 +48,7 @@ impl Publisher {
         region.map(String::as_str).ok_or_else(|| rejected("no region: neither sigv4.region nor AWS_REGION is set"))
     }
 
-    /// Asks for the keys of a role.
+    /// Builds the STS request that assumes `role`.
     fn assume(&self, renderer: &Renderer<'_>, role: &Role) -> Result<Request, SendResult> {
         let region = self.region()?;
         let fips = if self.config.sigv4.use_fips_sts_endpoint { "-fips" } else { "" };
@@ -64,7 +64,7 @@ impl Publisher {
         let region = self.region()?;
         let url = match renderer.name(&self.config.api_url, "") {
             own if own.is_empty() => address("sns", region)?,
-            own => Url::parse(&own).map_err(|_| rejected("api_url is no URL"))?,
+            own => Url::parse(&own).map_err(|_| rejected("api_url is not a valid URL"))?,
         };
         let scope = Scope { region, service: "sns", at: renderer.message.now };
         Ok(vec![signed(url, self.form(renderer)?, keys, scope)?.step("publish")])
@@ -79,7 +79,7 @@ impl Publisher {
             if !template.is_empty() {
                 let to = renderer.secret_text(key, template, "")?;
                 if to.ends_with(".fifo") {
-                    // Topics drop what has the id of a message of the last five minutes.
+                    // A FIFO topic drops a message whose deduplication id it has seen in the last five minutes.
                     form.append_pair("MessageGroupId", &renderer.incident_key());
                     form.append_pair("MessageDeduplicationId", &idempotency::key(renderer.message));
                 }
@@ -124,7 +124,7 @@ impl Service for Publisher {
         }
     }
 
-    /// Some refusals for a while have a status that says otherwise.
+    /// Also checks the body, because AWS reports some throttling errors with a status code that is not retryable.
     fn send_result(&self, response: &Response) -> SendResult {
         let send_result = response.send_result();
         match send_result {
@@ -153,11 +153,11 @@ fn rejected(text: &str) -> SendResult {
     SendResult::rejected(FailureReason::Other, text)
 }
 
-/// Of a service in a region.
+/// Returns the endpoint of an AWS service in a region.
 fn address(service: &str, region: &str) -> Result<Url, SendResult> {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
     let url = Url::parse(&format!("https://{service}.{region}.{domain}/"));
-    url.map_err(|_| rejected(&format!("{region:?} is no region")))
+    url.map_err(|_| rejected(&format!("{region:?} is not a valid region")))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A message of a bot.
+//! The Telegram integration, which sends a message through a bot.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::config::Telegram;
 
 /// <https://core.telegram.org/bots/api#sendmessage>
 const TEXT_CHARS_MAX: usize = 4096;
-/// HTML that is cut somewhere is refused.
-const TOO_LONG: &str = "The message is longer than Telegram takes, and cannot be cut because it is HTML. \
+/// Sent instead of an oversized HTML message, because Telegram rejects truncated HTML.
+const TOO_LONG: &str = "The message exceeds Telegram's length limit and cannot be truncated because it is HTML. \
                         Please shorten the template of this receiver.";
-/// In its error for texts whose markup is wrong.
+/// A substring of Telegram's error for invalid markup.
 const UNREADABLE: &str = "can't parse entities";
 
 impl Service for Telegram {
@@ -30,7 +30,7 @@ impl Service for Telegram {
         };
         let token = renderer.secret("bot_token", self.bot_token.expose(), &self.bot_token_file)?;
         let chat = renderer.current("chat_id", &self.chat_id.to_string(), &self.chat_id_file)?;
-        let chat: i64 = chat.parse().map_err(|_| SendResult::later(FailureReason::Other, "chat_id is no number"))?;
+        let chat: i64 = chat.parse().map_err(|_| SendResult::later(FailureReason::Other, "chat_id is not a number"))?;
         let mut body = filled(json!({
             "chat_id": chat,
             "text": text,
@@ -47,7 +47,7 @@ impl Service for Telegram {
         Ok(vec![Request::post(format!("{}/bot{token}/sendMessage", base.trim_end_matches('/')), &body)])
     }
 
-    /// Markup that Telegram cannot read would keep people from being notified, at every attempt. So they get it as plain text.
+    /// Resends the message as plain text if Telegram cannot parse its markup, which would otherwise fail every attempt.
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         match responses {
             [] => self.requests(renderer),
@@ -61,7 +61,7 @@ impl Service for Telegram {
         }
     }
 
-    /// The pause that it asks for stands in the body.
+    /// Also reads the retry delay, which Telegram returns in the body.
     fn send_result(&self, response: &Response) -> SendResult {
         let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
         let pause = body["parameters"]["retry_after"].as_u64().map(Duration::from_secs);

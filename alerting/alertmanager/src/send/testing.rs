@@ -1,4 +1,4 @@
-//! A receiver's configuration, a message and a service on loopback, for tests of each kind.
+//! Helpers for the tests of each integration: a receiver configuration, a message, and a fake service on loopback.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,7 +29,7 @@ use crate::matcher::Grammar;
 use crate::message::Reason;
 use crate::template::Templates;
 
-/// What senders have around them, in tests.
+/// The dependencies of senders in tests.
 #[derive(Debug)]
 pub(super) struct TestContext {
     pub(super) files: Arc<InMemory>,
@@ -50,14 +50,14 @@ pub(super) fn test_context() -> TestContext {
     TestContext { files, registry, options: SenderOptions { http, metrics, environment: BTreeMap::new() } }
 }
 
-/// The only integration of a receiver, as it stands in `alertmanager.yml`: `slack_configs: [{...}]`.
+/// Parses a receiver's only integration, written as in `alertmanager.yml`: `slack_configs: [{...}]`.
 pub(super) fn integration(receiver: &str) -> Integration {
     let text = format!("route: {{receiver: r}}\nreceivers:\n- name: r\n  {receiver}");
     let mut config = Config::parse(&text, Path::new("/"), Grammar::default()).unwrap_or_else(|e| panic!("{text}: {e}"));
     config.receivers.remove(0).integrations.remove(0)
 }
 
-/// Two alerts, `Down{job=a}` and `Down{job=b}`, of which the first so many fire.
+/// Builds a message with two alerts, `Down{job=a}` and `Down{job=b}`. The first `firing` of them are firing.
 pub(super) fn message(firing: usize) -> Message {
     let alert = |job: &str, end| {
         let labels = LabelSet::from_pairs([("alertname", "Down"), ("job", job)]);
@@ -85,7 +85,7 @@ pub(super) fn message(firing: usize) -> Message {
 /// The SHA-256 of the group key of [`message`].
 pub(super) const INCIDENT: &str = "af94c9e8f6a3043625e36c6f472fe6be85ac23a9117184ee4cb7b4ad7401a47e";
 
-/// A service whose addresses lead to a server on loopback, which many have in their code.
+/// Wraps a service and redirects its requests to a loopback server, because many services have hard-coded URLs.
 #[derive(Debug)]
 struct LoopbackService {
     service: Box<dyn Service>,
@@ -120,14 +120,14 @@ impl Service for LoopbackService {
     }
 }
 
-/// What a service was asked, and what became of the message.
+/// The requests that a service received, and the result of the attempt.
 #[derive(Debug)]
 pub(super) struct SentRequests {
-    /// Method and address of each request, before it was led to loopback.
+    /// The method and URL of each request, before it was redirected to loopback.
     pub(super) asked: Vec<String>,
     pub(super) requests: Vec<Parts>,
     pub(super) bodies: Vec<Json>,
-    /// The same as they came.
+    /// The request bodies as raw strings.
     pub(super) texts: Vec<String>,
     pub(super) send_result: SendResult,
 }
@@ -139,13 +139,13 @@ impl SentRequests {
 }
 
 impl TestContext {
-    /// As a node has it.
+    /// Creates a sender in the same way as a node.
     pub(super) fn sender(&self, receiver: &str) -> Result<Arc<dyn Sender>, String> {
         sender(&integration(receiver), &Arc::new(Templates::default()), &self.options)
     }
 
-    /// Sends a message to a receiver. Its service gives these answers, each a status and a body; the last one is repeated. What looks like
-    /// JSON is marked as such.
+    /// Sends a message to a fake service that returns `responses`, each a status and a body. The last response is
+    /// repeated. Bodies that look like JSON get a JSON content type.
     pub(super) async fn send_to(&self, receiver: &str, message: &Message, responses: &[(u16, &str)]) -> SentRequests {
         let texts = Arc::new(Mutex::new(Vec::new()));
         let responses: Vec<_> = responses.iter().map(|(status, text)| (*status, (*text).to_owned())).collect();

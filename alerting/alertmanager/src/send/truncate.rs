@@ -1,8 +1,8 @@
-//! Texts that are longer than a service takes them. What is left out is marked as the Alertmanager marks it.
+//! Truncation of texts that exceed a service's limit. The cut is marked in the same way as in the Alertmanager.
 
 const MARK: &str = "…";
 
-/// No more than so many characters, as Unicode counts them.
+/// Truncates `text` to at most `max` Unicode code points.
 pub(super) fn truncate_chars(text: &str, max: usize) -> String {
     if text.char_indices().nth(max).is_none() {
         return text.to_owned();
@@ -14,7 +14,7 @@ pub(super) fn truncate_chars(text: &str, max: usize) -> String {
     text.chars().take(max - 1).chain(MARK.chars()).collect()
 }
 
-/// No more than so many bytes, and no letter is cut.
+/// Truncates `text` to at most `max` bytes, without splitting a character.
 pub(super) fn truncate_bytes(text: &str, max: usize) -> String {
     if text.len() <= max {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! Incidents of VictorOps, which is Splunk On-Call now. It knows them by `entity_id`.
+//! The VictorOps (Splunk On-Call) integration. The service identifies incidents by `entity_id`.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use crate::config::Victorops;
 
 /// <https://help.victorops.com/knowledge-base/incident-fields-glossary/>
 const STATE_MESSAGE_CHARS_MAX: usize = 20_480;
-/// What a message about something that fires may be.
+/// The message types that are valid for firing alerts.
 const TYPES: [&str; 3] = ["INFO", "WARNING", "CRITICAL"];
 
 impl Service for Victorops {

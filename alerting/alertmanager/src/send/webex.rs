@@ -1,4 +1,4 @@
-//! A message in a Webex room. Who sends it is in `http_config`.
+//! The Webex integration, which posts a message to a room. The sender's credentials are in `http_config`.
 
 use serde_json::json;
 

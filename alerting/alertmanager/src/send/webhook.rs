@@ -1,4 +1,4 @@
-//! JSON for whoever wants it.
+//! The webhook integration, which POSTs JSON to any URL.
 
 use super::SendResult;
 use super::renderer::Renderer;

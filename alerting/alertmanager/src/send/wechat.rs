@@ -1,4 +1,5 @@
-//! Messages of an application in WeChat Work. They need a token, which the service gives out rarely: it is kept.
+//! The WeChat Work integration, which sends application messages. It caches the access token, because the service
+//! limits how often tokens are issued.
 
 use http::Method;
 use parking_lot::Mutex;
@@ -13,17 +14,18 @@ use super::service::Service;
 use super::{Failure, FailureReason, SendResult};
 use crate::config::Wechat;
 
-/// How long a token is good, where the answer does not say it.
+/// The lifetime of a token if the response does not state one.
 const TOKEN_SECONDS: i64 = 7200;
-/// Codes by which a token is not good any more, though its time is not over. <https://developer.work.weixin.qq.com/document/path/90313>
+/// Error codes that mean that a token has become invalid before its expiry. See
+/// <https://developer.work.weixin.qq.com/document/path/90313>.
 const TOKEN_IS_OVER: [i64; 2] = [40_014, 42_001];
-/// The service is busy, or was asked too often.
+/// Transient error codes: the service is busy, or its rate limit was exceeded.
 const PASSING: [i64; 2] = [-1, 45_009];
 
 #[derive(Debug)]
 pub(super) struct WechatClient {
     config: Wechat,
-    /// Until when it is good.
+    /// The cached access token and its expiry time.
     token: Mutex<Option<(Secret, TimestampMs)>>,
 }
 
@@ -69,7 +71,8 @@ impl Service for WechatClient {
 
     fn send_result(&self, response: &Response) -> SendResult {
         if response.status != 200 {
-            // Whatever else it is, it does not come from the application behind.
+            // The WeChat application does not produce other status codes, so the response came from something in front
+            // of it.
             return match response.send_result() {
                 SendResult::Rejected(failure) => SendResult::Later { retry_after: response.retry_after, failure },
                 SendResult::Accepted { .. } => SendResult::later(FailureReason::Other, "unexpected status code"),
@@ -162,7 +165,7 @@ mod tests {
         assert_eq!(sent.send_result, SendResult::rejected(FailureReason::ClientError, text));
     }
 
-    /// Paths that are asked for after these answers, by one service.
+    /// Returns the paths that `service` requests when it is given these responses.
     fn asked(service: &WechatClient, at: TimestampMs, responses: &[(u16, &str)]) -> Vec<String> {
         let test_context = test_context();
         let context = SenderContext::new("wechat", &Arc::new(Templates::default()), &test_context.options);

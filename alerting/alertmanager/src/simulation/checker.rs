@@ -1,4 +1,5 @@
-//! Whether receivers were sent what is true. Knows the true course of the alerts, and nothing of the nodes but their logs at the end.
+//! The checker, which verifies that receivers were sent the right notifications. It knows the true history of the
+//! alerts, and inspects the nodes only to compare their final state.
 
 mod logs;
 mod view;
@@ -12,9 +13,10 @@ use super::rules::EVALUATION_MAX;
 use super::{EVALUATION_INTERVAL, GROUP_INTERVAL, GROUP_WAIT, Ms, REPEAT_INTERVAL, SECOND};
 use view::{View, holds_throughout, overlaps};
 
-/// How far what is sent may be behind: evaluation, delays of messages and clocks, and the longest attempt.
+/// How far a notification may lag behind the true state, allowing for evaluation, message delays, clock skew and the
+/// longest attempt.
 const LAG: Ms = 2 * EVALUATION_INTERVAL + EVALUATION_MAX + 35 * SECOND;
-/// How late a flush may be, and what it sends, where nothing is wrong.
+/// How late a flush and its notification may be when there are no faults.
 const DELAY: Ms = EVALUATION_INTERVAL + 15 * SECOND;
 
 pub(super) fn violations(cluster: &Cluster) -> Vec<String> {
@@ -42,13 +44,15 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
     let mut violations = Vec::new();
     for notification in &view.notifications {
         for (alert, started) in &notification.resolved {
-            // It may have ended and begun again: then it is the end of the one that was sent.
+            // The alert may have been resolved and restarted. The resolution then refers to the firing period that was
+            // sent.
             let is_that_one = |(start, end): &&(Ms, Ms)| {
                 believed.get(alert).is_none_or(|notified| start - SECOND <= *notified && notified < end)
             };
             let firing = &view.cluster.firing[*alert];
             let goes_on = firing.iter().find(is_that_one).is_some_and(|(_, end)| *end > notification.at);
-            // Each side of a split says what it knows, and the smaller one may not know that the alert has begun anew.
+            // Each side of a network partition sends what it knows, and the minority may not know that the alert has
+            // restarted.
             let has_ended =
                 |(start, end): &(Ms, Ms)| start - SECOND <= *started && started < end && *end <= notification.at;
             let is_of_earlier = notification.is_from_minority && firing.iter().any(has_ended);
@@ -72,7 +76,7 @@ fn notified_though_muted(view: &View<'_>) -> Vec<String> {
             if holds_throughout(&view.cluster.silenced[*alert], notification.begun_at - SECOND, notification.begun_at) {
                 violations.push(format!("{alert} is silenced, but was told: {notification:?}"));
             }
-            // A node may not have received the source where something is wrong.
+            // With faults, a node may not have received the inhibiting alert.
             let is_inhibited =
                 holds_throughout(view.inhibited(*alert), notification.begun_at - DELAY, notification.begun_at);
             if is_inhibited && view.cluster.plan.is_healthy {
@@ -83,11 +87,13 @@ fn notified_though_muted(view: &View<'_>) -> Vec<String> {
     violations
 }
 
-/// A notification without news, unless it is a repeat or something happened after which nobody could know.
+/// Finds duplicates: notifications with nothing new that are neither repeats nor excused by a fault that made an
+/// outcome unknown.
 fn notified_twice(view: &View<'_>) -> Vec<String> {
-    // What the receiver certainly has: each alert with its start, and when it was sent. It may believe that others fire.
+    // `known` holds the alerts that the receiver certainly has, each with its start and the time it was sent.
+    // `believed` also holds those that it may believe to be firing.
     let (mut known, mut believed) = (BTreeMap::<usize, (Ms, Ms)>::new(), BTreeSet::new());
-    // When it was last notified that each alert is over.
+    // When the receiver was last notified of each alert's resolution.
     let mut ended = BTreeMap::<usize, Ms>::new();
     let (mut causes, mut violations) = (view.cluster.causes.clone(), Vec::new());
     let (mut last_at, mut is_known) = (Ms::MIN / 2, true);
@@ -96,19 +102,21 @@ fn notified_twice(view: &View<'_>) -> Vec<String> {
         let is_news = |(alert, start): (&usize, &Ms)| {
             known.get(alert).is_none_or(|(known, notified_at)| known < start || was_muted(alert, *notified_at))
         };
-        // It may have got a firing without an answer, and is owed the end then.
+        // If an attempt got no response, the receiver may have the firing alert and must be sent its resolution.
         let may_believe = |alert: &usize| {
             believed.contains(alert)
                 || view.is_unanswered(*alert, ended.get(alert).copied().unwrap_or(0)..notification.begun_at)
         };
         let has_news = notification.firing.iter().any(is_news) || notification.resolved.keys().any(may_believe);
         let is_repeat = notification.at - last_at > REPEAT_INTERVAL / 2;
-        // An end that is owed in doubt is sent whenever the alert is over, however long after the cause that is.
+        // A resolution that is due because of an unknown outcome is sent when the alert is resolved, however long after
+        // the fault that is.
         let is_in_doubt =
             |alert: &usize| view.is_in_doubt(*alert, ended.get(alert).copied().unwrap_or(0)..notification.at);
         let ends_in_doubt = !notification.resolved.is_empty() && notification.resolved.keys().all(is_in_doubt);
         if is_known && !has_news && !is_repeat && !ends_in_doubt {
-            // Each cause excuses one, a split each that it lasts for.
+            // A momentary fault excuses one duplicate. A lasting one, such as a network partition, excuses all
+            // duplicates while it lasts.
             let excuse = causes.iter().position(|(from, until)| {
                 *from <= notification.at && notification.at <= until.saturating_add(4 * GROUP_INTERVAL)
             });
@@ -119,7 +127,7 @@ fn notified_twice(view: &View<'_>) -> Vec<String> {
             }
         }
         believed.extend(notification.firing.keys());
-        // Without an answer nobody knows whether the receiver has it, and it is sent again.
+        // Without a response it is unknown whether the receiver got the notification, so it is sent again.
         (last_at, is_known) = (notification.at, view.cluster.send_attempts[notification.attempt].is_acknowledged);
         if is_known {
             known.extend(notification.firing.iter().map(|(alert, start)| (*alert, (*start, notification.begun_at))));
@@ -152,7 +160,7 @@ fn believed_at_the_end(view: &View<'_>) -> Vec<String> {
     violations
 }
 
-/// Once nothing is wrong any more, repeats come in their rhythm.
+/// Checks that repeats are sent on schedule once all faults have ended.
 fn not_repeated(view: &View<'_>) -> Vec<String> {
     let until = view.cluster.plan.until;
     let from = until - REPEAT_INTERVAL - GROUP_INTERVAL - DELAY;
@@ -172,7 +180,7 @@ fn notified_late(view: &View<'_>) -> Vec<String> {
     let firing = &view.cluster.firing;
     let mut starts: Vec<_> = view.alerts.iter().flat_map(|alert| &firing[*alert]).map(|(start, _)| *start).collect();
     starts.sort_unstable();
-    // Two that come at once may just miss each other: the later one waits for the next flush.
+    // If two alerts start almost together, the later one may just miss the first flush and wait for the next.
     let first =
         starts.first().filter(|first| starts.get(1).is_none_or(|next| next - **first > EVALUATION_INTERVAL)).copied();
     let limit = |start: Ms| DELAY + if Some(start) == first { GROUP_WAIT } else { GROUP_INTERVAL };
@@ -180,7 +188,7 @@ fn notified_late(view: &View<'_>) -> Vec<String> {
     for alert in &view.alerts {
         for (start, end) in firing[*alert].iter().filter(|(start, end)| end - start > limit(*start)) {
             let until = start + limit(*start);
-            // Of one that is posted again before its source has said that it was over, the first start counts.
+            // A posted alert that restarts before its source has reported it as resolved keeps its first start time.
             let is_posted = view.cluster.plan.rule_group_of(*alert).is_none();
             let names_start = view.cluster.plan.names_start(*alert);
             let is_this = |notified: &Ms| notified == start || is_posted && (notified < start || !names_start);
@@ -195,11 +203,11 @@ fn notified_late(view: &View<'_>) -> Vec<String> {
     violations
 }
 
-/// Whoever was notified before a silence is notified again after it.
+/// Checks that an alert which is still firing is sent again after its silence ends.
 fn not_notified_after_silence(view: &View<'_>) -> Vec<String> {
     let mut violations = Vec::new();
     for alert in &view.alerts {
-        // In a shorter one there may have been no flush.
+        // A shorter silence may contain no flush.
         let silences = view.cluster.silenced[*alert].iter().filter(|(from, to)| to - from > GROUP_INTERVAL + DELAY);
         for (_, ended) in silences.filter(|(_, ended)| *ended < view.cluster.plan.until) {
             let until = ended + GROUP_INTERVAL + DELAY;

@@ -1,4 +1,4 @@
-//! Time, disks and clocks: carries out what is planned, and what nodes ask for.
+//! The simulated cluster, with its time, disks and clocks. It executes the planned events and the nodes' commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use crate::mute::silence::{Silence, Silences};
 use crate::send::SendResult;
 
 const STEP: Ms = 250;
-/// A message that nobody takes is given up after this time.
+/// A message to a paused node is dropped if it would wait longer than this.
 const MESSAGE_TIMEOUT: Ms = 10 * SECOND;
-/// How often nodes forget what is outdated.
+/// How often nodes remove outdated state.
 const FORGET_INTERVAL: Ms = 300 * SECOND;
-/// Until all nodes have an entry, though messages are lost.
+/// Maximum time for a log entry to reach all nodes despite lost messages.
 const CONVERGENCE_MAX: Ms = 20 * SECOND;
-/// Until the last node has a new configuration.
+/// Maximum time for a new configuration to reach all nodes.
 pub(super) const RELOAD_MAX: Ms = 60 * SECOND;
 
-/// From when on something was so, and until when.
+/// A list of periods, each a start and an end.
 pub(super) type Spans = Vec<(Ms, Ms)>;
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) enum Scheduled {
         to: NodeId,
         message: PeerMessage,
     },
-    /// The receiver has the request.
+    /// A request arrives at the receiver.
     Received(ReceivedNotification),
     Answered {
         node: NodeId,
@@ -58,12 +58,12 @@ pub(super) enum Scheduled {
     Starts {
         node: NodeId,
         disk: Vec<Record>,
-        /// It was sending a notification when it died.
+        /// Whether the node had a notification in progress when it died.
         was_at_work: bool,
     },
-    /// A node has the newest configuration.
+    /// A node applies the newest configuration.
     Reloads(NodeId),
-    /// A rule group at a slot.
+    /// The evaluation of a rule group at a slot completes.
     Evaluated {
         group: usize,
         leader: (NodeId, u64),
@@ -80,32 +80,34 @@ pub(super) struct Cluster {
     pub rng: Rng,
     pub now: Ms,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Counts the starts of all nodes, so that nothing reaches a node that was meant for its predecessor.
+    /// The number of times that each node has started, so that events for an earlier run do not reach a restarted node.
     pub runs: BTreeMap<NodeId, u64>,
     pub side: Vec<NodeId>,
-    /// From one to another the last message was lost: the next one is not.
+    /// The pairs of sender and recipient whose last message was lost. Their next message is not.
     pub lost: BTreeSet<(NodeId, NodeId)>,
     pub last_contact: BTreeMap<(NodeId, NodeId), Ms>,
-    /// Each second anew.
+    /// The live peers of each node, recomputed every second.
     pub alive_peers: BTreeMap<NodeId, Arc<BTreeSet<NodeId>>>,
-    /// When each node last had contact with most others.
+    /// The last time at which each node had a quorum.
     pub quorum_at: BTreeMap<NodeId, Ms>,
     pub receiver: Receiver,
-    /// How long whoever sends something next is away then, and whether what it sent is over.
+    /// If set, the next node that delivers a notification dies. Holds its downtime, and whether the alerts that it sent
+    /// are resolved at that moment.
     dies_after_notifying: Option<(Ms, bool)>,
-    /// By time and order.
+    /// The pending events, keyed by time and then by the order in which they were scheduled.
     pub due: BTreeMap<(Ms, u64), Scheduled>,
     scheduled_count: u64,
     pub rule_groups: [RuleGroup; RULE_GROUPS],
     pub firing: Vec<Spans>,
     pub silenced: Vec<Spans>,
-    /// Ends that a source has sent, and need not send again.
+    /// For each alert, the resolution that its source has posted and need not post again.
     pub known_over: Vec<Option<Ms>>,
-    /// Who is notified, from when on.
+    /// The history of the route's receiver, as pairs of start time and receiver.
     pub routes: Vec<(Ms, usize)>,
     pub notifications: Vec<ReceivedNotification>,
     pub send_attempts: Vec<SendAttempt>,
-    /// Times at which something happened after which nobody can know whether the receiver was notified.
+    /// The times of faults after which it is impossible to know whether the receiver was notified. They excuse
+    /// duplicates.
     pub causes: Vec<(Ms, Ms)>,
     pub trace: Trace,
 }
@@ -146,7 +148,7 @@ impl Cluster {
         cluster
     }
 
-    /// To the end of the plan, and on until what is on its way between nodes then has come.
+    /// Runs to the end of the plan, and then until the nodes' logs have converged.
     pub(super) fn run(&mut self) {
         let mut events = std::mem::take(&mut self.plan.events).into_iter().peekable();
         while self.now < self.plan.until || self.now < self.plan.until + CONVERGENCE_MAX && !self.logs_are_equal() {
@@ -180,7 +182,7 @@ impl Cluster {
         }
     }
 
-    /// When something is due, or a node wants to look at what is. They look each second, too.
+    /// Returns the time of the next event or node timer. Nodes also tick every second.
     fn next_step(&self, event: Option<Ms>) -> Ms {
         let timers = self.nodes.iter().filter(|(id, _)| !self.is_paused(**id)).map(|(id, node)| {
             let wait = node.dispatcher.wake_after(&self.context(*id, node.clock)).as_millis();
@@ -250,7 +252,7 @@ impl Cluster {
         if was_at_work {
             self.causes.push((self.now, self.now));
         }
-        // If nobody else is there, all would be lost that was sent.
+        // The last running node keeps its disk, because all records of sent notifications could otherwise be lost.
         let disk = if self.nodes.is_empty() { Disk::Intact } else { disk };
         self.trace.record(self.now, || format!("node {node} dies, disk {disk:?}, at work: {was_at_work}"));
         let is_damaged = disk != Disk::Intact;
@@ -272,7 +274,7 @@ impl Cluster {
         self.plant_empty_sets();
     }
 
-    /// As it starts.
+    /// Returns the offset that a node's clock has at startup.
     fn clock_of(&self, node: NodeId) -> Ms {
         let rank = self.plan.nodes.iter().position(|it| *it == node).expect("it is in the plan");
         self.plan.clocks[rank]
@@ -298,7 +300,7 @@ impl Cluster {
         }
     }
 
-    /// As a node with such a clock sees it.
+    /// Returns the context of a node whose clock is offset by `clock`.
     pub(super) fn context(&self, node: NodeId, clock: Ms) -> Context {
         let alive_peers = self.alive_peers.get(&node).cloned().unwrap_or_default();
         let monotonic = Duration::from_millis(self.now as u64);
@@ -313,7 +315,7 @@ impl Cluster {
         }
     }
 
-    /// Some clusters are not updated as a whole yet.
+    /// Returns false for some seeds, to simulate a cluster that is not fully upgraded.
     pub(super) fn knows_digests(&self) -> bool {
         !self.plan.seed.is_multiple_of(4)
     }
@@ -370,15 +372,17 @@ impl Cluster {
             Scheduled::Answered { .. } | Scheduled::Saved { .. } => {}
             Scheduled::Starts { node, disk, was_at_work } => {
                 self.start(node, disk);
-                // It and others have been up at different times, which is as good as a split.
+                // This node and the others were up at different times, which has the same effect as a network
+                // partition.
                 if self.has_diverged(node) {
                     self.causes.push((self.now, self.now + GROUP_INTERVAL));
                 }
                 if was_at_work {
-                    // If nobody else had received what it began to send, its receiver is owed the end of that, whatever others sent meanwhile.
+                    // If no peer learned of the attempt that this node had begun, the receiver must still be sent the
+                    // resolution of its alerts, whatever other nodes have sent meanwhile.
                     self.causes.push((self.now, self.now));
                 }
-                // Who knows what was sent may still be down.
+                // The node that knows what was sent may still be down.
                 if self.nodes.len() == 1 {
                     self.causes.push((self.now, self.now + GROUP_INTERVAL));
                 }

@@ -1,4 +1,4 @@
-//! What a wrong implementation would do. Each fault has to be found.
+//! Injected faults that imitate bugs in the implementation. The checker must detect each of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,37 +15,37 @@ use crate::dispatch::{Attempt, Changes, PeerMessage, Read};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Others know that the receiver was notified, but not of what.
+    /// Peers learn that the receiver was notified, but do not get the log entry.
     EntryNotPushed,
-    /// Nodes that missed a posted alert, or its end, do not fetch it.
+    /// Nodes that missed a posted alert or its resolution do not fetch it.
     AlertsNotFetched,
-    /// A retry sends what was owed at the flush.
+    /// A retry sends what was due at the flush instead of the current state.
     DecisionNotRenewed,
     /// The log entry with the later time wins.
     ClockInsteadOfNumber,
-    /// A node sends as soon as its time has come.
+    /// A node sends as soon as it is its turn, without asking its peers.
     ClaimWithoutAsking,
-    /// Others know that the receiver was notified, and not that they owe the end once the node is gone that did.
+    /// Peers get the log entry without its alerts, so they do not send the resolutions if the sending node is gone.
     EndKnownToSenderAlone,
-    /// Disk and other nodes have a notification once the receiver has answered.
+    /// A notification reaches the disk and the peers only after the receiver has responded.
     LoggedAfterSending,
     /// The repeat interval counts from the first notification.
     RepeatsCountedFromFirst,
-    /// What was silenced stays so.
+    /// A silence never ends.
     EndOfSilenceMissed,
-    /// An alert inhibits others though it is over.
+    /// A resolved alert still inhibits others.
     InhibitedByOver,
-    /// A group without alerts is forgotten while its last notification is being sent.
+    /// A group without firing alerts is removed while its last notification is in flight.
     GroupForgottenWhileSending,
-    /// A node goes on though another one says that it is sending.
+    /// A node proceeds although a peer has denied its claim.
     ObjectionsIgnored,
-    /// A reload forgets what receivers are owed that no route leads to any more.
+    /// A reload drops the pending resolutions of receivers that no route leads to any more.
     EndsDroppedByReload,
-    /// A receiver is notified of the end of an alert that came and went between two flushes.
+    /// A receiver is sent the resolution of an alert that started and ended between two flushes.
     UnsentAlertResolved,
-    /// An alert that ended and fires again passes for the same.
+    /// An alert that was resolved and fires again is treated as the same firing period.
     AnotherStartMissed,
-    /// A node that starts or was cut off takes alerts for over which it has not received yet.
+    /// A node that starts or was disconnected treats alerts that it has not received yet as resolved.
     RuleAlertsNotAwaited,
 }
 
@@ -53,7 +53,7 @@ use Fault::*;
 
 type PlanOfSeed = fn(u64) -> Plan;
 
-/// With the plan that shows it, and within how many seeds.
+/// Each fault, with the kind of plan that exposes it and the number of seeds within which it must be detected.
 pub(super) const ALL: [(Fault, PlanOfSeed, u64); 16] = [
     (EntryNotPushed, Plan::faulty, 400),
     (AlertsNotFetched, Plan::faulty, 400),
@@ -73,17 +73,17 @@ pub(super) const ALL: [(Fault, PlanOfSeed, u64); 16] = [
     (RuleAlertsNotAwaited, Plan::faulty, 400),
 ];
 
-/// What faults have to remember.
+/// The state that the injected faults need.
 #[derive(Debug, Default)]
 pub(super) struct Planted {
-    /// The first of each flush, by its idempotency key.
+    /// The first attempt of each flush, by idempotency key.
     pub attempts: BTreeMap<String, Attempt>,
     first_flush: BTreeMap<LogKey, FlushNumber>,
     claims: BTreeMap<(NodeId, LogKey), Claim>,
 }
 
 impl Cluster {
-    /// What a message says to a node.
+    /// Returns a message as node `to` receives it under the injected fault.
     pub(super) fn altered(&self, to: NodeId, mut message: PeerMessage) -> PeerMessage {
         let log = self.nodes[&to].dispatcher.log();
         let is_lost = |key: &LogKey, entry: &Entry| match self.fault {
@@ -121,7 +121,7 @@ impl Cluster {
         message
     }
 
-    /// What a node receives at once in place of what it asks.
+    /// Returns a forged response that a node receives immediately, instead of sending its request.
     pub(super) fn planted_answer(&mut self, node: NodeId, asked: &PeerMessage) -> Option<PeerMessage> {
         let PeerMessage::Lease { key, message: LeaseMessage::Request(claim), .. } = asked else { return None };
         if self.fault == Some(ObjectionsIgnored) {
@@ -176,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// An alert that is as quiet as if it was inhibited.
+    /// Returns an alert to silence, which imitates inhibition by a resolved alert.
     pub(super) fn planted_silence(&self) -> Option<usize> {
         let (source, target) = self.plan.inhibition();
         (self.fault == Some(InhibitedByOver) && !self.firing[source].is_empty()).then_some(target)

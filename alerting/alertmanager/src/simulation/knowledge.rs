@@ -1,4 +1,5 @@
-//! What the nodes know together, in memory or on the disks of those that are down. Nothing is promised of what no copy is left of.
+//! The combined state of all nodes, in memory or on the disks of nodes that are down. No guarantee applies to state of
+//! which every copy has been lost.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ impl Cluster {
         })
     }
 
-    /// Whether a node has an entry of which another one has a version too, and neither was written with the other at hand.
+    /// Returns whether `node` has a log entry that is concurrent with another node's entry for the same key.
     pub(super) fn has_diverged(&self, node: NodeId) -> bool {
         self.keys().any(|key| {
             let Some(own) = self.nodes[&node].dispatcher.log().get(&key) else { return false };
@@ -31,7 +32,8 @@ impl Cluster {
         })
     }
 
-    /// A disk is lost, or set back: the only copy of a notification, or of an alert's end, may have been on it.
+    /// Records what was lost after a disk was wiped or rolled back. The disk may have held the only record of a
+    /// notification or of an alert's resolution.
     pub(super) fn record_losses(&mut self) {
         let mut records: Vec<_> = self.nodes.values().flat_map(|node: &Node| node.dispatcher.records()).collect();
         for due in self.due.values() {
@@ -55,7 +57,7 @@ impl Cluster {
             let labels = self.plan.labels(number);
             let mut known = alerts.iter().filter(|alert| alert.labels == labels).peekable();
             let is_end = |alert: &Arc<Alert>| matches!(alert.end, End::Resolved(at) if Some(at) >= *known_over);
-            // Its source says it once more, as Prometheus does.
+            // The source posts the resolution again, as Prometheus does.
             if known.peek().is_some() && !known.any(is_end) {
                 *known_over = None;
             }

@@ -1,4 +1,4 @@
-//! The network: who reaches whom, who is taken for alive, and which messages are lost, late or doubled.
+//! The simulated network: connectivity, liveness, and lost, delayed or duplicated messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::{Ms, SECOND};
 use crate::deliver::NodeId;
 use crate::dispatch::PeerMessage;
 
-/// How long a node that is gone is still taken for alive.
+/// How long an unreachable node still counts as alive.
 const PEER_TIMEOUT: Ms = 5 * SECOND;
 
 impl Cluster {
@@ -18,7 +18,7 @@ impl Cluster {
             && self.side.contains(&one) == self.side.contains(&other)
     }
 
-    /// Other nodes.
+    /// Returns the other nodes that `node` can reach.
     pub(super) fn reached_by(&self, node: NodeId) -> Vec<NodeId> {
         self.nodes.keys().copied().filter(|other| *other != node && self.are_connected(node, *other)).collect()
     }
@@ -28,7 +28,7 @@ impl Cluster {
         !self.is_paused(node) && (others + 1) * 2 > self.plan.nodes.len()
     }
 
-    /// Gossip.
+    /// Simulates a round of gossip, which updates each node's live peers and quorum time.
     pub(super) fn gossip(&mut self) {
         for node in self.plan.nodes.clone().into_iter().filter(|node| !self.is_paused(*node)).collect::<Vec<_>>() {
             for other in self.plan.nodes.clone().into_iter().filter(|other| *other != node) {

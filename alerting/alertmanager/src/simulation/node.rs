@@ -16,20 +16,20 @@ use crate::deliver::notification_log::LogKey;
 use crate::dispatch::{ActiveConfig, Context, Dispatcher, GroupId, LogKeyParts, Options, Record};
 use crate::matcher::Grammar;
 
-/// The route leads to one of them.
+/// The configured receivers. The route leads to one of them at a time.
 pub(super) const RECEIVERS: [&str; 2] = ["team", "other"];
 
 #[derive(Debug)]
 pub(super) struct Node {
     pub dispatcher: Dispatcher,
-    /// How far its clock is ahead.
+    /// The offset of the node's clock from the simulated time.
     pub clock: Ms,
     pub disk: Vec<Record>,
-    /// It does nothing until then.
+    /// The time until which the node is paused.
     pub paused_until: Ms,
 }
 
-/// What a receiver is sent of a group.
+/// Returns the log key for a receiver and a group.
 pub(super) fn key(receiver: usize, group: usize) -> LogKey {
     let group = GroupId {
         route: "{}".into(),
@@ -40,7 +40,7 @@ pub(super) fn key(receiver: usize, group: usize) -> LogKey {
     LogKeyParts { group, kind: "webhook".to_owned(), index: 0 }.key()
 }
 
-/// One that leads alerts to a receiver.
+/// Builds a configuration that routes all alerts to `receiver`.
 pub(super) fn active_config(receiver: usize, version: u64) -> Arc<ActiveConfig> {
     let [team, other] = RECEIVERS;
     let text = format!(
@@ -70,18 +70,19 @@ impl Node {
             external_url: "http://localhost".into(),
         };
         let mut dispatcher = Dispatcher::new(id, options, active_config, disk.clone(), ctx);
-        // Long, so that nobody raises an alert about the groups.
+        // Use a long interval, so that no node raises `RuleGroupNotEvaluated`.
         let interval = Duration::from_secs(24 * 3600);
         dispatcher.set_rule_groups(&(0..RULE_GROUPS).map(|group| (rule_group(group), interval)).collect(), ctx);
         Self { dispatcher, clock, disk, paused_until: 0 }
     }
 
-    /// Writes to disk what is not there yet.
+    /// Writes the unsaved records to the simulated disk.
     pub(super) fn save(&mut self) {
         self.disk.extend(self.dispatcher.unsaved());
     }
 
-    /// What it finds later. `age` is from 0 to 1.
+    /// Returns the records that the node finds when it restarts. `age`, from 0 to 1, is the fraction that a rolled-back
+    /// disk keeps.
     pub(super) fn into_disk(mut self, disk: Disk, age: f64) -> Vec<Record> {
         match disk {
             Disk::Intact => {}

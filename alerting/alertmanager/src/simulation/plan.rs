@@ -1,4 +1,4 @@
-//! What happens in a simulation, and when.
+//! Plans, which list the events of a simulation run and their times.
 
 use fastrand::Rng;
 use pharos_model::LabelSet;
@@ -7,7 +7,8 @@ use super::rules::RULE_GROUPS;
 use super::{GROUP_INTERVAL, Ms, REPEAT_INTERVAL, SECOND};
 use crate::deliver::NodeId;
 
-/// Nothing happens for so long at the end: long enough for everything to be sent and repeated.
+/// The length of the period without events at the end of a run. It is long enough for every notification to be sent and
+/// repeated.
 const QUIET: Ms = REPEAT_INTERVAL + GROUP_INTERVAL + 90 * SECOND;
 
 #[derive(Clone, Debug)]
@@ -16,57 +17,58 @@ pub(super) enum PlannedEvent {
     Ends(usize),
     Silence(usize),
     Unsilence(usize),
-    /// It starts again later.
+    /// The node dies, and restarts at `starts_at`.
     Dies {
         node: NodeId,
         starts_at: Ms,
         disk: Disk,
     },
-    /// Whoever sends something next dies as soon as the receiver has it, and what was sent may end at that moment.
+    /// The next node that sends a notification dies as soon as the receiver has it. With `all_ends`, the alerts that it
+    /// sent are resolved at that moment.
     DiesAfterNotifying {
         away: Ms,
         all_ends: bool,
     },
-    /// It does nothing until then, and does not know.
+    /// The node stalls until the given time, without being aware of it.
     Pauses {
         node: NodeId,
         until: Ms,
     },
-    /// Its clock is so much further than it was at first.
+    /// The node's clock is shifted by `by` from its initial offset.
     Clock {
         node: NodeId,
         by: Ms,
     },
-    /// These nodes reach each other and nobody else.
+    /// A network partition separates these nodes from all others.
     Splits(Vec<NodeId>),
     Heals,
     Receiver(Receiver),
-    /// Alerts go to this receiver from now on, as soon as nodes have the configuration.
+    /// The route changes to this receiver. Each node follows when it gets the new configuration.
     Reload(usize),
 }
 
-/// What a node finds when it starts again.
+/// The state of a node's disk when the node restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disk {
     Intact,
-    /// As it was some time ago.
+    /// The disk is rolled back to an earlier state.
     Old,
     Lost,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Receiver {
-    /// Answers after at most so long.
+    /// Accepts the notification within at most this time.
     Accepts(Ms),
-    /// 500, or 429 with a wait.
+    /// Responds with 500, or with 429 and the given `Retry-After`.
     Fails(Option<Ms>),
-    /// 400.
+    /// Responds with 400.
     Rejects,
-    /// The connection breaks before there is an answer. The request was noted, or not.
+    /// The connection breaks before the response. `is_recorded` says whether the receiver processed the request.
     Breaks { is_recorded: bool },
-    /// Takes it, and answers when nobody listens any more.
+    /// Processes the request, but responds only after the attempt has timed out.
     Hangs,
-    /// Can be reached from this node alone.
+    /// Is reachable only from this node.
     OnlyFrom(NodeId),
 }
 
@@ -74,16 +76,16 @@ pub(super) enum Receiver {
 pub(super) struct Plan {
     pub seed: u64,
     pub nodes: Vec<NodeId>,
-    /// How far each node's clock is ahead.
+    /// The initial offset of each node's clock.
     pub clocks: Vec<Ms>,
     pub message_delay_max: Ms,
-    /// How many messages are lost, and how many come twice.
+    /// The probability that a message is lost, and also that it is duplicated.
     pub loss: f64,
     pub alerts: usize,
     pub groups: usize,
-    /// By time.
+    /// Sorted by time.
     pub events: Vec<(Ms, PlannedEvent)>,
-    /// Nothing happens any more.
+    /// The time from which there are no more events.
     pub quiet_from: Ms,
     pub until: Ms,
     pub is_healthy: bool,
@@ -94,9 +96,9 @@ struct Size {
     groups: usize,
     faults: std::ops::Range<usize>,
     busy: Ms,
-    /// Longest time that an alert fires or does not.
+    /// Maximum time for which an alert stays firing or resolved.
     state_max: Ms,
-    /// Longest time that something is wrong.
+    /// Maximum duration of a fault.
     fault_max: Ms,
 }
 
@@ -104,7 +106,7 @@ const SMALL: Size =
     Size { alerts: 6, groups: 2, faults: 1..8, busy: 900 * SECOND, state_max: 300 * SECOND, fault_max: 150 * SECOND };
 
 impl Plan {
-    /// Only alerts and silences change.
+    /// Generates a plan without faults, in which only alerts and silences change.
     pub(super) fn healthy(seed: u64) -> Self {
         Self::new(seed, Size { faults: 0..1, ..SMALL })
     }
@@ -146,7 +148,7 @@ impl Plan {
         Self {
             seed,
             clocks: nodes.iter().map(|_| rng.i64(0..=clock_max)).collect(),
-            // A claim holds for three seconds without a word.
+            // Keep delays short enough for a claim to survive, which expires after three seconds without a renewal.
             message_delay_max: if is_healthy { 100 } else { rng.i64(100..=if loses { 500 } else { 1500 }) },
             loss: if loses { 0.1 } else { 0.0 },
             nodes,
@@ -163,20 +165,23 @@ impl Plan {
         alert % self.groups
     }
 
-    /// `None` for one that is posted.
+    /// Returns the rule group that produces `alert`, or `None` if the alert is posted.
     pub(super) fn rule_group_of(&self, alert: usize) -> Option<usize> {
         let row = alert / self.groups;
         row.is_multiple_of(2).then_some(row / 2 % RULE_GROUPS)
     }
 
-    /// Whether its source says when it began. Scripts often name an end alone. The node that hears of such an alert first says when it began, and
-    /// where its clock is far ahead, a short one ends before that: its end counts only once its time is up.
+    /// Returns whether the source of `alert` gives a start time. Scripts often give only an end.
+    ///
+    /// The start is omitted only if the clocks agree. The first node to receive such an alert sets its start, and if
+    /// that node's clock is far ahead, a short alert is resolved before that start. The resolution then takes effect
+    /// only when the alert expires.
     pub(super) fn names_start(&self, alert: usize) -> bool {
         let clocks_agree = self.clocks.iter().all(|ahead| *ahead <= SECOND);
         self.rule_group_of(alert).is_some() || !alert.is_multiple_of(3) || !clocks_agree
     }
 
-    /// The one that keeps the other quiet.
+    /// Returns the source and the target of the inhibition rule.
     pub(super) fn inhibition(&self) -> (usize, usize) {
         (0, self.groups)
     }
@@ -192,7 +197,7 @@ impl Plan {
     }
 }
 
-/// Something that goes on and off, each state lasting up to so long.
+/// Generates events that switch something on and off, with each state lasting up to `longest`.
 fn toggle(rng: &mut Rng, until: Ms, longest: Ms, what: impl Fn(bool) -> PlannedEvent) -> Vec<(Ms, PlannedEvent)> {
     let (mut at, mut is_on, mut all) = (0, false, Vec::new());
     loop {

@@ -1,4 +1,4 @@
-//! Receivers: how they take what they are sent, and what they note.
+//! Simulated receivers: how they respond to notifications, and what they record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,22 +16,22 @@ use crate::deliver::notification_log::LogKey;
 use crate::dispatch::Attempt;
 use crate::send::{Failure, FailureReason, SendResult};
 
-/// A notification that a receiver has noted.
+/// A notification that a receiver has recorded.
 #[derive(Clone, Debug)]
 pub(super) struct ReceivedNotification {
     pub receiver: usize,
     pub group: usize,
     pub at: Ms,
-    /// When it was decided.
+    /// When the attempt began and its content was decided.
     pub begun_at: Ms,
     pub node: NodeId,
-    /// Each alert with its start.
+    /// The firing alerts, each with its start time.
     pub firing: BTreeMap<usize, Ms>,
-    /// The same of those that are over.
+    /// The resolved alerts, each with its start time.
     pub resolved: BTreeMap<usize, Ms>,
-    /// Its node did not reach most others.
+    /// Whether the sending node had no quorum.
     pub is_from_minority: bool,
-    /// Its place among [`Cluster::send_attempts`].
+    /// The index of the attempt in [`Cluster::send_attempts`].
     pub attempt: usize,
 }
 
@@ -40,16 +40,16 @@ pub(super) struct ReceivedNotification {
 pub(super) struct SendAttempt {
     pub node: NodeId,
     pub key: LogKey,
-    /// The number of the node's write that announced it.
+    /// The node's counter in the version vector of the log entry that announced the attempt.
     pub write: u64,
-    /// The last copy of that write is gone with a disk.
+    /// Whether the last copy of that entry was lost with a disk.
     pub is_forgotten: bool,
     pub receiver: usize,
     pub begun_at: Ms,
     pub firing: BTreeSet<usize>,
-    /// The node knows that the receiver did not take it.
+    /// Whether the node knows that the receiver did not accept the notification.
     pub has_failed: bool,
-    /// The node knows that the receiver has it.
+    /// Whether the node knows that the receiver accepted the notification.
     pub is_acknowledged: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Rule groups: who evaluates them, and what their evaluations say. The last one that was finished is in the log of the group's partition.
+//! Simulated rule groups: their leaders and the results of their evaluations. The last completed evaluation is in the
+//! Raft log of the group's partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,30 +13,31 @@ use crate::deliver::NodeId;
 use crate::dispatch::{Command, Context, Dispatcher};
 
 pub(super) const RULE_GROUPS: usize = 2;
-/// Alerts that are over are said to be so for this long.
+/// How long resolved alerts are still reported.
 const RESOLVED_RETENTION: Ms = 15 * 60 * SECOND;
-/// Longest evaluation where something is wrong.
+/// Maximum duration of an evaluation in a plan with faults.
 pub(super) const EVALUATION_MAX: Ms = 20 * SECOND;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleGroup {
-    /// With the number of its start.
+    /// The leader, with its run number.
     leader: Option<(NodeId, u64)>,
     newest: Evaluation,
     evaluates_until: Ms,
-    /// A node that led it before and may not know that it does not any more, with the last evaluation that it knows.
+    /// A former leader that may not know that it was replaced, with the last evaluation that it knows.
     former: Option<(NodeId, Evaluation)>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Evaluation {
-    /// The number of the log's newest record. An evaluation that changes nothing writes none.
+    /// The number of the group's newest record in the Raft log. An evaluation without changes writes no record.
     record: u64,
     slot: Ms,
     alerts: Arc<[Arc<Alert>]>,
 }
 
-/// How a node says what the alerts of a group are: after the log was read, or again.
+/// The dispatcher method through which a node reports a group's alerts: `evaluated` after it has read the Raft log, or
+/// `repeated`.
 type ReportAlerts = fn(&mut Dispatcher, &Arc<str>, AsOfEvaluation, Arc<[Arc<Alert>]>, &Context) -> Vec<Command>;
 
 pub(super) fn rule_group(group: usize) -> Arc<str> {
@@ -47,7 +49,8 @@ fn newest_slot(now: Ms) -> Ms {
 }
 
 impl Cluster {
-    /// A leader reaches most nodes. Whoever becomes it says what the log has, and goes on from there.
+    /// Elects a node with a quorum for each group that has no working leader. A new leader reports the alerts from the
+    /// Raft log and continues from there.
     pub(super) fn elect_rule_leaders(&mut self) {
         for group in 0..RULE_GROUPS {
             let nodes: Vec<_> = self.nodes.keys().copied().filter(|node| self.has_quorum(*node)).collect();
@@ -71,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// At each slot.
+    /// Runs at each slot, and evaluates each group or repeats its alerts.
     pub(super) fn evaluate_all(&mut self) {
         for group in 0..RULE_GROUPS {
             self.send_as_former_leader(group);
@@ -121,7 +124,7 @@ impl Cluster {
         mine.filter_map(of).collect()
     }
 
-    /// What the last evaluation said, while the newest slot's is not done.
+    /// Repeats the alerts of the last evaluation while the evaluation of the newest slot is incomplete.
     fn repeat_alerts(&mut self, group: usize, report: ReportAlerts) {
         let RuleGroup { leader: Some((leader, _)), newest, .. } = &self.rule_groups[group] else { return };
         let (leader, newest) = (*leader, newest.clone());
@@ -144,7 +147,7 @@ impl Cluster {
         }
     }
 
-    /// To every node that this one reaches.
+    /// Reports a group's alerts on `node`, which forwards them to every node that it can reach.
     fn send_alerts(
         &mut self,
         group: usize,

@@ -1,4 +1,4 @@
-//! Sources outside that post their alerts to any node.
+//! Simulated external sources, which post their alerts to a random node.
 
 use super::cluster::{Cluster, Scheduled};
 use super::fault::Fault;
@@ -6,11 +6,12 @@ use super::{Ms, SECOND};
 use crate::alerts::merge::PostedAlert;
 use crate::dispatch::PeerMessage;
 
-/// How long a posted alert fires unless it is said again: so long that nobody is saved by it who has missed the end.
+/// The validity of a posted alert. It is long enough that expiry cannot hide a missed resolution.
 const POSTED_LASTS: Ms = 1200 * SECOND;
 
 impl Cluster {
-    /// They say what fires, and once that it is over. Whoever takes that has it on disk, and so has another one if it reaches any.
+    /// Posts each firing alert, and each resolution once. The node that accepts a post writes it to disk and delivers
+    /// it to one peer immediately, if it can reach any.
     pub(super) fn post_alerts(&mut self) {
         for number in 0..self.plan.alerts {
             if self.plan.rule_group_of(number).is_some() {
@@ -32,7 +33,7 @@ impl Cluster {
             let nodes: Vec<_> = self.nodes.keys().copied().filter(|node| !self.is_paused(*node)).collect();
             let Some(node) = self.rng.choice(&nodes).copied() else { return };
             if !self.nodes[&node].dispatcher.accepts_alerts(&self.context(node, self.nodes[&node].clock)) {
-                // It waits with its answer, and the source goes to another one.
+                // The node delays its response, so the source tries another node next time.
                 continue;
             }
             self.known_over[number] = Some(until).filter(|until| *until <= self.now);

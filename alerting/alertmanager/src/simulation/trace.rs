@@ -1,4 +1,5 @@
-//! The story of a run: faults, attempts, and each change of what a node knows. Kept only when a seed that failed is run again.
+//! The trace of a run: its faults, attempts, and every change to a node's state. It is recorded only when a failed seed
+//! is run again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,9 +13,9 @@ use crate::dispatch::Context;
 
 #[derive(Debug, Default)]
 pub(super) struct Trace {
-    /// `None` where nobody will read it.
+    /// The trace so far, or `None` if tracing is disabled.
     text: Option<String>,
-    /// What was last noted of each node, by subject.
+    /// The last recorded state of each node, by subject.
     states: BTreeMap<(NodeId, String), String>,
 }
 
@@ -35,7 +36,7 @@ impl Trace {
 }
 
 impl Cluster {
-    /// Notes what has changed on each node.
+    /// Records the changes to each node's state.
     pub(super) fn trace_nodes(&mut self) {
         if self.trace.text.is_none() {
             return;

@@ -1,4 +1,4 @@
-//! What templates and webhooks see of a message.
+//! The data about a message that templates and webhooks receive.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::alerts::Alert;
 use crate::message::{Message, Reason};
 
 static DATA: Shape = Shape { type_name: "*template.Data", fields: DATA_FIELDS, hidden: " true" };
-/// As it is read from JSON: labels of the route are still templates.
+/// The shape of data that was read from JSON, in which route labels are still unrendered templates.
 pub(super) static READ_DATA: Shape = Shape { type_name: "template.Data", fields: DATA_FIELDS, hidden: " false" };
 const DATA_FIELDS: &[(&str, &str)] = &[
     ("Receiver", "receiver"),
@@ -40,10 +40,10 @@ pub(super) static ALERT: Shape = Shape {
     hidden: "",
 };
 
-/// An alert of the message, and when it ended.
+/// An alert of the message, with its end time if it is resolved.
 pub(super) type TemplateAlert<'a> = (&'a Alert, Option<TimestampMs>);
 
-/// The alerts in the order in which people read them.
+/// Returns the message's alerts in display order.
 pub(super) fn alerts(message: &Message) -> Vec<TemplateAlert<'_>> {
     let firing = message.firing.iter().map(|alert| (&**alert, None));
     let resolved = message.resolved.iter().map(|alert| (&**alert, Some(alert.end.at().unwrap_or(message.now))));
@@ -52,9 +52,9 @@ pub(super) fn alerts(message: &Message) -> Vec<TemplateAlert<'_>> {
     alerts
 }
 
-/// Sorts by job, then by instance, those without last; then by all labels.
+/// Sorts by `job`, then by `instance`, with missing labels last, and then by all labels.
 pub(crate) fn in_order<T: Copy>(all: &mut [T], labels: impl Fn(&T) -> &LabelSet) {
-    // Looked for once in each set, however often it is compared.
+    // Look the two labels up once for each set, instead of in every comparison.
     let value =
         |labels: &LabelSet, name| labels.get(name).map_or((true, String::new()), |value| (false, value.to_owned()));
     let mut keyed: Vec<_> =
@@ -65,23 +65,24 @@ pub(crate) fn in_order<T: Copy>(all: &mut [T], labels: impl Fn(&T) -> &LabelSet)
     all.iter_mut().zip(keyed).for_each(|(slot, (_, it))| *slot = it);
 }
 
-/// The fewer labels the earlier. Of as many, the one with the first name that the other lacks comes later.
+/// Compares label sets by their number of labels, and then by the first label in which they differ.
 pub(crate) fn before(one: &LabelSet, other: &LabelSet) -> Ordering {
     one.len().cmp(&other.len()).then_with(|| {
         let differing = one.iter().zip(other).find(|(one, other)| one != other);
         differing.map_or(Ordering::Equal, |(one, other)| {
-            // Who lacks the smaller name comes first.
+            // The set that lacks the smaller name sorts first.
             other.name.cmp(one.name).then_with(|| one.value.cmp(other.value))
         })
     })
 }
 
-/// `route_labels` are what they print.
+/// Builds the template data for a message. `route_labels` must already be rendered.
 pub(super) fn of(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Set) -> Value {
     with_reason(message, alerts, route_labels, reason(message.reason))
 }
 
-/// What the labels of the route see: themselves as they are written, and no reason.
+/// Builds the data for rendering route labels. It has the unrendered route labels, and `unknown` as the notification
+/// reason.
 pub(super) fn before_reason(message: &Message) -> Value {
     with_reason(message, &alerts(message), (*message.route_labels).clone(), "unknown")
 }
@@ -122,7 +123,8 @@ fn alert((alert, ended): &TemplateAlert<'_>) -> Value {
     }))
 }
 
-/// A text as a regular expression that matches just it: links to the Alertmanager's pages have it so.
+/// Escapes the regular expression metacharacters in `text`. Links to the Alertmanager's web UI need the receiver name
+/// in this form.
 pub(super) fn without_meaning(text: &str) -> String {
     let escaped = |c: char| if r"\.+*?()|[]{}^$".contains(c) { vec!['\\', c] } else { vec![c] };
     text.chars().flat_map(escaped).collect()
@@ -146,7 +148,7 @@ fn set(labels: &LabelSet) -> Set {
     labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect()
 }
 
-/// What all have alike.
+/// Returns the labels that have the same value in all alerts.
 pub(super) fn common_labels<'a>(alerts: &[TemplateAlert<'a>]) -> Vec<(&'a str, &'a str)> {
     let Some(((first, _), others)) = alerts.split_first() else { return Vec::new() };
     let labels = first.labels.iter().map(|label| (label.name, label.value));
@@ -158,7 +160,7 @@ pub(super) fn common_annotations<'a>(alerts: &[TemplateAlert<'a>]) -> Vec<(&'a s
     common(first.annotations.iter(), others, |alert, name| alert.annotations.get(name))
 }
 
-/// A name that one lacks counts as empty there.
+/// Returns the pairs of `first` that all other alerts share. A missing name counts as an empty value.
 fn common<'a>(
     first: impl Iterator<Item = (&'a str, &'a str)>,
     others: &[TemplateAlert<'a>],
@@ -167,7 +169,8 @@ fn common<'a>(
     first.filter(|(name, value)| others.iter().all(|&(alert, _)| text(alert, name).unwrap_or("") == *value)).collect()
 }
 
-/// FNV-1a over names and values in order, a byte 255 behind each: what the Alertmanager's API and links know an alert by.
+/// Returns the fingerprint by which the Alertmanager's API and links identify an alert. It is FNV-1a over the sorted
+/// names and values, each followed by the byte 255.
 pub fn fingerprint(labels: &LabelSet) -> String {
     let texts = labels.iter().flat_map(|label| [label.name, label.value]);
     let bytes = texts.flat_map(|text| text.bytes().chain([0xff]));

@@ -1,4 +1,4 @@
-//! Reads the data of a message from JSON, as `amtool template render` gets it.
+//! Parsing of template data from JSON, the input of `amtool template render`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use serde_json::Value as Json;
 
 use super::data::{ALERT, READ_DATA};
 
-/// Data that was written as JSON, and the labels of its route. Names count in any case, and what is missing is empty.
+/// Returns the template data and the route labels in `json`. Field names are case-insensitive, and missing fields are
+/// empty.
 pub(super) fn data(json: &Json) -> Result<(Value, Set), String> {
     let route_labels = json_field(json, "routeLabels").map_or_else(|| Ok(Set::new()), set_of_json)?;
     let value = struct_of_json(&READ_DATA, json, |name, field| match name {
@@ -61,7 +62,7 @@ fn text_field(field: Option<&Json>) -> Result<Value, String> {
     match field {
         None => Ok(Value::text("")),
         Some(Json::String(text)) => Ok(Value::text(text)),
-        Some(other) => Err(format!("expected a text, got {other}")),
+        Some(other) => Err(format!("expected a string, got {other}")),
     }
 }
 
@@ -70,10 +71,10 @@ fn set_field(field: Option<&Json>) -> Result<Value, String> {
 }
 
 fn set_of_json(json: &Json) -> Result<Set, String> {
-    let entries = json.as_object().ok_or_else(|| format!("expected an object of texts, got {json}"))?;
+    let entries = json.as_object().ok_or_else(|| format!("expected an object with string values, got {json}"))?;
     let text = |(name, value): (&String, &Json)| match value {
         Json::String(text) => Ok((name.clone(), text.clone())),
-        other => Err(format!("{name}: expected a text, got {other}")),
+        other => Err(format!("{name}: expected a string, got {other}")),
     };
     entries.iter().map(text).collect()
 }

@@ -1,11 +1,12 @@
-//! Templates in any YAML: a webhook's `payload`, `details` and `fields` of other kinds.
+//! Rendering of templates in arbitrary YAML: a webhook's `payload`, and the `details` and `fields` of other
+//! integrations.
 
 use pharos_yaml::{Content, Edge, Value as Scalar, Work, first_document};
 use serde_json::{Map, Value as Json};
 
 use crate::yaml_value::Value;
 
-/// The value with what its keys and texts print.
+/// Converts `value` to JSON, rendering its keys and strings with `print`.
 pub(super) fn printed(value: &Value, print: &impl Fn(&str) -> Result<String, String>) -> Result<Json, String> {
     Ok(match value {
         Value::Null => Json::Null,
@@ -20,14 +21,15 @@ pub(super) fn printed(value: &Value, print: &impl Fn(&str) -> Result<String, Str
             for (key, value) in entries {
                 map.insert(print(key)?, printed(value, print)?);
             }
-            // Go writes them so.
+            // Go writes map keys in sorted order.
             map.sort_keys();
             Json::Object(map)
         }
     })
 }
 
-/// A text that reads as YAML other than text is that value, and is not looked at for templates again.
+/// Converts rendered text to a value. Text that parses as a YAML value other than a string becomes that value, and is
+/// not rendered again.
 fn meant(text: String) -> Json {
     let read = first_document(&text).ok().and_then(|(root, _)| match root {
         Some(root) => of_yaml(&root, false, &Work::default()),
@@ -39,7 +41,7 @@ fn meant(text: String) -> Json {
     }
 }
 
-/// `None` for what is no value after all, or for aliases that stand for too much.
+/// Converts YAML to JSON. Returns `None` if a scalar is invalid or aliases expand to too much data.
 fn of_yaml(edge: &Edge<'_>, is_aliased: bool, work: &Work) -> Option<Json> {
     let is_aliased = is_aliased || edge.is_alias;
     work.count(is_aliased).ok()?;
@@ -57,7 +59,7 @@ fn of_yaml(edge: &Edge<'_>, is_aliased: bool, work: &Work) -> Option<Json> {
             let mut map = Map::new();
             for (key, value) in entries {
                 let value = of_yaml(value, is_aliased, work)?;
-                // Others have no place in JSON.
+                // JSON allows only strings as keys, so other keys are dropped.
                 if let Json::String(key) = of_yaml(key, is_aliased, work)? {
                     map.insert(key, value);
                 }

@@ -1,4 +1,4 @@
-//! The labels of a route. They are templates, which may call each other: `{{ routeLabels "team" }}`.
+//! Rendering of route labels. They are templates that may refer to each other: `{{ routeLabels "team" }}`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ use super::{Data, Templates};
 pub(super) struct RouteLabels<'a> {
     templates: &'a Templates,
     labels: &'a BTreeMap<String, String>,
-    /// What they are about.
+    /// The data with which the labels are rendered.
     data: &'a Data,
     now_ms: i64,
     printed: RefCell<BTreeMap<String, String>>,
-    /// Those that are being printed, each called by the one before.
+    /// The stack of labels that are being rendered, for detecting cycles.
     callers: RefCell<Vec<String>>,
 }
 
@@ -29,7 +29,8 @@ impl<'a> RouteLabels<'a> {
         Self { templates, labels, data, now_ms, printed: RefCell::default(), callers: RefCell::default() }
     }
 
-    /// What a label prints; nothing if there is none of this name. Fails if it takes part in a circle. `nesting` is what is around the call.
+    /// Renders a label, or returns an empty string if there is none with this name. Fails if the label is part of a
+    /// cycle. `nesting` is the template nesting depth of the caller.
     pub(super) fn print(&self, name: &str, nesting: usize) -> Result<String, Stop> {
         let Some(template) = self.labels.get(name) else { return Ok(String::new()) };
         if let Some(printed) = self.printed.borrow().get(name) {

@@ -66,7 +66,7 @@ fn no_template_runs_or_grows_without_end() {
         (&grow("print $x $x"), too_long),
         (&grow("printf \"%[1]s%[1]s%[1]s\" $x"), too_long),
         (&grow("list $x $x"), too_long),
-        (&grow("dict \"a\" $x"), "exceeded the limit of 50 collections within each other"),
+        (&grow("dict \"a\" $x"), "exceeded the limit of 50 nested collections"),
         (&grow("reReplaceAll \"\" $x $x"), too_long),
         (&grow("join $x (stringSlice \"\" \"\" \"\" $x)"), too_long),
         (
@@ -81,13 +81,13 @@ fn no_template_runs_or_grows_without_end() {
         "{{ if true }}".repeat(95),
         "{{ end }}".repeat(95)
     );
-    check_error(&deep, "exceeded the limit of 200 parts within each other");
+    check_error(&deep, "exceeded the limit of 200 nesting levels");
     let controls = |inner: &str| "{{ if true }}".repeat(60) + inner + &"{{ end }}".repeat(60);
     let parentheses = format!("{{{{ define `x` }}}}{{{{ {}1{} }}}}{{{{ end }}}}", "(".repeat(99), ")".repeat(99));
     let between = format!("{{{{ define `y` }}}}{}{{{{ end }}}}", controls("{{ template `x` }}"));
     check_error(
         &(parentheses + &between + &controls("{{ template `y` }}")),
-        "exceeded the limit of 200 parts within each other",
+        "exceeded the limit of 200 nesting levels",
     );
 }
 
@@ -122,7 +122,7 @@ fn data_is_read_as_it_is_written() {
     let template = "{{ template `email.default.html` . }}{{ toJson . }}{{ (index .Alerts 1).EndsAt }}";
     assert_eq!(templates.render(template, &data, message.now, true), texts.html(template));
     let error = templates.render("", &serde_json::json!({"alerts": [{"labels": {"a": 1}}]}), 0, false);
-    assert_eq!(error, Err("a: expected a text, got 1".to_owned()));
+    assert_eq!(error, Err("a: expected a string, got 1".to_owned()));
 }
 
 #[test]

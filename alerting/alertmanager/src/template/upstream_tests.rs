@@ -1,4 +1,5 @@
-//! What the Alertmanager itself printed, kept in `testdata/templates-*.json`, and what is printed here.
+//! Tests that compare rendered templates with the Alertmanager's own output, which is recorded in
+//! `testdata/templates-*.json`.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ struct RecordedAlert {
     labels: BTreeMap<String, String>,
     annotations: BTreeMap<String, String>,
     starts_at: String,
-    /// The year 1 while it fires.
+    /// Go's zero time, in the year 1, while the alert is firing.
     ends_at: String,
     #[serde(rename = "generatorURL")]
     generator_url: String,
@@ -47,7 +48,7 @@ struct RecordedAlert {
 struct Case {
     message: String,
     kind: String,
-    /// All print the same.
+    /// Templates that must all produce the same output.
     templates: Vec<String>,
     #[serde(default)]
     files: Vec<String>,

@@ -1,4 +1,5 @@
-//! What webhooks get: the data of templates as JSON. Most of them need no template, so it is written from the message itself.
+//! The webhook payload, which is the template data as JSON. It is serialized directly from the message, because most
+//! webhooks use no templates.
 
 use pharos_model::LabelSet;
 use pharos_template::time::Time;
@@ -11,7 +12,7 @@ use crate::message::Message;
 
 const VERSION: &str = "4";
 
-/// In the order in which Go writes it.
+/// The payload of a webhook. The fields are in the order in which Go writes them.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WebhookData<'a> {
@@ -49,7 +50,7 @@ struct Alert<'a> {
 }
 
 impl<'a> WebhookData<'a> {
-    /// Of the message these alerts, and what else it has. `route_labels` are what they print.
+    /// Builds the payload for `message`, including only `alerts`. `route_labels` must already be rendered.
     pub(super) fn new(message: &'a Message, alerts: &[TemplateAlert<'a>], route_labels: &'a Set) -> Self {
         Self {
             receiver: without_meaning(&message.receiver),

@@ -7,7 +7,7 @@ use crate::config::host_port::HostPort;
 use crate::config::http::TlsConfig;
 
 block! {
-    /// Mail.
+    /// An entry of `email_configs`.
     pub struct Email as "config.plain" {
         send_resolved [always]: bool,
         to: String,
@@ -20,20 +20,20 @@ block! {
         auth_secret: Secret,
         auth_secret_file: String,
         auth_identity: String,
-        /// Names are written as Go writes them: `Reply-To`.
+        /// Header names are in Go's canonical form, such as `Reply-To`.
         headers: BTreeMap<String, String>,
         html: String = r#"{{ template "email.default.html" . }}"#,
         text: String,
         require_tls: Option<bool>,
         tls_config: Option<TlsConfig>,
-        /// Without it port 465 alone means implicit TLS.
+        /// If unset, implicit TLS is used only on port 465.
         force_implicit_tls: Option<bool>,
         threading: Threading,
     }
 }
 
 block! {
-    /// Whether mails of one group are shown as one conversation.
+    /// Settings that make mail clients show the emails of one alert group as a thread.
     pub struct Threading as "config.ThreadingConfig" {
         enabled: bool,
         /// `daily` or `none`.
@@ -66,7 +66,7 @@ impl Check for Email {
     }
 }
 
-/// A header's name as Go writes it: `Reply-To`.
+/// Returns a header name in Go's canonical form, such as `Reply-To`.
 fn canonical(name: &str) -> String {
     let word = |word: &str| {
         let (first, rest) = word.split_at(word.chars().next().map_or(0, char::len_utf8));

@@ -8,9 +8,9 @@ block! {
         url_file: String,
         alert_source_token: Secret,
         alert_source_token_file: String,
-        /// Further alerts are left out. 0: no limit.
+        /// Maximum number of alerts in a notification, or 0 for no limit. Further alerts are omitted.
         max_alerts [always]: u64,
-        /// Of one attempt. 0: no limit.
+        /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
     }
 }

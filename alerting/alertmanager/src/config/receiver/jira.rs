@@ -29,14 +29,14 @@ block! {
     }
 }
 
-/// A template, alone or with what becomes of it when an issue is there already.
+/// A template, given either as a string or together with `enable_update`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JiraField(pub JiraTemplate);
 
 block! {
     pub struct JiraTemplate as "jira.plain" {
         template: String,
-        /// Whether an issue that is there gets the new text, too. Default true.
+        /// Whether the field is also updated in an existing issue. Defaults to true.
         enable_update: Option<bool>,
     }
 }

@@ -1,4 +1,4 @@
-//! Microsoft Teams: the older connectors, and workflows.
+//! Configuration of Microsoft Teams: legacy connectors (`msteams`) and workflows (`msteamsv2`).
 
 use super::prelude::*;
 
@@ -45,7 +45,7 @@ impl Inherit for Msteams {
 }
 
 impl Inherit for MsteamsV2 {
-    /// This kind alone takes the proxy of the global client though it has one of its own.
+    /// Unlike other kinds, this one inherits the global proxy URL even if it has its own `http_config`.
     fn inherit(&mut self, global: &Global) -> Result<(), String> {
         inherit_http(&mut self.http_config, global);
         if let (Some(own), Some(common)) = (&mut self.http_config, &global.http_config)

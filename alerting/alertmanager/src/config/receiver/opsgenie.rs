@@ -25,7 +25,7 @@ block! {
 }
 
 block! {
-    /// Who is notified.
+    /// A responder whom Opsgenie notifies.
     pub struct OpsgenieResponder as "opsgenie.OpsGenieConfigResponder" {
         id: String,
         name: String,

@@ -6,7 +6,7 @@ block! {
     pub struct Pagerduty as "pagerduty.plain" {
         send_resolved [always]: bool = true,
         http_config: Option<HttpClientConfig>,
-        /// Of the older API, as its file.
+        /// The key for the legacy Events API v1. `service_key_file` selects that API too.
         service_key: Secret,
         service_key_file: String,
         routing_key: Secret,
@@ -23,7 +23,7 @@ block! {
         class: String,
         component: String,
         group: String,
-        /// Of one attempt. 0: no limit.
+        /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
     }
 }
@@ -43,7 +43,7 @@ block! {
     }
 }
 
-/// What `details` has unless it says otherwise.
+/// The default entries of `details`.
 const DETAILS: [(&str, &str); 4] = [
     ("firing", "{{ .Alerts.Firing | toJson }}"),
     ("resolved", "{{ .Alerts.Resolved | toJson }}"),

@@ -1,4 +1,4 @@
-//! What every kind of receiver needs, and how one takes from `global` what it lacks.
+//! Imports that all kinds of integration share, and helpers that inherit settings from `global`.
 
 pub(super) use pharos_config::Secret;
 
@@ -10,13 +10,13 @@ use crate::config::print::ToYamlValue;
 pub(super) use crate::config::scalar::{GoDuration, SecretUrl, TemplateUrl, Url};
 pub(super) use crate::config::value::Value;
 
-/// A value or the file that it is in, but not both.
+/// Checks that exactly one of `key` and `key_file` is set.
 pub(super) fn check_one(key: &str, value: bool, file: &str) -> Result<(), String> {
     reject(!value && file.is_empty(), &format!("one of {key} or {key}_file must be configured"))?;
     reject_both(value, file, key)
 }
 
-/// A receiver's own client replaces the common one whole.
+/// Inherits the global `http_config` if the integration has none. The two are never merged.
 pub(super) fn inherit_http(own: &mut Option<HttpClientConfig>, global: &Global) {
     *own = own.take().or_else(|| global.http_config.clone());
 }
@@ -32,7 +32,7 @@ pub(super) fn inherit_text(own: &mut String, common: &str) {
     }
 }
 
-/// A secret, or the file that it is in: both from above or none.
+/// Inherits a secret and its file setting together, and only if the integration sets neither.
 pub(super) fn inherit_pair<T: ToYamlValue + Clone>(own: (&mut T, &mut String), common: (&T, &String)) {
     if own.0.is_zero() && own.1.is_empty() {
         (*own.0, *own.1) = (common.0.clone(), common.1.clone());

@@ -33,7 +33,7 @@ block! {
     }
 }
 
-// Upstream's type has no names for YAML, so its keys are the fields' names in small letters.
+// The Alertmanager's type has no YAML tags, so its keys are the field names in lower case.
 block! {
     pub struct RocketchatAction as "config.RocketchatAttachmentAction" {
         kind as "type": String,

@@ -30,9 +30,9 @@ block! {
         link_names [always]: bool,
         mrkdwn_in: Vec<String>,
         actions: Vec<SlackAction>,
-        /// Change the first message of a group instead of sending further ones.
+        /// Whether to update the first message of a group instead of posting further messages.
         update_message [always]: bool,
-        /// Of one attempt. 0: no limit.
+        /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
     }
 }
@@ -79,7 +79,7 @@ impl Check for SlackAction {
         reject(self.text.is_empty(), "missing text in Slack action configuration")?;
         reject(self.url.is_empty() && self.name.is_empty(), "missing name or url in Slack action configuration")?;
         if !self.url.is_empty() {
-            // A link sends no message back.
+            // A link button sends no message back, so these fields do not apply.
             (self.name, self.value, self.confirm) = (String::new(), String::new(), None);
         }
         Ok(())
@@ -92,7 +92,7 @@ impl Check for SlackConfirmation {
     }
 }
 
-/// The one address that can change messages.
+/// The only `api_url` with which messages can be updated.
 const API: &str = "https://slack.com/api/chat.postMessage";
 
 impl Slack {

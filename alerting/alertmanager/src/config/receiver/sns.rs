@@ -5,7 +5,7 @@ use pharos_config::remote_auth::SigV4Config;
 use super::prelude::*;
 
 block! {
-    /// Amazon's notification service.
+    /// An entry of `sns_configs`, for Amazon Simple Notification Service.
     pub struct Sns as "config.plain" {
         send_resolved [always]: bool = true,
         http_config: Option<HttpClientConfig>,
@@ -17,7 +17,7 @@ block! {
         subject: String = r#"{{ template "sns.default.subject" . }}"#,
         message: String = r#"{{ template "sns.default.message" . }}"#,
         attributes: BTreeMap<String, String>,
-        /// Means nothing here: there is one client.
+        /// Accepted and ignored, because Pharos has only one HTTP client.
         use_aws_http_client: bool,
     }
 }
@@ -25,7 +25,7 @@ block! {
 impl Check for Sns {
     fn check(&mut self) -> Result<(), String> {
         let given = [&self.target_arn, &self.topic_arn, &self.phone_number].into_iter().filter(|arn| !arn.is_empty());
-        // Upstream takes all three, too, and then uses the topic.
+        // The Alertmanager also accepts all three together, and then uses the topic.
         let text = "must provide either a Target ARN, Topic ARN, or Phone Number for SNS config";
         reject(!matches!(given.count(), 1 | 3), text)
     }

@@ -18,7 +18,7 @@ block! {
     }
 }
 
-/// Fields that every message has.
+/// Fields that every message has, and which `custom_fields` therefore must not contain.
 const FIXED_FIELDS: [&str; 7] = [
     "routing_key",
     "message_type",

@@ -1,17 +1,17 @@
 use super::prelude::*;
 
 block! {
-    /// POSTs JSON to an address.
+    /// An entry of `webhook_configs`, which POSTs JSON to a URL.
     pub struct Webhook as "webhook.plain" {
         send_resolved [always]: bool = true,
         http_config: Option<HttpClientConfig>,
         url: TemplateUrl,
         url_file: String,
-        /// Further alerts are left out. 0: no limit.
+        /// Maximum number of alerts in a notification, or 0 for no limit. Further alerts are omitted.
         max_alerts [always]: u64,
-        /// Of one attempt. 0: no limit.
+        /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
-        /// Sent instead of the usual data.
+        /// A custom payload that replaces the default one.
         payload: Option<Value>,
     }
 }

@@ -1,13 +1,18 @@
-//! Stories of one group and one receiver: what is true at each flush, and what is sent.
+//! Scenarios with one group and one receiver, which give the alerts at each flush and the expected notification.
 
 use std::collections::BTreeMap;
 
 use super::*;
 
-/// Plays flushes one after the other; what a step leaves in the log counts in the next. A step is a list of alerts: `a` fires, `a@5` fires
-/// since then, `a-` is over, `a~` fires and is silenced, `a-~` is over and silenced. `quiet` is a mute interval, `alone` a minority; with
-/// `lost` nobody knows whether the receiver has got it, with `rejected` it has not. Answers with what is sent: the reason's first messages,
-/// what fires, what ended. `.` is nothing, `log` only an entry.
+/// Runs one flush for each step, carrying the log entry over to the next step.
+///
+/// A step lists alerts: `a` is firing, `a@5` has been firing since time 5, `a-` is resolved, `a~` is firing and
+/// silenced, and `a-~` is resolved and silenced. `quiet` means that a mute interval is active, and `alone` that the
+/// node has no quorum. With `lost` the outcome of the attempt is unknown, and with `rejected` the receiver did not
+/// accept it.
+///
+/// The expected result is the first word of the reason, the firing alerts and the resolved alerts. `.` means that
+/// nothing happens, and `log` that only the log entry changes.
 #[track_caller]
 fn check(integration: Integration, story: &[(&str, &str)]) {
     let mut last: Option<Entry> = None;
@@ -137,7 +142,7 @@ fn after_all_nodes_were_down_a_source_has_its_time_anew() {
 
 #[test]
 fn who_knows_older_evaluations_alone_does_not_take_an_alert_for_over() {
-    // It has fired since 40, which the evaluation at 60 found out.
+    // The alert has been firing since 40, and was reported by the evaluation at 60.
     let mut alert = alert("a@40");
     Arc::make_mut(&mut alert.alert).updated_at = 60;
     let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, known_until| {

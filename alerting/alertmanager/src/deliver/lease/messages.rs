@@ -1,4 +1,4 @@
-//! What a lease makes of other nodes' messages.
+//! Handling of lease messages from peers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,7 +48,8 @@ impl Lease {
             LeaseMessage::Release { claim, is_rejected } => match &self.state {
                 State::Held { .. } => {}
                 _ if is_rejected => self.finish_flush(claim.flush, now),
-                // That node owed nothing. If this one does, it lacks an entry or has news.
+                // The holder found nothing due. If a notification is due here, this node either lacks a log entry or
+                // has newer alerts.
                 State::HeldByPeer { claim: known, .. } if known.node == claim.node => self.wait_if_due(now, 1, None),
                 _ => {}
             },
@@ -66,7 +67,7 @@ impl Lease {
         }
     }
 
-    /// The claim that stands against another one, and whether its node is sending.
+    /// Returns the claim that prevents `theirs` from being granted, if any, and whether its node is sending.
     fn objection(&self, theirs: Claim, now: Duration) -> Option<(Claim, bool)> {
         match &self.state {
             State::Idle | State::Waiting { .. } => None,
@@ -74,14 +75,14 @@ impl Lease {
             State::Held { claim, .. } => claim.beats(&theirs, &self.key).then_some((*claim, false)),
             State::HeldByPeer { claim, is_sending, last_contact, .. } => {
                 let holds = claim.node != theirs.node && now < *last_contact + LEASE_TIMEOUT;
-                // A later attempt says that the earlier one is over.
+                // A claim for a later attempt implies that the earlier attempt has finished.
                 let is_sending = *is_sending && claim.attempt >= theirs.attempt;
                 (holds && (is_sending || claim.beats(&theirs, &self.key))).then_some((*claim, is_sending))
             }
         }
     }
 
-    /// What is being sent or saved is finished, whatever others say.
+    /// Returns whether this node is sending or saving. It completes both regardless of other claims.
     fn is_busy(&self) -> bool {
         matches!(self.state, State::Held { step: Step::Notifying | Step::Saving { .. }, .. })
     }
@@ -90,7 +91,8 @@ impl Lease {
         if self.is_busy() || claim.node == self.me {
             return;
         }
-        // It was told to wait, and the claim that goes on has to wait too, should its node fall silent.
+        // Keep the backoff that the holder was given, so that a successor also observes it if the holder stops
+        // renewing.
         let known = match &self.state {
             State::HeldByPeer { claim: known, not_before, .. } if known.node == claim.node => *not_before,
             _ => Duration::ZERO,
@@ -98,9 +100,9 @@ impl Lease {
         self.state = State::HeldByPeer { claim, is_sending, last_contact, not_before: not_before.max(known) };
     }
 
-    /// The lease was passed to this node.
+    /// Accepts a lease that a peer has transferred to this node.
     fn accept_transfer(&mut self, claim: Claim, until: Duration, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
-        // A node that takes none does not answer: the silence gives the lease to another.
+        // A node that acquires no leases does not respond. The lease then times out and goes to another node.
         if !ctx.acquires_leases || matches!(self.state, State::Held { .. }) {
             return;
         }

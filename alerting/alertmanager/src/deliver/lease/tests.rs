@@ -1,4 +1,5 @@
-//! Some nodes that owe a receiver something, on a network without delay. Nodes are named by their place in the order: A begins.
+//! Tests of nodes that have a notification due, on a network without delay. Nodes are named by their position in the
+//! lease order, so A claims first.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,17 +9,17 @@ const STEP_MS: u64 = 100;
 
 struct Cluster {
     now_ms: u64,
-    /// In their order.
+    /// The node ids in lease order.
     names: Vec<NodeId>,
     leases: BTreeMap<NodeId, Lease>,
-    /// Still alive to others, but neither works nor answers.
+    /// Nodes that count as alive but neither make progress nor respond.
     hung: BTreeSet<NodeId>,
     ending: BTreeSet<NodeId>,
     post: VecDeque<(NodeId, NodeId, LeaseMessage)>,
-    /// How long each attempt takes, and what becomes of it. Without any: sent at once.
+    /// The duration and outcome of each upcoming attempt. If this is empty, attempts succeed immediately.
     answers: VecDeque<(u64, Outcome)>,
     in_flight: Vec<(u64, NodeId, Outcome)>,
-    /// `TIME NODE ATTEMPT`, in seconds.
+    /// The attempts made, each as `TIME NODE ATTEMPT` with the time in seconds.
     attempts: Vec<String>,
     messages: usize,
 }
@@ -195,7 +196,7 @@ fn a_peer_that_does_not_answer_is_waited_for_while_it_is_alive() {
 #[test]
 fn of_two_claims_at_once_one_sends() {
     let mut cluster = Cluster::new(3);
-    // Both have the lease by what they know.
+    // Each of the two nodes believes that it is its turn.
     for name in ['B', 'A'] {
         let node = cluster.node(name);
         let lease = cluster.leases.get_mut(&node).unwrap();

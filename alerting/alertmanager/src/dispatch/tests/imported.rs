@@ -1,4 +1,4 @@
-//! A node that goes on where another Alertmanager ended.
+//! Tests of a node that continues from another Alertmanager's notification log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::alerts::Alert;
 use crate::alerts::merge::PostedAlert;
 use crate::import::nflog::{NflogEntry, alert_hash};
 
-/// It notified `job` at second 90.
+/// Builds an entry in which the other Alertmanager sent the alert for `job` at second 90.
 fn notified(route: &str, receiver: &str, kind: &str, job: &str) -> NflogEntry {
     let mut pairs = vec![("alertname", "Down"), ("job", job)];
     pairs.extend((receiver == "db").then_some(("team", "db")));
@@ -44,7 +44,7 @@ fn an_imported_notification_is_not_repeated_before_the_end() {
     node.post("alertname=Down job=a", 300);
     assert_eq!(node.notified_until(390), Vec::<String>::new());
     node.restart(1);
-    // Its source has the time again that it had asked for.
+    // After the restart, the alert has its full validity again.
     assert_eq!(
         node.notified_until(800),
         [
@@ -52,14 +52,14 @@ fn an_imported_notification_is_not_repeated_before_the_end() {
             "750 all/webhook:  firing, a resolved (all alerts resolved)",
         ]
     );
-    // The files are still there at the next start.
+    // The imported files are still present at the next start.
     node.restart(1);
     assert_eq!(node.dispatcher.import_log(of_all(), &context(node.now)).0, 0);
     node.post("alertname=Down job=a", 3000);
     assert_eq!(node.notified_until(900).len(), 2, "it fires anew");
 }
 
-/// Another node has taken it over, and its state comes only after the alert.
+/// Another node imported the log, and its entries arrive only after the alert.
 #[test]
 fn an_alert_of_a_rule_that_goes_on_is_recognized() {
     let mut node = SingleNode::new();
@@ -90,7 +90,7 @@ fn an_end_while_all_nodes_were_down_is_sent() {
     node.dispatcher.post(vec![ended.clone()], false, &context(101));
     let notified = node.notified_until(1000);
     assert!(notified.len() == 2 && notified[0].ends_with("a resolved (all alerts resolved)"), "{notified:?}");
-    // Prometheus says so for a quarter of an hour.
+    // Prometheus keeps repeating a resolved alert for 15 minutes.
     node.dispatcher.post(vec![ended], false, &context(1000));
     assert_eq!(node.notified_until(2000), Vec::<String>::new());
 }

@@ -1,4 +1,5 @@
-//! Names that stand in JSON: nodes of other releases read those of messages, people's programs those of the API.
+//! Tests that JSON field names stay stable. Nodes of other releases depend on those in messages, and API clients on
+//! those in responses.
 
 use serde_json::{Value, json};
 

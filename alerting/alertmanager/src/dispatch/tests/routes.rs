@@ -1,4 +1,4 @@
-//! Routes that have something in common, and sources of inhibition that are gone.
+//! Tests of routes that share a key or labels, and of inhibition sources that disappear.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use pharos_model::LabelSet;
 use super::{CONFIG, SingleNode, active_config, at_slot, context, of_rule};
 use crate::alerts::Alert;
 
-/// Both routes have the same key, and come to the same labels for an alert without a job.
+/// Both routes have the same key, and produce the same group labels for an alert without a `job` label.
 const SAME_KEY: &str = r#"
 route:
   receiver: all
@@ -45,7 +45,7 @@ fn routes_with_one_key_that_group_by_other_labels_each_notify_their_receiver() {
     );
 }
 
-/// An alert of a rule that keeps those quiet which are for information.
+/// Builds a rule alert that inhibits informational alerts.
 fn source() -> Arc<Alert> {
     let labels = LabelSet::from_pairs([("alertname", "S"), ("job", "x"), ("severity", "page"), ("team", "db")]);
     Arc::new(Alert { labels, ..Alert::clone(&of_rule(0)) })

@@ -1,4 +1,4 @@
-//! Three nodes that reach each other at once, but for one that may be cut off.
+//! Tests with three nodes on a network without delay. One node can be disconnected.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ type ReportAlerts = fn(&mut Dispatcher, &Arc<str>, AsOfEvaluation, Arc<[Arc<Aler
 struct TestCluster {
     nodes: Vec<Dispatcher>,
     now: i64,
-    /// When each node last had contact with most others.
+    /// The last time at which each node had a quorum.
     quorum_at: [i64; NODES],
     cut_off: Option<usize>,
-    /// The one that is cut off does nothing, and does not know.
+    /// Whether the disconnected node is also stalled, so that it does not notice the disconnection.
     stands_still: bool,
     notified: Vec<String>,
-    /// How often all alerts of a rule group were sent.
+    /// The number of messages sent that contained all alerts of a rule group.
     rules_sent: usize,
 }
 
@@ -84,7 +84,7 @@ impl TestCluster {
         }
     }
 
-    /// A source says to one node that an alert fires, until a time.
+    /// Posts an alert to one node, with the given start and end in seconds.
     fn post(&mut self, node: usize, start: i64, end: i64) {
         let alert = PostedAlert {
             labels: [("alertname", "Down"), ("job", "b"), ("team", "db")].map(|(a, b)| (a.into(), b.into())).into(),
@@ -98,19 +98,19 @@ impl TestCluster {
         self.carry_out(node, ctx.alive_peers.iter().map(report).collect());
     }
 
-    /// A node evaluates a rule group, and says what it says.
+    /// Makes a node evaluate the rule group, and delivers the resulting messages.
     fn evaluate(&mut self, node: usize, alerts: &[Arc<Alert>]) {
         self.report(node, Dispatcher::evaluated, 0, alerts);
     }
 
-    /// A node says what the alerts of a rule group are by a record.
+    /// Makes a node report the rule group's alerts as of `record`.
     fn report(&mut self, node: usize, report: ReportAlerts, record: u64, alerts: &[Arc<Alert>]) {
         let (as_of, ctx) = (AsOfEvaluation { record, slot: self.now * 1000 }, self.context(node));
         let commands = report(&mut self.nodes[node], &RULE_GROUP.into(), as_of, alerts.into(), &ctx);
         self.carry_out(node, commands);
     }
 
-    /// Whether an alert fires on any node.
+    /// Returns whether an alert is firing on any node.
     fn fires(&self) -> bool {
         let as_of = self.context(0).as_of();
         self.nodes.iter().any(|node| node.alerts().iter(as_of).any(|alert| alert.fires(as_of)))
@@ -201,7 +201,7 @@ fn a_group_that_others_knew_first_goes_by_its_route() {
 
 #[test]
 fn an_end_that_one_node_has_sent_outlives_its_restart() {
-    // Who asks first what changed, it or the others, is a matter of their order.
+    // Try every node, because the order of the nodes determines whether it or its peers fetch changes first.
     for node in 0..NODES {
         let mut nodes = TestCluster::new();
         let mut disk = Vec::new();
@@ -209,7 +209,7 @@ fn an_end_that_one_node_has_sent_outlives_its_restart() {
             match nodes.now {
                 20 => nodes.post(node, 20, 2000),
                 100 => nodes.cut_off = Some(node),
-                // Only this node receives it.
+                // Only this node receives the resolution.
                 110 => nodes.post(node, 20, 110),
                 200 => {
                     disk.extend(nodes.nodes[node].unsaved());
@@ -230,7 +230,7 @@ fn an_end_that_one_node_has_sent_outlives_its_restart() {
 
 #[test]
 fn an_end_counts_though_its_node_does_not_know_the_beginning() {
-    // It knows that the alert had ended before, or not even that.
+    // The node either knows of the alert's earlier resolution, or has missed that too.
     for cut_off_at in [110, 90] {
         let mut nodes = TestCluster::new();
         while nodes.now < 900 {
@@ -281,7 +281,7 @@ fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
             }
             110 => nodes.post(0, 20, 110),
             1200 => {
-                // The others do not remember the end any more.
+                // The other nodes forget the resolution.
                 for node in [0, 2] {
                     let ctx = nodes.context(node);
                     nodes.nodes[node].forget_outdated(&ctx);
@@ -299,7 +299,7 @@ fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
 
 #[test]
 fn an_alert_that_one_node_alone_has_accepted_outlives_its_restart() {
-    // The others have started with it, or have been up for longer than the alert lasts.
+    // The other nodes either restart together with it, or have been up for longer than the alert's validity.
     for (node, all_restart) in (0..NODES).flat_map(|node| [(node, false), (node, true)]) {
         let mut nodes = TestCluster::new();
         while nodes.now < 600 {
@@ -341,7 +341,7 @@ fn an_end_is_remembered_while_a_node_is_away() {
                 nodes.cut_off = Some(0);
             }
             1200 => {
-                // It finds one that has had no contact with most others either, and could have missed something.
+                // The restarted node reaches only a peer that had no quorum either, and so may have missed updates.
                 let ctx = nodes.context(1);
                 nodes.nodes[1] = Dispatcher::new(1, options(), active_config(CONFIG), std::mem::take(&mut disk), &ctx);
                 nodes.cut_off = Some(2);
@@ -402,7 +402,7 @@ fn alerts_of_rules_are_sent_when_they_change_and_to_those_who_lack_them() {
         let (evaluates, alerts, sent) = match nodes.now {
             20 | 40 | 60 => (0, of_rule(nodes.now), 2),
             80 => (0, over(), 3),
-            // Who was cut off asks, and so does who began anew.
+            // The node that was disconnected fetches the alerts, and so does the node that restarted.
             100 => (0, over(), 4),
             120 => (0, over(), 5),
             // Another node evaluates the group.
@@ -441,7 +441,7 @@ fn a_former_leader_that_stood_still_does_not_take_its_old_alerts_for_those_of_no
                 100 => nodes.cut_off = Some(former),
                 120 | 600 => nodes.report(next, Dispatcher::evaluated, 2, &[fires()]),
                 400 => nodes.cut_off = None,
-                // Before it has looked at anything else, or after that.
+                // The former leader repeats its alerts once before it has caught up, and once afterwards.
                 401 | 410 => nodes.report(former, Dispatcher::repeated, 1, &[]),
                 _ => {}
             }
@@ -460,7 +460,7 @@ fn a_node_that_comes_gets_at_once_what_was_sent_without_it() {
     let mut several = TestCluster::new();
     several.cut_off = Some(2);
     several.post(0, 0, 600);
-    // To just after a round of gossip.
+    // Advance to just after a round of gossip.
     while several.now < 62 {
         several.pass_a_second();
     }

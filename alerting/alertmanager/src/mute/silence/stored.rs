@@ -1,4 +1,4 @@
-//! A silence as a text, without its id. The format is in `docs/format/metadata.md`.
+//! The stored form of a silence, a JSON string without the id. `docs/format/metadata.md` describes the format.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use crate::matcher::matcher;
 
 const VERSION: u32 = 1;
 
-/// Why a text is no silence.
+/// An error in decoding a stored silence.
 #[derive(Debug, thiserror::Error)]
 pub enum StoredError {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    #[error("version {0}, this program knows those up to {VERSION}")]
+    #[error("unsupported version {0}; this binary reads versions up to {VERSION}")]
     Version(u32),
     #[error("matcher {op:?}")]
     Op { op: String },
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn what_is_no_silence_says_why() {
         for (from, to, reason) in [
-            (r#""version":1"#, r#""version":2"#, "version 2, this program knows those up to 1"),
+            (r#""version":1"#, r#""version":2"#, "unsupported version 2; this binary reads versions up to 1"),
             (r#""op":"=""#, r#""op":"~""#, r#"matcher "~""#),
             ("db-.+", "db-(", r#"pattern "db-(""#),
             (r#""comment""#, r#""remark""#, "missing field `comment`"),

@@ -1,4 +1,4 @@
-//! Silences as people make and change them. Times are seconds.
+//! Tests of creating and updating silences. Times are in seconds.
 
 use super::*;
 use crate::alerts::End;
@@ -19,7 +19,7 @@ fn job(value: &str) -> [Matcher; 1] {
     [Matcher::equal("job", value)]
 }
 
-/// Writes what follows from a request, as a node does. Answers with the id.
+/// Posts a silence and applies the result, as a node does. Returns the id.
 fn post(silences: &mut Silences, posted: PostedSilence, second: i64, new_id: &str) -> String {
     let SilenceChange { silence, expired } = silences.post(posted, second * 1000, new_id.to_owned()).unwrap();
     let id = silence.id.clone();
@@ -27,7 +27,7 @@ fn post(silences: &mut Silences, posted: PostedSilence, second: i64, new_id: &st
     id
 }
 
-/// All silences: id, state, start and end.
+/// Formats all silences with their id, state, start and end.
 fn shown(silences: &Silences, second: i64) -> Vec<String> {
     let show =
         |it: &Silence| format!("{} {:?} {}-{}", it.id, it.state(second * 1000), it.starts_at / 1000, it.ends_at / 1000);

@@ -1,14 +1,14 @@
-//! Lists of mail addresses as people write them: `Ops <ops@example.org>, "Doe, Jane" <jane@example.org>`.
+//! Parsing of email address lists such as `Ops <ops@example.org>, "Doe, Jane" <jane@example.org>`.
 
-/// Somebody who gets or sends mail.
+/// A sender or recipient of an email.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mailbox {
-    /// Empty where there is none.
+    /// The display name, which may be empty.
     pub(super) name: String,
     pub(super) address: String,
 }
 
-/// Reads a list. Names of groups and comments count for nothing, and empty places in it do no harm.
+/// Parses an address list. Group names, comments and empty items are ignored.
 pub(super) fn parse(text: &str) -> Result<Vec<Mailbox>, String> {
     let items = items(text)?;
     let written = items.iter().map(|item| item.trim()).filter(|item| !item.is_empty());
@@ -16,7 +16,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Mailbox>, String> {
     if list.is_empty() { Err("no address".to_owned()) } else { Ok(list) }
 }
 
-/// What stands between commas, without comments and groups.
+/// Splits the list into items, removing comments and group names.
 fn items(text: &str) -> Result<Vec<String>, String> {
     let (mut items, mut item) = (Vec::new(), String::new());
     let (mut is_quoted, mut is_address, mut comments) = (false, false, 0_u32);
@@ -38,7 +38,7 @@ fn items(text: &str) -> Result<Vec<String>, String> {
             ')' if comments > 0 => comments -= 1,
             _ if comments > 0 => {}
             ',' | ';' if !is_address => items.push(std::mem::take(&mut item)),
-            // `Team: a@example.org, b@example.org;`
+            // Drop the name of a group, as in `Team: a@example.org, b@example.org;`.
             ':' if !is_address => item.clear(),
             _ => {
                 is_address = (is_address || c == '<') && c != '>';
@@ -61,7 +61,7 @@ fn mailbox(item: &str) -> Result<Mailbox, String> {
     if is_address(address) {
         Ok(Mailbox { name, address: address.to_owned() })
     } else {
-        Err(format!("{address:?} is no mail address"))
+        Err(format!("{address:?} is not a valid email address"))
     }
 }
 
@@ -78,7 +78,8 @@ fn unquoted(name: &str) -> String {
     text
 }
 
-/// Servers judge the rest. What would end a command early is refused here.
+/// Checks only the basic shape of an address, and rejects characters that could end an SMTP command early. The server
+/// validates the rest.
 fn is_address(text: &str) -> bool {
     let Some((local, domain)) = text.rsplit_once('@') else { return false };
     let is_quoted = local.len() > 2 && local.starts_with('"') && local.ends_with('"');

@@ -1,4 +1,4 @@
-//! A message as mail: its headers, and its text in up to two forms.
+//! Composition of an email from a notification: the headers, and a body in plain text, HTML or both.
 
 use std::collections::BTreeMap;
 
@@ -20,17 +20,17 @@ use crate::send::{FailureReason, Message, SendResult, idempotency};
 
 const DEFAULT_SUBJECT: &str = r#"{{ template "email.default.subject" . }}"#;
 const ALERTS_PAGE: &str = r#"{{ template "__alertmanagerURL" . }}"#;
-/// Headers that say how the text is written, which is not for people to choose.
+/// Headers that describe the encoding of the body, which users cannot override.
 const OF_THE_TEXT: [&str; 3] = ["Content-Type", "Content-Transfer-Encoding", "Mime-Version"];
 const WITH_ADDRESSES: [&str; 6] = ["From", "Sender", "Reply-To", "To", "Cc", "Bcc"];
 const WITH_IDS: [&str; 3] = ["Message-Id", "References", "In-Reply-To"];
 
-/// Fails where it is not clear from whom or to whom it is.
+/// Composes the email. Fails if the sender or the recipients are invalid.
 pub(super) fn write(config: &Email, renderer: &Renderer<'_>) -> Result<Envelope, SendResult> {
     compose(config, renderer, parts(config, renderer))
 }
 
-/// The same for a server to which that was too long.
+/// Composes a short replacement for an email that the server rejected as too large.
 pub(super) fn write_short(config: &Email, renderer: &Renderer<'_>) -> Result<Envelope, SendResult> {
     let (firing, resolved) = (renderer.message.firing.len(), renderer.message.resolved.len());
     let text = format!(
@@ -65,10 +65,10 @@ fn compose(
     Ok(Envelope { from, to, text })
 }
 
-/// By name, as Go writes them.
+/// Returns the headers, keyed by their names in Go's canonical form.
 fn headers(config: &Email, renderer: &Renderer<'_>, domain: &str) -> BTreeMap<String, String> {
     let mut headers = BTreeMap::from([
-        // Mail servers know doubles by it.
+        // Mail servers use this id to detect duplicates.
         ("Message-Id".to_owned(), format!("<{}@{domain}>", idempotency::key(renderer.message))),
         ("From".to_owned(), renderer.name(&config.from, "")),
         ("To".to_owned(), renderer.name(&config.to, "")),
@@ -86,15 +86,15 @@ fn headers(config: &Email, renderer: &Renderer<'_>, domain: &str) -> BTreeMap<St
     headers
 }
 
-/// The id of a mail that nobody has sent: mail programs show all that refer to it as one conversation. As the Alertmanager writes it, so
-/// that conversations go on when people move over.
+/// Returns the id of a fictitious email that all emails of a group refer to, so that mail clients show them as one
+/// thread. The format matches the Alertmanager's, so that threads continue after a migration.
 fn thread_root(renderer: &Renderer<'_>, is_daily: bool) -> String {
     let day = chrono::DateTime::from_timestamp_millis(renderer.message.now).filter(|_| is_daily);
     let day = day.map_or(String::new(), |day| day.format("%Y-%m-%d").to_string());
     format!("<alert-{}-{day}@alertmanager>", &renderer.incident_key()[..16])
 }
 
-/// The best one comes last.
+/// Returns the alternative bodies. The preferred one comes last, as MIME requires.
 fn parts(config: &Email, renderer: &Renderer<'_>) -> Vec<(&'static str, String)> {
     let mut parts = Vec::new();
     if !config.text.is_empty() || config.html.is_empty() {
@@ -116,7 +116,7 @@ fn text(headers: BTreeMap<String, String>, message: &Message, parts: Vec<(&'stat
         let value = value.replace(char::is_control, " ").trim().to_owned();
         if is_name && !value.is_empty() && !OF_THE_TEXT.contains(&&*name) {
             let header = header(&name, value);
-            // The library looks for this spelling.
+            // The `mail_builder` crate looks for this exact spelling.
             mail = mail.header(if name == "Message-Id" { "Message-ID".to_owned() } else { name }, header);
         }
     }
@@ -128,7 +128,8 @@ fn text(headers: BTreeMap<String, String>, message: &Message, parts: Vec<(&'stat
     mail.body(MimePart::new(alternatives, parts)).write_to_string().expect("memory takes all, and all is text")
 }
 
-/// What is not ASCII is encoded, but no address and no id: nobody would know them again.
+/// Builds a header. Non-ASCII text is encoded, but addresses and message ids are not, because they would become
+/// unrecognizable.
 fn header(name: &str, value: String) -> HeaderType<'static> {
     let of_mailbox =
         |Mailbox { name, address }| Address::new_address(Some(name).filter(|name| !name.is_empty()), address);

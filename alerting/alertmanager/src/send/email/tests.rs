@@ -16,7 +16,7 @@ fn config(port: u16, more: &str) -> Email {
     *config
 }
 
-/// With these lines of configuration, and trust in the holder of a certificate.
+/// Creates a sender with the additional configuration lines in `more`, which trusts `certificate`.
 fn mail_with(port: u16, certificate: &str, more: &str) -> (TestContext, Box<dyn Sender>) {
     let config = config(port, more);
     let test_context = test_context();
@@ -29,7 +29,7 @@ fn mail(server: &MailServer, more: &str) -> (TestContext, Box<dyn Sender>) {
     mail_with(server.port, &server.certificate, more)
 }
 
-/// What the server receives but for the letter, and the verdict.
+/// Sends an email. Returns the commands that the server received, without the email itself, and the result.
 async fn converse(manners: Manners, more: &str) -> (String, SendResult) {
     let server = MailServer::start(manners).await;
     let send_result = mail(&server, more).1.send(&message(1)).await;
@@ -101,7 +101,7 @@ async fn a_rejected_recipient_keeps_the_mail_from_nobody_else() {
     assert_eq!(send_result, SendResult::later(FailureReason::Other, "mail server refused RCPT: 451 greylisted"));
 }
 
-/// Many servers take 10 MB, which some thousand alerts have.
+/// Many servers accept at most 10 MB, which an email about a few thousand alerts exceeds.
 #[tokio::test]
 async fn a_mail_that_is_too_long_comes_short() {
     let responses = vec![(".", "552 5.3.4 message file too big")];
@@ -150,7 +150,7 @@ async fn a_silent_server_has_one_limit() {
 async fn without_an_address_no_server_is_asked() {
     let server = MailServer::start(Manners::default()).await;
     for (from, to, text) in [
-        ("a@example.org", "nobody", "parse 'to' addresses: \"nobody\" is no mail address"),
+        ("a@example.org", "nobody", "parse 'to' addresses: \"nobody\" is not a valid email address"),
         ("a@example.org, b@example.org", "a@example.org", "must be exactly one 'from' address (got: 2)"),
     ] {
         let config = Email { from: from.to_owned(), to: to.to_owned(), ..config(server.port, "to: x") };

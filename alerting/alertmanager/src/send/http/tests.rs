@@ -1,4 +1,5 @@
-//! Attempts against servers on loopback: what is sent whatever the kind, and what follows from the ways in which they fail.
+//! Tests of the HTTP sender against loopback servers: the parts of a request that all integrations share, and the
+//! handling of each kind of failure.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::*;
 use crate::deliver::lease::ATTEMPT_MAX;
 use crate::send::testing::{TestContext, message, test_context};
 
-/// One attempt of a webhook, as [`crate::send::sender`] makes it.
+/// Makes one attempt with a webhook sender from [`crate::send::sender`].
 async fn attempt(test_context: &TestContext, config: &str) -> SendResult {
     test_context.sender(&format!("webhook_configs: [{{{config}}}]")).unwrap().send(&message(1)).await
 }
@@ -75,7 +76,7 @@ async fn whoever_says_nothing_has_a_limit() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", silent.local_addr().unwrap());
     let send_result = attempt(&test_context(), &format!("url: '{url}', timeout: 20s")).await;
-    assert_eq!(send_result, SendResult::unknown(FailureReason::ContextDeadlineExceeded, "no answer within 20s"));
+    assert_eq!(send_result, SendResult::unknown(FailureReason::ContextDeadlineExceeded, "no response within 20s"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +91,7 @@ async fn a_status_counts_though_its_body_never_ends() {
     assert_eq!(send_result.ok(), Some(SendResult::accepted()), "before the attempt is cut");
 }
 
-/// As in a node, whose threads are many.
+/// Uses a multi-threaded runtime, as a node does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_message_is_written_aside_of_other_tasks() {
     let server = ok_server().await;
@@ -113,7 +114,7 @@ async fn a_broken_connection_leaves_open_what_a_refused_one_does_not() {
     let address = closing.local_addr().unwrap();
     let accepting = tokio::spawn(async move {
         let (mut stream, _) = closing.accept().await.unwrap();
-        // It reads the beginning of the request and hangs up.
+        // Read the beginning of the request, then close the connection.
         tokio::io::AsyncReadExt::read_exact(&mut stream, &mut [0; 100]).await.unwrap();
     });
     let config = format!("url: 'http://{address}/T0/secret'");

@@ -6,7 +6,7 @@ use crate::template::Templates;
 
 const BROKEN: &str = "a {{ template \"nowhere\" . }}";
 
-/// Calls it with a draft, and answers how many templates failed.
+/// Calls `check` with a renderer, and returns the number of templates that failed.
 fn renderer(check: impl FnOnce(&Renderer<'_>)) -> usize {
     let (message, files) = (message(1), pharos_fs::InMemory::default());
     let renderer = Renderer::new(&message, Arc::new(Templates::default()).texts(&message), &files);

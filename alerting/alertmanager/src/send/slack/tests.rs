@@ -43,7 +43,7 @@ async fn answers_may_say_no_though_their_status_is_200() {
         (200, "invalid_payload", "refused: error response from Slack: invalid_payload"),
         (200, r#"{"ok": false, "error": "not_in_channel"}"#, "refused: error response from Slack: not_in_channel"),
         (200, r#"{"ok": false, "error": "ratelimited"}"#, "later: error response from Slack: ratelimited"),
-        (200, "{", "unknown: could not read the JSON of the answer: {"),
+        (200, "{", "unknown: could not parse the response as JSON: {"),
         (404, "no_service", "refused: unexpected status code 404: no_service"),
         (500, "", "later: unexpected status code 500"),
     ] {
@@ -58,7 +58,7 @@ async fn answers_may_say_no_though_their_status_is_200() {
     }
 }
 
-/// What is kept after a message, and what the next one does with it.
+/// Checks the receiver data that is stored after a message, and how the next message uses it.
 #[tokio::test]
 async fn a_message_is_changed_until_the_group_begins_anew() {
     let receiver = format!(

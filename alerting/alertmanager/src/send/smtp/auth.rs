@@ -1,4 +1,4 @@
-//! How a client proves who it is: which mechanism, and what it says in it.
+//! SMTP authentication: choosing a mechanism, and computing its messages.
 
 use std::net::IpAddr;
 
@@ -9,14 +9,14 @@ use pharos_config::Secret;
 /// Block size of MD5 in bytes.
 const MD5_BLOCK: usize = 64;
 
-/// Empty where they are not configured.
+/// SMTP credentials. Fields that are not configured are empty.
 #[derive(Clone, Debug, Default)]
 pub(in crate::send) struct Credentials {
     pub(in crate::send) username: String,
-    /// On whose behalf, if that is somebody else.
+    /// The authorization identity, if the user acts on behalf of another.
     pub(in crate::send) identity: String,
     pub(in crate::send) password: Secret,
-    /// For CRAM-MD5 alone.
+    /// The secret that only CRAM-MD5 uses.
     pub(in crate::send) secret: Secret,
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Mechanism {
 }
 
 impl Mechanism {
-    /// The first of those offered for which there is a secret.
+    /// Returns the first offered mechanism for which a password or secret is configured.
     pub(super) fn choose(offered: &str, credentials: &Credentials) -> Option<Self> {
         offered.split_ascii_whitespace().find_map(|name| match &*name.to_ascii_uppercase() {
             "CRAM-MD5" if !credentials.secret.is_empty() => Some(Self::CramMd5),
@@ -38,13 +38,14 @@ impl Mechanism {
         })
     }
 
-    /// Whether the mechanism may be used where others can listen. As in the Alertmanager, LOGIN may: without TLS, which has to be
-    /// asked for, many relays offer nothing else.
+    /// Returns whether the mechanism may be used on this connection. PLAIN requires a private connection. As in the
+    /// Alertmanager, LOGIN does not, because TLS must be disabled explicitly and many relays offer nothing else without
+    /// it.
     pub(super) fn is_allowed(self, is_private: bool) -> bool {
         self != Self::Plain || is_private
     }
 
-    /// The first command, with what the server need not ask for.
+    /// Returns the `AUTH` command, with the initial response if the mechanism has one.
     pub(super) fn command(self, credentials: &Credentials) -> String {
         match self {
             Self::CramMd5 => "AUTH CRAM-MD5".to_owned(),
@@ -57,7 +58,8 @@ impl Mechanism {
         }
     }
 
-    /// What is answered to the server's question of that number, from 0. `None` if there is nothing to say any more.
+    /// Returns the response to the server's challenge with index `number`, counted from 0. Returns `None` if the
+    /// mechanism has no further response.
     pub(super) fn response(self, number: usize, question: &str, credentials: &Credentials) -> Option<String> {
         let username = &credentials.username;
         let text = match (self, number) {
@@ -67,7 +69,7 @@ impl Mechanism {
                 let proof: String = proof.iter().map(|byte| format!("{byte:02x}")).collect();
                 format!("{username} {proof}")
             }
-            // The texts of the questions differ from server to server, their order does not.
+            // The texts of the challenges vary between servers, but their order does not.
             (Self::Login, 0) => username.clone(),
             (Self::Login, 1) => credentials.password.expose().to_owned(),
             _ => return None,
@@ -76,7 +78,7 @@ impl Mechanism {
     }
 }
 
-/// Whether a server is this machine, so that nobody listens between.
+/// Returns whether `host` is this machine, so that the connection cannot be intercepted on the network.
 pub(super) fn is_local(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }

@@ -1,13 +1,13 @@
-//! What a mail server says, and what it can do.
+//! SMTP replies, and the extensions that a server offers.
 
 use std::fmt;
 
 use pharos_config::error::MASK;
 
-/// Most characters of an answer that an error repeats.
+/// Maximum number of characters of a reply that are quoted in an error.
 const SHOWN_CHARS_MAX: usize = 300;
 
-/// An answer. All of its lines have the same code.
+/// An SMTP reply. All its lines have the same code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::send) struct Reply {
     pub(super) code: u16,
@@ -15,7 +15,8 @@ pub(in crate::send) struct Reply {
 }
 
 impl Reply {
-    /// Adds a line; answers whether it was the last one. `None` if it is none of this answer.
+    /// Adds a line and returns whether it was the last one. Returns `None` if the line is malformed or has a different
+    /// code.
     pub(super) fn push(&mut self, line: &str) -> Option<bool> {
         let line = line.trim_end_matches(['\r', '\n']);
         let code = line.get(..3).filter(|code| code.bytes().all(|digit| digit.is_ascii_digit()))?.parse().ok()?;
@@ -36,7 +37,8 @@ impl Reply {
         (200..400).contains(&self.code)
     }
 
-    /// Some servers repeat what they do not understand, which may be a secret.
+    /// Masks the last word of `command` in the reply. Some servers echo input that they do not understand, which may be
+    /// a secret.
     pub(super) fn without(mut self, command: &str) -> Self {
         let secret = command.rsplit(' ').next().unwrap_or_default();
         if !secret.is_empty() {
@@ -54,17 +56,17 @@ impl fmt::Display for Reply {
     }
 }
 
-/// What a server offers in its answer to `EHLO`. Nothing, if it knows only `HELO`.
+/// The extensions that a server lists in its reply to `EHLO`. The list is empty if the server only supports `HELO`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extensions(Vec<String>);
 
 impl Extensions {
     pub(super) fn of(reply: &Reply) -> Self {
-        // The first line greets.
+        // The first line is the greeting.
         Self(reply.lines.iter().skip(1).cloned().collect())
     }
 
-    /// The words behind a keyword, if it is offered.
+    /// Returns the parameters of an extension, if the server offers it.
     pub(super) fn get(&self, keyword: &str) -> Option<&str> {
         let mut extensions = self.0.iter().map(|line| line.split_once(' ').unwrap_or((line, "")));
         extensions.find(|(offered, _)| offered.eq_ignore_ascii_case(keyword)).map(|(_, words)| words)

@@ -1,4 +1,5 @@
-//! A conversation with a mail server, over any stream. Lets nothing pass that would end a command early.
+//! An SMTP session over any stream. Input cannot end a command or the message early: line breaks in commands are
+//! rejected, and the message is dot-stuffed.
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
@@ -7,10 +8,10 @@ use super::auth::{Credentials, Mechanism};
 use super::reply::{Extensions, Reply};
 use super::{Delivered, Envelope, SmtpError};
 
-/// Of an answer. Servers keep to 512 bytes a line.
+/// Maximum length of a reply line. Conforming servers send at most 512 bytes.
 const LINE_BYTES_MAX: u64 = 4096;
 const REPLY_LINES_MAX: usize = 100;
-/// The code of a question while somebody logs in.
+/// The reply code of an authentication challenge.
 const CONTINUE: u16 = 334;
 
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub(super) struct Session<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
-    /// Goes on with a server that has greeted already.
+    /// Continues a session with a server that has already sent its greeting.
     pub(super) fn over(stream: S) -> Self {
         Self { stream: BufReader::new(stream) }
     }
@@ -39,20 +40,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(Extensions::default())
     }
 
-    /// Answers with the stream, on which TLS comes next.
+    /// Sends `STARTTLS` and returns the stream, ready for the TLS handshake.
     pub(super) async fn start_tls(mut self, extensions: &Extensions) -> Result<S, SmtpError> {
         if extensions.get("STARTTLS").is_none() {
             return Err(SmtpError::NoStartTls);
         }
         accepted("STARTTLS", self.ask("STARTTLS").await?)?;
-        // What came before TLS may be from anybody, and would be taken for answers to what is said later.
+        // Data received before the handshake may have been injected, and would be mistaken for replies to later
+        // commands.
         if !self.stream.buffer().is_empty() {
             return Err(SmtpError::NoSmtp);
         }
         Ok(self.stream.into_inner())
     }
 
-    /// Without a name, and where the server wants to know nobody, there is nothing to do.
+    /// Authenticates, unless no username is configured or the server does not offer `AUTH`.
     pub(super) async fn log_in(
         &mut self,
         extensions: &Extensions,
@@ -71,7 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if reply.code != CONTINUE {
                 break;
             }
-            // A lone star gives up.
+            // A single `*` cancels the authentication.
             client_line =
                 mechanism.response(number, &reply.lines.join(""), credentials).unwrap_or_else(|| "*".to_owned());
             reply = self.ask(&client_line).await?;
@@ -79,7 +81,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if reply.is_positive() { Ok(()) } else { Err(SmtpError::Login(reply.without(&client_line))) }
     }
 
-    /// `in_doubt` is true while the server has the whole letter and has not said whether it takes it.
+    /// Sends an email. `in_doubt` is true while the server may have the whole message but has not yet replied to it.
     pub(super) async fn deliver(
         &mut self,
         extensions: &Extensions,
@@ -113,7 +115,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(Delivered { rejected })
     }
 
-    /// Says good-bye and does not wait: what matters is over, and must not be lost to a time limit.
+    /// Sends `QUIT` without waiting, so that a timeout cannot discard the result of a completed delivery.
     pub(super) fn quit(mut self) {
         let _ = self.send_line("QUIT").now_or_never();
     }
@@ -156,7 +158,7 @@ fn accepted(command: &'static str, reply: Reply) -> Result<(), SmtpError> {
     if reply.is_positive() { Ok(()) } else { Err(SmtpError::Rejected(command, reply)) }
 }
 
-/// A letter as it is sent: a line with a dot alone would end it.
+/// Encodes a message for `DATA`. Leading dots are doubled, because a line with a single dot would end the message.
 fn data(text: &str) -> String {
     let mut data = String::with_capacity(text.len() + text.len() / 64);
     for line in text.lines() {

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
-/// In place of an answer: the connection is closed, or nothing is said any more.
+/// Special replies: `CLOSE` closes the connection, and `HANG` makes the server stop responding.
 pub(in crate::send) const CLOSE: &str = "close";
 pub(in crate::send) const HANG: &str = "hang";
 
@@ -22,18 +22,18 @@ pub(in crate::send) const HANG: &str = "hang";
 pub(in crate::send) struct Manners {
     pub(in crate::send) has_implicit_tls: bool,
     pub(in crate::send) extensions: Vec<&'static str>,
-    /// Answers to what begins so, in place of the usual ones.
+    /// Pairs of a command prefix and the reply that overrides the default for it.
     pub(in crate::send) responses: Vec<(&'static str, &'static str)>,
 }
 
-/// Ends with its handle.
+/// A running test server, which stops when this handle is dropped.
 #[derive(Debug)]
 pub(in crate::send) struct MailServer {
     pub(in crate::send) port: u16,
-    /// The certificate that it shows, as PEM.
+    /// The server's certificate, as PEM.
     pub(in crate::send) certificate: String,
     received: Arc<Mutex<Vec<String>>>,
-    /// Told when nothing is said any more.
+    /// Notified when the server stops responding.
     pub(in crate::send) hangs: Arc<Notify>,
     _accepting: JoinSet<()>,
 }
@@ -66,7 +66,7 @@ impl MailServer {
         Self { port, certificate: cert.pem(), received, hangs, _accepting: accepting }
     }
 
-    /// All lines so far.
+    /// Returns all lines received so far.
     pub(in crate::send) fn received(&self) -> Vec<String> {
         self.received.lock().clone()
     }
@@ -79,7 +79,7 @@ struct Host {
 }
 
 impl Host {
-    /// Answers with the stream if TLS is to come.
+    /// Serves a session, and returns the stream if the client has requested TLS.
     async fn converse<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S, greets: bool) -> Option<S> {
         let mut stream = BufReader::new(stream);
         if greets {

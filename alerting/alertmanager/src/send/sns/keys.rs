@@ -1,6 +1,6 @@
-//! Whose requests they are: keys from the configuration, the environment or the profiles of AWS' tools, and roles.
+//! AWS credentials for SNS: static keys from the configuration, the environment or a profile, and roles to assume.
 //!
-//! Machines and containers of AWS that hand out keys themselves are not asked.
+//! The credential endpoints of EC2 instances and containers are not queried.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,13 +22,13 @@ pub(super) enum Source {
     Role(Role),
 }
 
-/// Somebody to be, whose keys the service gives to who may be it.
+/// An IAM role to assume through STS.
 #[derive(Debug)]
 pub(super) struct Role {
     arn: String,
     session_name: String,
     external_id: String,
-    /// Who asks. None has a token that another authority gave out.
+    /// The keys that sign the `AssumeRole` request, or `None` if a web identity token is used instead.
     pub(super) asker: Option<Keys>,
     web_token: Secret,
 }
@@ -37,14 +37,14 @@ fn keys(id: &str, secret: &str, token: &str) -> Keys {
     Keys { id: id.to_owned(), secret: Secret::new(secret), token: Secret::new(token), expires_at: None }
 }
 
-/// Keys of a role from the answer of the service, and their end.
+/// Parses a role's temporary credentials and their expiry time from an STS response.
 pub(super) fn of_role(response: &str) -> Option<(Keys, TimestampMs)> {
     let field = |name: &str| response.split(&format!("<{name}>")).nth(1)?.split('<').next();
     let end = DateTime::parse_from_rfc3339(field("Expiration")?).ok()?.timestamp_millis();
     Some((keys(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?), end))
 }
 
-/// Keeps them out of all that is shown.
+/// Registers the secret parts of `keys` to be masked in errors.
 pub(super) fn hide(keys: &Keys, renderer: &Renderer<'_>) {
     renderer.hide(keys.secret.expose());
     renderer.hide(keys.token.expose());
@@ -65,7 +65,8 @@ impl Role {
     }
 }
 
-/// In the order of AWS' tools. Files are read anew each time: keys in them change.
+/// Finds credentials in the same order as the AWS tools. Files are read each time, because the keys in them are
+/// rotated.
 pub(super) fn find(
     config: &SigV4Config,
     environment: &BTreeMap<String, String>,
@@ -98,7 +99,7 @@ pub(super) fn find(
     Ok(Source::Role(Role { arn, session_name, external_id, asker: Some(found), web_token: Secret::default() }))
 }
 
-/// The keys of a profile in `~/.aws/credentials`.
+/// Reads the keys of a profile from the shared credentials file, by default `~/.aws/credentials`.
 fn of_profile(
     profile: &str,
     environment: &BTreeMap<String, String>,

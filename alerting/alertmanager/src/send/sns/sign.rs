@@ -1,4 +1,4 @@
-//! Requests of AWS' older services: forms, signed.
+//! Form-encoded requests to the AWS query APIs, signed with SigV4 or unsigned.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};

@@ -21,7 +21,7 @@ fn form(sent: &SentRequests, request: usize) -> BTreeMap<String, String> {
     form_urlencoded::parse(sent.texts[request].as_bytes()).into_owned().collect()
 }
 
-/// The key's name in the signature.
+/// Returns the access key id in a request's signature.
 fn signer(sent: &SentRequests, request: usize) -> &str {
     let signature = sent.header(request, "authorization");
     signature.split(['=', '/']).nth(1).unwrap_or_default()
@@ -59,7 +59,7 @@ async fn what_is_too_long_is_cut_and_says_so() {
     }
 }
 
-/// The end of an alert comes within the five minutes in which a topic drops what it knows.
+/// An alert can be resolved within the five minutes in which a FIFO topic deduplicates messages.
 #[tokio::test]
 async fn ordered_topics_drop_only_repetitions() {
     let receiver = format!("sns_configs: [{{{KEYS}}}, topic_arn: '{ARN}.fifo'}}]");

@@ -1,4 +1,4 @@
-//! Once nothing is wrong any more, all nodes know the same.
+//! Checks that all nodes converge to the same state once all faults have ended.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use crate::simulation::node::Node;
 
 pub(super) fn differences(cluster: &Cluster) -> Vec<String> {
     let mut violations = Vec::new();
-    // One of them may have had its flush a moment before the end.
+    // Compare schedules independently of the flush number, because one node may have flushed just before the end.
     let rhythm = |schedule: Schedule| schedule.since - schedule.next as Ms * GROUP_INTERVAL;
     for key in cluster.keys() {
         let of = |node: &Node| {
             let entry = node.dispatcher.log().get(&key).cloned();
-            // Where nothing is sent, nodes exchange nothing of it: each has opened the group when it received an alert. The first one
-            // that has something to send brings its schedule with that.
+            // Nodes exchange schedules only with notifications. Until then, each node has the schedule from when it
+            // received the first alert.
             let is_notified = entry.as_ref().is_some_and(|entry| !entry.notified.is_empty());
             (entry, node.dispatcher.schedule_of(&key).filter(|_| is_notified).map(rhythm))
         };

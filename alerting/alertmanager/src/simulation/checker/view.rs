@@ -1,4 +1,4 @@
-//! What one receiver got of one group.
+//! The notifications that one receiver got about one group.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,9 +11,9 @@ pub(super) struct View<'a> {
     pub cluster: &'a Cluster,
     pub receiver: usize,
     pub alerts: Vec<usize>,
-    /// By time.
+    /// Sorted by time.
     pub notifications: Vec<&'a ReceivedNotification>,
-    /// When the receiver may not be notified of each alert, or nodes may think so.
+    /// The periods in which each alert is muted for this receiver, or in which nodes may believe that it is.
     pub muted: BTreeMap<usize, Spans>,
 }
 
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
         view
     }
 
-    /// When the source of the alert's inhibition fires.
+    /// Returns the periods in which the alert that inhibits `alert` is firing.
     pub(super) fn inhibited(&self, alert: usize) -> &'a [(Ms, Ms)] {
         let (source, target) = self.cluster.plan.inhibition();
         if alert == target { &self.cluster.firing[source] } else { &[] }
@@ -55,21 +55,21 @@ impl<'a> View<'a> {
         self.cluster.silenced[alert].iter().copied().chain(inhibited).chain(elsewhere).collect()
     }
 
-    /// Somebody has tried to say that the alert fires, and does not know that this was in vain.
+    /// Returns whether a node has attempted to send `alert` as firing, and does not know that the attempt failed.
     pub(super) fn may_know_of(&self, alert: usize, before: Ms) -> bool {
         let send_attempts = self.cluster.send_attempts.iter().take_while(|it| it.begun_at < before);
         send_attempts.filter(|it| it.receiver == self.receiver && !it.has_failed).any(|it| it.firing.contains(&alert))
     }
 
-    /// Somebody has tried in that time to say that the alert fires, and does not know what became of it.
+    /// Returns whether a node has attempted within `times` to send `alert` as firing, and does not know the outcome.
     pub(super) fn is_unanswered(&self, alert: usize, times: Range<Ms>) -> bool {
         let send_attempts =
             self.cluster.send_attempts.iter().filter(|it| it.receiver == self.receiver && times.contains(&it.begun_at));
         send_attempts.filter(|it| !it.has_failed && !it.is_acknowledged).any(|it| it.firing.contains(&alert))
     }
 
-    /// Somebody has tried to say that the alert fires, and in that time something has happened after which nobody knows what the receiver
-    /// believes.
+    /// Returns whether a node has attempted to send `alert` as firing, and a fault within `times` has made it unknown
+    /// what the receiver believes.
     pub(super) fn is_in_doubt(&self, alert: usize, times: Range<Ms>) -> bool {
         let mut attempts = self.cluster.send_attempts.iter().take_while(|it| it.begun_at < times.end);
         let Some(first) = attempts.find(|it| it.receiver == self.receiver && it.firing.contains(&alert)) else {

@@ -1,4 +1,4 @@
-//! The alerts of rule evaluations, and the port to whoever sends them on.
+//! The alerts that rule evaluation produces, and the interface through which they are passed on.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,40 +6,45 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-/// All alerts of one rule group that fire or are lately over, after one of its evaluations. One that is missing is neither.
+/// All firing and recently resolved alerts of one rule group, after an evaluation. The batch is complete: an alert that
+/// is missing from it is not firing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlertBatch {
-    /// The group, as `FILE;NAME`: the same on every node.
+    /// The group as `FILE;NAME`, which is the same on every node.
     pub group: Arc<str>,
-    /// The number of the newest record that the log of all nodes has of the group; 0 without such a log. Of two batches the one that follows from
-    /// a newer record holds, whichever node it is from and whatever that node's clock shows, and of equal ones the one with the newer slot.
+    /// The number of the group's newest record in the Raft log, or 0 if the group's state is not replicated. Of two
+    /// batches, the one with the higher record number wins, regardless of its node and that node's clock. For equal
+    /// numbers, the newer slot wins.
     pub record: u64,
-    /// The group's newest slot, or a moment before it where its evaluation is not done.
+    /// The group's newest scheduled evaluation time, or slightly earlier if that evaluation is not complete.
     pub slot: TimestampMs,
-    /// From one slot of the group to the next.
+    /// The evaluation interval of the group.
     pub interval_ms: i64,
-    /// The log had no newer record when this was found out. Else it is said again, by a node that may not lead the group any more.
+    /// Whether the Raft log was confirmed to have no newer record when the batch was built. If not, the batch is a
+    /// repeat, and its node may no longer lead the group.
     pub is_newest: bool,
     pub alerts: Vec<Alert>,
 }
 
-/// An alert as receivers know it: without external labels, and never a pending one.
+/// A firing or resolved alert, without external labels. Pending alerts are never sent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
     pub labels: LabelSet,
     pub annotations: BTreeMap<String, String>,
-    /// When it began to fire.
+    /// When the alert started firing.
     pub starts_at: TimestampMs,
-    /// When it was over; `None` while it fires.
+    /// When the alert was resolved, or `None` while it is firing.
     pub ends_at: Option<TimestampMs>,
-    /// The page that shows its expression.
+    /// The URL of the web UI page that shows the alert's expression.
     pub generator_url: Arc<str>,
 }
 
-/// Notifies people of alerts, or whoever does.
+/// A recipient of alerts from rules, which sends notifications itself or forwards the alerts.
 pub trait Notifier: fmt::Debug + Send + Sync {
-    /// Called in each evaluation of each group that this node evaluates, once it is certain what it says, at each slot that goes by during a
-    /// long one, and when the node takes a group over; also after one that failed, and with no alerts at all. The same alert comes again and again: when it is due to be sent again is for the notifier to
-    /// decide. Does not wait.
+    /// Receives a group's alerts. Must not block.
+    ///
+    /// This is called for each evaluation on this node as soon as its alerts are final, even if it failed or has no
+    /// alerts. It is also called at each slot that passes during a long evaluation, and when this node becomes a
+    /// group's leader. The same alert therefore arrives repeatedly, and the notifier decides when to resend it.
     fn notify(&self, batch: Arc<AlertBatch>);
 }

@@ -1,7 +1,8 @@
-//! Alertmanagers elsewhere: which alerts are sent to them, when and how.
+//! Sending of alerts to external Alertmanagers.
 //!
-//! Each one has its own queue and is sent one request after the other, so that none waits for another. [`Alertmanagers`] finds them and
-//! tells [`NotifierManager`] who they are, which knows neither HTTP nor relabelling rules.
+//! Each Alertmanager has its own queue and gets one request at a time, so a slow one does not delay the others.
+//! [`Alertmanagers`] discovers them and passes them to [`NotifierManager`], which is independent of HTTP and of
+//! relabeling rules.
 
 mod address;
 mod alertmanagers;
@@ -36,7 +37,7 @@ use metrics::Metrics;
 pub use send_loop::Options;
 use send_loop::{Post, SendLoop};
 
-/// Changes labels, and says whether their alert is kept.
+/// A function that relabels a label set and returns whether to keep it.
 #[derive(Clone)]
 struct Relabel(Arc<dyn Fn(&mut LabelSetBuilder) -> bool + Send + Sync>);
 
@@ -46,26 +47,27 @@ impl fmt::Debug for Relabel {
     }
 }
 
-/// Who gets alerts, and with which labels.
+/// The Alertmanagers that receive alerts, and the label changes that apply to the alerts.
 #[derive(Clone, Debug)]
 struct Recipients {
-    /// For alerts that lack them.
+    /// Labels that are added to alerts which lack them.
     external_labels: LabelSet,
     relabel: Relabel,
     sets: Vec<RecipientSet>,
 }
 
-/// Alertmanagers that are configured together.
+/// The Alertmanagers of one `alertmanagers` entry.
 #[derive(Clone, Debug)]
 struct RecipientSet {
-    /// After that of all.
+    /// The set's own alert relabeling, which runs after the global one.
     relabel: Option<Relabel>,
     post: Arc<dyn Post>,
-    /// The same one twice counts once.
+    /// The URLs of the Alertmanagers. Duplicates are ignored.
     urls: Vec<String>,
 }
 
-/// Sends alerts on. Has to be ended by [`NotifierManager::finish`], or what waits is lost.
+/// Distributes alerts to the Alertmanagers' queues. [`NotifierManager::finish`] must be called at shutdown, or queued
+/// alerts are lost.
 #[derive(Debug)]
 struct NotifierManager {
     options: Options,
@@ -79,12 +81,12 @@ struct NotifierManager {
 #[derive(Debug)]
 struct ActiveRecipients {
     recipients: Recipients,
-    /// Those of each set.
+    /// The send loops of each recipient set.
     alertmanagers: Vec<Vec<Arc<SendLoop>>>,
 }
 
 impl NotifierManager {
-    /// Starts without any Alertmanager.
+    /// Creates a manager without Alertmanagers.
     fn new(options: Options, clock: Arc<dyn Clock>, supervisor: Supervisor, metrics: Metrics) -> Self {
         let keep_all = Relabel(Arc::new(|_| true));
         let recipients = Recipients { external_labels: LabelSet::empty(), relabel: keep_all, sets: Vec::new() };
@@ -92,8 +94,9 @@ impl NotifierManager {
         Self { options, clock, supervisor, metrics, current, running: Mutex::default() }
     }
 
-    /// Takes new recipients. What waits for an Alertmanager that is still among them goes on waiting, wherever it is configured now; one
-    /// that is not gets what waits for it, and no more. Called on the runtime that sends.
+    /// Replaces the recipients. An Alertmanager that remains keeps its queue, even if it has moved to another set. One
+    /// that was removed is sent its queued alerts, but no new ones. Must be called on the runtime that sends the
+    /// alerts.
     fn apply(&self, recipients: Recipients) {
         let mut current = self.current.lock();
         let mut known: BTreeMap<&str, Vec<&Arc<SendLoop>>> = BTreeMap::new();
@@ -133,10 +136,11 @@ impl NotifierManager {
         alertmanager
     }
 
-    /// Sends what waits, for a while at most, and ends. Nobody may notify any more.
+    /// Sends the queued alerts, up to a time limit, and stops. No alerts may be added afterwards.
     async fn finish(&self) {
         let running = {
-            // Held, so that none that is found meanwhile is waited for and not closed.
+            // Hold the lock, because an Alertmanager that is discovered meanwhile would be awaited without being
+            // closed.
             let current = self.current.lock();
             current.alertmanagers.iter().flatten().for_each(|alertmanager| alertmanager.close());
             std::mem::take(&mut *self.running.lock())

@@ -1,4 +1,4 @@
-//! The states of an alerting rule's alerts, and how an evaluation changes them. No clock, no IO.
+//! The state machine of an alerting rule's alerts, which each evaluation advances. It reads no clock and does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::RuleError;
 use super::group::AlertingRule;
 
-/// How long an alert that is over is kept, to be sent as such.
+/// How long a resolved alert is kept, so that it can be sent as resolved.
 const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
-/// The series that say which alerts there are, and since when.
+/// The names of the series that record which alerts are active, and since when.
 pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(crate) const ALERT_NAME: &str = "alertname";
@@ -19,7 +19,7 @@ const ALERT_STATE: &str = "alertstate";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlertState {
-    /// It fired, and is over.
+    /// The alert has fired and is resolved.
     Inactive,
     Pending,
     Firing,
@@ -35,39 +35,40 @@ impl AlertState {
     }
 }
 
-/// One alert. Its labels are its identity.
+/// The state of one alert. It is identified by its labels, which are stored as its key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
     pub state: AlertState,
     pub annotations: BTreeMap<String, String>,
     pub value: f64,
-    /// The first evaluation that had it.
+    /// The time of the first evaluation that returned the alert.
     pub active_at: TimestampMs,
     pub fired_at: Option<TimestampMs>,
-    /// The first evaluation without it, while it is kept firing.
+    /// The time of the first evaluation that did not return the alert, while `keep_firing_for` keeps it firing.
     pub keep_firing_since: Option<TimestampMs>,
     pub resolved_at: Option<TimestampMs>,
 }
 
-/// By labels.
+/// The alerts of a rule, keyed by their labels.
 pub type Alerts = BTreeMap<LabelSet, Alert>;
 
-/// An alert of before, which goes on if it is found again. One that fires still does so until then.
+/// An alert from before an outage or failover, which is resumed if an evaluation returns it again. An alert that was
+/// firing keeps firing in the meantime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredAlert {
     pub active_at: TimestampMs,
-    /// It is forgotten if it is not found before.
+    /// The alert is dropped if no evaluation returns it before this time.
     pub until: TimestampMs,
 }
 
-/// What an evaluation says of an alert.
+/// The annotations and value that an evaluation produced for an alert.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ActiveAlert {
     pub annotations: BTreeMap<String, String>,
     pub value: f64,
 }
 
-/// The alerts after the evaluation at `slot`. Fails where more than `limit` are pending or firing.
+/// Returns the alerts after the evaluation at `slot`. Fails if more than `limit` alerts are pending or firing.
 pub fn step(
     rule: &AlertingRule,
     limit: usize,
@@ -101,7 +102,7 @@ impl Alert {
         Self { annotations: active_alerts.annotations, value: active_alerts.value, ..Self::pending_since(slot) }
     }
 
-    /// Without what only an evaluation knows.
+    /// Creates a pending alert without annotations or value, which only an evaluation can provide.
     pub(crate) fn pending_since(active_at: TimestampMs) -> Self {
         Self {
             state: AlertState::Pending,
@@ -118,7 +119,8 @@ impl Alert {
         self.state != AlertState::Inactive
     }
 
-    /// Whether both are the same in all but what each evaluation says anew.
+    /// Returns whether both alerts have the same state and times. The annotations and value, which each evaluation
+    /// recomputes, are ignored.
     pub(crate) fn is_as_far_as(&self, other: &Self) -> bool {
         let course = |alert: &Self| {
             let times = [Some(alert.active_at), alert.fired_at, alert.keep_firing_since, alert.resolved_at];
@@ -127,7 +129,8 @@ impl Alert {
         course(self) == course(other)
     }
 
-    /// As it is when its rule ends at a time; `None` if nobody was notified of it.
+    /// Returns the alert as resolved because its rule was removed at `at`. Returns `None` for a pending alert, which
+    /// was never sent.
     pub fn ended(&self, at: TimestampMs) -> Option<Self> {
         match self.state {
             AlertState::Pending => None,
@@ -136,12 +139,12 @@ impl Alert {
         }
     }
 
-    /// Whether it has been over for so long that everybody was notified of it.
+    /// Returns whether the alert was resolved so long ago that it need not be sent any more.
     pub fn is_forgotten(&self, slot: TimestampMs) -> bool {
         self.resolved_at.is_some_and(|resolved| slot - resolved > RESOLVED_RETENTION_MS)
     }
 
-    /// The evaluation has not found it. Returns whether it is still remembered.
+    /// Updates an alert that the evaluation did not return. Returns whether the alert should be kept.
     fn miss(&mut self, rule: &AlertingRule, slot: TimestampMs) -> bool {
         match self.state {
             AlertState::Pending => return false,
@@ -155,7 +158,8 @@ impl Alert {
         true
     }
 
-    /// Pending or firing, by how long it has been there. `for` may be another than it was.
+    /// Sets the state to pending or firing, depending on how long the alert has been active. A firing alert can become
+    /// pending again if `for` was increased.
     fn update_state(&mut self, rule: &AlertingRule, slot: TimestampMs) {
         let has_lasted = slot - self.active_at >= rule.hold_ms;
         match self.state {
@@ -168,7 +172,8 @@ impl Alert {
     }
 }
 
-/// The labels that an alert is known by: those of the result, the rule's expanded ones over them, its name over all.
+/// Builds the labels that identify an alert: those of the result, overridden by the rule's expanded labels, and finally
+/// by `alertname`.
 pub fn identity<'a>(
     rule: &AlertingRule,
     result: &LabelSet,
@@ -183,7 +188,7 @@ pub fn identity<'a>(
     labels.build()
 }
 
-/// What is written of the alerts that are pending or firing.
+/// Returns the `ALERTS` and `ALERTS_FOR_STATE` samples for the pending and firing alerts.
 pub fn series(alerts: &Alerts) -> Vec<Element> {
     let of = |(labels, alert): (&LabelSet, &Alert)| {
         let mut labels = labels.to_builder();
@@ -195,7 +200,8 @@ pub fn series(alerts: &Alerts) -> Vec<Element> {
     alerts.iter().filter(|(_, alert)| alert.is_active()).flat_map(of).collect()
 }
 
-/// The labels of the alert that one of its series is about, and whether that says that it fires.
+/// Returns the labels of the alert that an `ALERTS` or `ALERTS_FOR_STATE` series describes, and whether the series
+/// marks it as firing.
 pub(crate) fn identity_of_series(series: &LabelSet) -> Option<(LabelSet, bool)> {
     let fires = series.get(ALERT_STATE) == Some(AlertState::Firing.name());
     let is_of_alert = matches!(series.metric_name(), Some(ALERTS | ALERTS_FOR_STATE));
@@ -224,7 +230,9 @@ mod tests {
         present.then_some(one).into_iter().collect()
     }
 
-    /// `for`, `keep_firing_for`, what each minute's result has (`x` or `.`), and the state after each: `p`, `f`, `r`esolved, `-`.
+    /// Checks a rule with the given `for` and `keep_firing_for`. `results` has one character for each minute: `x` if
+    /// the query returns the alert, else `.`. `states` has the expected states: `p` pending, `f` firing, `r` resolved,
+    /// `-` none.
     fn check(hold: i64, keep: i64, results: &str, states: &str) {
         let (rule, mut alerts, mut seen) = (rule(hold, keep), Alerts::new(), String::new());
         for (minute, result) in results.chars().enumerate() {

@@ -1,4 +1,5 @@
-//! What the log does not say yet about a group: the changes that an evaluation writes.
+//! Computation of the changes that an evaluation must write to the Raft log, as the difference between a group's
+//! current and replicated state.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,29 +11,31 @@ use super::alert::{Alert, Alerts, RestoredAlert};
 use super::record::{Change, Part, Record, RecordId, ReplicatedGroup, ReplicatedRule, RuleIdentity};
 use super::state::GroupState;
 
-/// Series that the log lists of a group's recording rules, including those that end. A new leader finds the series of other rules in the
-/// store. As many are listed of former rules.
+/// Maximum number of series that the Raft log lists for a group's recording rules, including series that are being
+/// marked stale. A new leader finds the series of unlisted rules in storage. The same limit applies separately to the
+/// series of removed rules.
 const LISTED_SERIES_MAX: usize = 10_000;
-/// Bytes of labels that a listed series may have.
+/// Maximum size of the labels of a listed series.
 const LISTED_LABELS_BYTES_MAX: usize = 1 << 10;
-/// Bytes of changes in one record. A command of a partition may have 1 MiB.
+/// Maximum size of the changes in one record. A partition's command may have at most 1 MiB.
 pub(crate) const RECORD_BYTES_MAX: usize = 900 << 10;
 
-/// A change that no record can carry.
+/// A change that is too large for any record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what the group is like takes a change of {bytes} bytes, the limit is {max}")]
+#[error("a change to the group's state has {bytes} bytes, the limit is {max}")]
 pub(crate) struct TooLarge {
     bytes: usize,
     max: usize,
 }
 
-/// The series that a rule has as of now, and those that end by that.
+/// The series that a rule currently writes, and those that this evaluation marks stale.
 pub(crate) struct CurrentSeries<'a> {
     pub(crate) written: &'a BTreeSet<LabelSet>,
     pub(crate) ended: Vec<LabelSet>,
 }
 
-/// What changed since the newest record. `evaluated` has the series of the rules that were evaluated, by their places.
+/// Returns the changes since the newest record. `evaluated` holds the series of the rules that were evaluated, by rule
+/// index.
 pub(crate) fn changes(
     replicated: Option<&ReplicatedGroup>,
     rules: &[RuleIdentity],
@@ -69,7 +72,7 @@ pub(crate) fn changes(
         let of_alerts = alert_changes(alerts, &rule.alerts);
         changes.extend(of_alerts.map(|(labels, alert)| Change::Alert { rule: at, labels: labels.clone(), alert }));
         changes.extend(restored_changes(at, replicated, &rule.restored_alerts));
-        // A rule that the log does not know yet may have series all the same, from before the log was in force.
+        // A rule that is not in the Raft log yet may already have series, from before the state was replicated.
         let from_before = CurrentSeries { written: &rule.written, ended: Vec::new() };
         if let Some(series) = evaluated.get(&at).or(replicated.is_none().then_some(&from_before)) {
             if rules[at].is_alerting {
@@ -96,7 +99,8 @@ fn restored_changes(
     changed.chain(gone).map(change).collect()
 }
 
-/// Of a recording rule. `capacity` is how many more series the log may list.
+/// Returns the changes to a recording rule's series. `capacity` is the number of additional series that may still be
+/// listed.
 fn series_changes(
     rule: usize,
     replicated: Option<&ReplicatedRule>,
@@ -118,7 +122,7 @@ fn series_changes(
     switch.into_iter().chain(ended).chain(begun).collect()
 }
 
-/// How many series the log has of a recording rule.
+/// Returns the number of series that the Raft log lists for a recording rule.
 fn listed_series(replicated: &ReplicatedRule) -> usize {
     if replicated.identity.is_alerting { 0 } else { replicated.written.len() + replicated.ended.len() }
 }
@@ -127,7 +131,7 @@ fn has_short_labels(series: &LabelSet) -> bool {
     series.as_bytes().len() <= LISTED_LABELS_BYTES_MAX
 }
 
-/// Those series of former rules that the log lists: the same ones each time.
+/// Returns the series of removed rules that are listed in the Raft log. The selection is deterministic.
 fn listed(stale_series: &BTreeSet<LabelSet>) -> Cow<'_, BTreeSet<LabelSet>> {
     if stale_series.len() <= LISTED_SERIES_MAX && stale_series.iter().all(has_short_labels) {
         return Cow::Borrowed(stale_series);
@@ -136,12 +140,13 @@ fn listed(stale_series: &BTreeSet<LabelSet>) -> Cow<'_, BTreeSet<LabelSet>> {
     Cow::Owned(short.take(LISTED_SERIES_MAX).cloned().collect())
 }
 
-/// What is in one set alone, and whether in the new one.
+/// Returns the series that are in only one of the sets, each with whether it is in `new`.
 fn added<'a>(old: &'a BTreeSet<LabelSet>, new: &'a BTreeSet<LabelSet>) -> impl Iterator<Item = (&'a LabelSet, bool)> {
     new.difference(old).map(|series| (series, true)).chain(old.difference(new).map(|series| (series, false)))
 }
 
-/// Alerts whose state or times are others. What only an evaluation says of them (value, annotations) changes all the time.
+/// Returns the alerts that were added or removed, or whose state or times changed. Values and annotations are ignored,
+/// because they change with every evaluation.
 fn alert_changes<'a, K: Ord>(
     old: &'a BTreeMap<K, Arc<Alert>>,
     new: &'a BTreeMap<K, Alert>,
@@ -152,7 +157,8 @@ fn alert_changes<'a, K: Ord>(
     changed.chain(old.keys().filter(|key| !new.contains_key(key)).map(|key| (key, None)))
 }
 
-/// The records that carry changes, of at most `max` bytes, one after the other. Without changes there is one: the slot alone.
+/// Splits `changes` into consecutive records of at most `max` bytes. Without changes, the result is one record that
+/// carries only the slot.
 pub(crate) fn records(
     before: Option<RecordId>,
     slot: TimestampMs,
@@ -180,7 +186,7 @@ pub(crate) fn records(
     Ok(records)
 }
 
-/// The alerts that the log has of a rule.
+/// Returns a rule's alerts from its replicated state.
 pub(crate) fn alerts(replicated: &ReplicatedRule) -> Alerts {
     replicated.alerts.iter().map(|(labels, alert)| (labels.clone(), (**alert).clone())).collect()
 }

@@ -1,4 +1,4 @@
-//! Whether a rule file holds, with Prometheus' words for what does not.
+//! Validation of rule files, with Prometheus's error messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -13,15 +13,15 @@ use pharos_template::Template;
 pub use pharos_yaml::decode::UnknownKeys;
 use pharos_yaml::decode::{Dialect, Located, decode};
 
-/// A file that holds.
+/// A valid rule file.
 #[derive(Clone, Debug, Default)]
 pub struct Checked {
     pub groups: Vec<Group>,
-    /// Only the first document of a file is read.
+    /// Whether the file has further YAML documents, which are ignored.
     pub has_more_documents: bool,
 }
 
-/// Reads the text of a file. Errors are all that there are, one text each, without the file's name.
+/// Parses and validates a rule file. On failure it returns all errors, which do not include the file name.
 pub fn read_groups(text: &str, unknown: UnknownKeys, parser: &ParserOptions) -> Result<Checked, Vec<String>> {
     let (File { groups }, has_more_documents) = decode(text, Dialect::V3, unknown).map_err(|error| vec![error])?;
     let mut checker = Checker { parser, errors: Vec::new() };
@@ -29,7 +29,7 @@ pub fn read_groups(text: &str, unknown: UnknownKeys, parser: &ParserOptions) -> 
     if checker.errors.is_empty() { Ok(Checked { groups, has_more_documents }) } else { Err(checker.errors) }
 }
 
-/// Rules of one name and the same labels, which overwrite each other's series: each pair of the two once.
+/// Returns the names and labels that several rules share. Such rules overwrite each other's series.
 pub fn duplicates(groups: &[Group]) -> BTreeSet<(&str, BTreeMap<&str, &str>)> {
     let mut seen = BTreeSet::new();
     let rules = groups.iter().flat_map(|group| &group.rules).map(|rule| (rule.name(), rule.labels()));
@@ -73,7 +73,7 @@ impl Checker<'_> {
         checked
     }
 
-    /// `None` where it does not hold.
+    /// Validates a rule. Returns `None` and records the errors if it is invalid.
     fn rule(&mut self, group: &file::Group, number: usize, rule: &file::Rule) -> Option<Rule> {
         let name = if rule.alert.value.is_empty() { &rule.record.value } else { &rule.alert.value };
         let prefix = format!("group {}, rule {number}, {}", quote(&group.name), quote(name));
@@ -122,9 +122,9 @@ fn alerting(rule: &file::Rule, query: String, labels: Templates, annotations: Te
     }
 }
 
-/// What is wrong with one rule.
+/// Collects the errors of one rule.
 struct RuleErrors {
-    /// Which rule it is.
+    /// The prefix that identifies the rule in each error.
     prefix: String,
     errors: Vec<String>,
 }
@@ -148,7 +148,7 @@ impl RuleErrors {
         self.errors.push(format!("{line}:{column}: {other_line}:{other_column}: {}: {error}", self.prefix));
     }
 
-    /// The expression as the parser prints it, which is how everybody shows it.
+    /// Parses the expression and returns it in the parser's canonical form, which is used wherever it is displayed.
     fn query(&mut self, expr: &Located<String>, parser: &ParserOptions) -> Option<String> {
         if expr.value.is_empty() {
             self.report_at(expr.position, "field 'expr' must be set in rule");
@@ -178,7 +178,8 @@ impl RuleErrors {
         }
     }
 
-    /// The rule's own labels, over those of its group. Prometheus reads the latter's templates only when the rule runs.
+    /// Returns the group's labels, overridden by the rule's own. As in Prometheus, errors in the group's label
+    /// templates surface only when the rule is evaluated.
     fn labels(&mut self, group: &file::Group, rule: &file::Rule) -> Templates {
         let of_group = group.labels.iter().map(|(name, text)| (name.clone(), Template::new(&rule.alert.value, text)));
         let mut labels: Templates = of_group.collect();

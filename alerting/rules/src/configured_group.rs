@@ -1,18 +1,18 @@
-//! A group of a rule file, with what the configuration says for all groups.
+//! A rule group combined with the global settings that apply to it.
 
 use std::sync::Arc;
 
 use super::group::Group;
 use super::slot::Slots;
 
-/// A group as it is evaluated.
+/// A rule group that is ready to be evaluated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfiguredGroup {
-    /// The group's file as users see it.
+    /// The path of the group's file, as shown to users.
     pub file: String,
-    /// What every node calls the file: they may have it in different folders.
+    /// The name of the file that is the same on every node, although nodes may store the file in different directories.
     pub file_key: String,
-    /// Its own `query_offset` counts, and must be there where all groups have one.
+    /// The group. Only its own `query_offset` is used, so a global offset must already be filled in.
     pub group: Group,
     pub interval_ms: i64,
 }
@@ -22,12 +22,12 @@ impl ConfiguredGroup {
         Slots::new(&self.file_key, &self.group.name, self.interval_ms)
     }
 
-    /// What metrics call it.
+    /// Returns the group's name in metrics.
     pub fn shown_key(&self) -> String {
         format!("{};{}", self.file, self.group.name)
     }
 
-    /// What notifications call it, the same on every node.
+    /// Returns the group's name in alert batches, which is the same on every node.
     pub fn key(&self) -> Arc<str> {
         format!("{};{}", self.file_key, self.group.name).into()
     }

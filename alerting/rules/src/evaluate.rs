@@ -1,4 +1,5 @@
-//! One evaluation of a group: its rules in their order, each after what it reads was written.
+//! One evaluation of a rule group. A rule is evaluated only after the results of the earlier rules that it reads have
+//! been written.
 
 mod expand;
 mod outcome;
@@ -20,34 +21,35 @@ use super::state_log::{GroupLog, LogError};
 use super::store::Store;
 use outcome::{RuleResult, accept};
 
-/// What evaluations have in common.
+/// The dependencies and settings that a group's evaluations share.
 #[derive(Clone, Debug)]
 pub struct EvaluationContext<'a> {
     pub store: &'a dyn Store,
-    /// Tells how long evaluations take. What they are about is the slot's time.
+    /// Measures the duration of evaluations. The evaluation time itself comes from the slot.
     pub clock: &'a dyn Clock,
     pub external_labels: LabelSet,
-    /// Where users reach this server.
+    /// The URL at which users reach this server.
     pub external_url: Arc<str>,
-    /// The places of the rules that are evaluated before any of them is written. Without it each is written before the next is evaluated.
+    /// Batches of rule indexes. All rules of a batch are evaluated before any of their results is written. If this is
+    /// `None`, each rule is written before the next is evaluated.
     pub batches: Option<&'a [Vec<usize>]>,
-    /// How many rules of all groups are evaluated beside the one that each group always may. Without it a group's rules are evaluated one
-    /// after the other.
+    /// Limits concurrent rule evaluations across all groups, in addition to the one that each group may always run. If
+    /// this is `None`, a group's rules are evaluated sequentially.
     pub permits: Option<&'a Semaphore>,
-    /// Where other nodes find what the group was like.
+    /// The Raft log through which the group's state is replicated to other nodes.
     pub log: Option<GroupLog<'a>>,
 }
 
-/// Figures of an evaluation.
+/// Statistics of one evaluation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Iteration {
-    /// Rules that failed. One whose samples were refused has not.
+    /// The number of rules that failed. Rejected samples do not count as a failure.
     pub failures: u64,
-    /// Samples that the rules made.
+    /// The number of samples that the rules produced.
     pub samples: usize,
 }
 
-/// One evaluation of a group.
+/// A group and the slot at which it is evaluated.
 #[derive(Clone, Copy)]
 struct EvaluationSlot<'a> {
     group: &'a Group,
@@ -55,16 +57,20 @@ struct EvaluationSlot<'a> {
 }
 
 impl EvaluationSlot<'_> {
-    /// The time of what is read and written.
+    /// Returns the timestamp at which samples are read and written.
     fn samples(self) -> TimestampMs {
         self.group.samples_at(self.slot)
     }
 }
 
 impl EvaluationContext<'_> {
-    /// Evaluates the rules at a slot. A rule that fails keeps its memory, and the others go on. What changes is in the log before samples are
-    /// written; `notify` gets the alerts then, and whether the log had nothing newer, and waits for no samples of the last rules. `None`: another
-    /// node has evaluated the group since, and knows better what it is like.
+    /// Evaluates the group's rules at `slot`. A rule that fails keeps its previous state and does not stop the others.
+    ///
+    /// State changes are committed to the Raft log before samples are written. `notify` is called after the last
+    /// commit, without waiting for the samples of the last batch. It gets the new state, and whether the Raft log was
+    /// confirmed to have nothing newer.
+    ///
+    /// Returns `None` if another node has evaluated the group in the meantime, which makes `state` stale.
     pub async fn evaluate(
         &self,
         group: &Group,
@@ -81,7 +87,7 @@ impl EvaluationContext<'_> {
             Err(LogError::Failed(reason) | LogError::DiskFull { reason, .. }) => Some(RuleError::Log(reason)),
         };
         let singly: Vec<Vec<usize>> = (0..group.rules.len()).map(|at| vec![at]).collect();
-        // A group without rules may have alerts of former ones.
+        // A group without rules still needs one batch, because it may have alerts of removed rules.
         let no_rules = [Vec::new()];
         let batches = match self.batches.unwrap_or(&singly) {
             [] => &no_rules[..],
@@ -104,19 +110,19 @@ impl EvaluationContext<'_> {
         Some(iteration)
     }
 
-    /// Evaluates the recording rules alone, at a slot that went by without an evaluation: so their series have no hole. Of alerts only the
-    /// newest slot counts.
+    /// Evaluates only the recording rules at a missed slot, so that their series have no gap. Alerting rules are
+    /// evaluated only at the newest slot.
     pub async fn record(&self, group: &Group, state: &mut GroupState, slot: TimestampMs) {
         for (at, _) in group.rules.iter().enumerate().filter(|(_, rule)| matches!(rule, Rule::Recording(_))) {
             let results = self.results(EvaluationSlot { group, slot }, state, &[at], None).await;
-            // The next evaluation counts what fails then too.
+            // Failures are not counted here. The next regular evaluation counts those that persist.
             let mut uncounted = Iteration::default();
             let series = accept(group, state, results, &mut uncounted);
             self.write_all(EvaluationSlot { group, slot }, state, series, &mut uncounted).await;
         }
     }
 
-    /// Makes sure that the state is the newest one.
+    /// Checks that the Raft log has no newer record than the one on which `state` is based.
     async fn expect(&self, state: &GroupState) -> Result<(), LogError> {
         match &self.log {
             Some(log) => log.expect(state.record_id).await,
@@ -124,8 +130,9 @@ impl EvaluationContext<'_> {
         }
     }
 
-    /// Writes to the log what the rules change. Where that fails, all of them have failed. A full disk is none of their faults, and people
-    /// have to be notified: rules go on, and the log has that later.
+    /// Commits the rules' changes to the Raft log. If that fails, all the rules fail. A full disk is the exception,
+    /// because alerts must still be sent: the rules continue, and the changes are committed later. Returns `None` if
+    /// another node has evaluated the group.
     async fn keep(
         &self,
         group: &Group,
@@ -146,7 +153,7 @@ impl EvaluationContext<'_> {
             Ok(record_id) => state.record_id = record_id,
             Err(LogError::Overtaken) => return None,
             Err(LogError::DiskFull { reason, newest }) => {
-                warn!(group = group.name, err = reason, "Other nodes do not hear yet what the group is like");
+                warn!(group = group.name, err = reason, "The rule group's state cannot be replicated yet");
                 state.record_id = newest;
             }
             Err(LogError::Failed(reason)) => {
@@ -156,7 +163,8 @@ impl EvaluationContext<'_> {
         Some(())
     }
 
-    /// Slow rules of other groups keep a group from evaluating its rules side by side, not from evaluating them.
+    /// Acquires the group's own permit or a shared one. Slow rules in other groups can therefore reduce this group's
+    /// concurrency, but cannot block it.
     async fn permit<'a>(&'a self, own_permit: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
         let Some(permits) = self.permits else { return own_permit.acquire().await.ok() };
         tokio::select! {

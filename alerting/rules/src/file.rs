@@ -1,11 +1,11 @@
-//! The keys of a rule file.
+//! The YAML schema of a rule file.
 
 use std::collections::BTreeMap;
 
 use pharos_yaml::decode::{Located, Milliseconds, section};
 
 section! {
-    /// A whole file.
+    /// A rule file.
     struct File as "rulefmt.RuleGroups" {
         "groups" groups: Vec<Located<Group>>,
     }

@@ -1,18 +1,18 @@
-//! Groups and rules as they were configured, read and checked.
+//! Parsed and validated rule groups and rules.
 
 use std::collections::BTreeMap;
 
 use pharos_model::TimestampMs;
 use pharos_template::Template;
 
-/// Rules that are evaluated one after the other.
+/// A group of rules that are evaluated together, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub name: String,
-    /// `None`: as all groups that do not say.
+    /// The evaluation interval, or `None` for the global default.
     pub interval_ms: Option<i64>,
     pub query_offset_ms: Option<i64>,
-    /// Most series of a recording rule, and most alerts of an alerting one; 0 is no limit.
+    /// Maximum number of series of a recording rule and of alerts of an alerting rule, or 0 for no limit.
     pub limit: usize,
     pub rules: Vec<Rule>,
 }
@@ -25,11 +25,11 @@ pub enum Rule {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordingRule {
-    /// Of the metric that it writes.
+    /// The name of the metric that the rule writes.
     pub name: String,
-    /// Printed by the parser, which is how everybody shows it.
+    /// The expression in the parser's canonical form, which is used wherever it is displayed.
     pub query: String,
-    /// Those of the group too. An empty value takes a label away.
+    /// The labels to set, including the group's. An empty value removes a label.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -37,17 +37,17 @@ pub struct RecordingRule {
 pub struct AlertingRule {
     pub name: String,
     pub query: String,
-    /// How long an alert is pending before it fires.
+    /// How long an alert is pending before it fires (`for`).
     pub hold_ms: i64,
-    /// How long it fires on after its condition is over.
+    /// How long an alert keeps firing after its condition has cleared (`keep_firing_for`).
     pub keep_firing_ms: i64,
-    /// Those of the group too.
+    /// The label templates, including the group's.
     pub labels: BTreeMap<String, Template>,
     pub annotations: BTreeMap<String, Template>,
 }
 
 impl Group {
-    /// The time of the samples that an evaluation reads and writes.
+    /// Returns the timestamp at which the evaluation at `slot` reads and writes samples.
     pub fn samples_at(&self, slot: TimestampMs) -> TimestampMs {
         slot - self.query_offset_ms.unwrap_or(0)
     }
@@ -68,7 +68,7 @@ impl Rule {
         }
     }
 
-    /// As configured; templates as their text.
+    /// Returns the configured labels, with templates unexpanded.
     pub fn labels(&self) -> BTreeMap<&str, &str> {
         match self {
             Self::Recording(rule) => rule.labels.iter().map(|(name, value)| (&**name, &**value)).collect(),

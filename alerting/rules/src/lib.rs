@@ -1,9 +1,12 @@
-//! Rule files, and what becomes of their rules.
+//! Recording and alerting rules: parsing rule files, evaluating rule groups, and replicating their state.
 //!
-//! [`manager`] has a task for each group, which evaluates it at its slots on the node that leads its partition. What an evaluation
-//! changes goes to that partition's log first, and only then are samples written and alerts sent: so whoever leads next knows all that was
-//! sent, and of two nodes that evaluate a group at once one alone counts. Only a full disk keeps nobody from notifying; the log has the changes
-//! once there is space. The next leader evaluates recording rules at the slots that were missed.
+//! [`manager`] runs a task for each group. The task evaluates the group at its slots (scheduled evaluation times) while
+//! this node leads the group's partition. A new leader evaluates recording rules at the slots that were missed.
+//!
+//! An evaluation commits its changes to the partition's Raft log before it writes samples or sends alerts. The next
+//! leader therefore knows every alert that was sent, and if two nodes evaluate a group at once, only one evaluation
+//! takes effect. The exception is a full disk, which does not block alerts. The changes are then committed once there
+//! is space.
 
 pub mod check;
 pub mod group;
@@ -39,14 +42,14 @@ mod tests;
 #[cfg(test)]
 mod upstream_tests;
 
-/// Why an evaluation of a rule failed.
+/// The reason why the evaluation of a rule failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// The store's own words.
+    /// An error from the store, passed on unchanged.
     #[error("{0}")]
     Store(String),
-    /// Why the log did not take what the evaluation changes.
-    #[error("the state of the rule group could not be kept: {0}")]
+    /// The evaluation's changes could not be committed to the Raft log.
+    #[error("the state of the rule group could not be persisted: {0}")]
     Log(String),
     #[error("an alert with its labels and annotations has {bytes} bytes, the limit is {limit}")]
     AlertTooLarge { bytes: usize, limit: usize },

@@ -1,4 +1,4 @@
-//! All groups of a configuration at work, each in a task of its own, and what becomes of them when the configuration changes.
+//! The rule manager, which runs each configured group in its own task and applies configuration changes.
 
 mod group_runner;
 
@@ -31,40 +31,42 @@ use super::store::Store;
 use group_runner::GroupRunner;
 use pharos_alerting::notifier::Notifier;
 
-/// Longest wait for an evaluation that is under way when its group changes or the node ends. What it has not written is missing.
+/// Maximum wait for an evaluation in progress when its group changes or the node shuts down. Results that it has not
+/// written by then are lost.
 const FINISH_MAX: Duration = Duration::from_secs(10);
-/// Intervals after which the series of a group that is gone end: one of another name may go on with them.
+/// The number of intervals after which the series of a removed group are marked stale. The delay lets a renamed group
+/// continue them.
 const GONE_INTERVALS: i64 = 2;
 
-/// Which groups are this node's to evaluate.
+/// Determines which groups this node must evaluate.
 pub trait Leadership: fmt::Debug + Send + Sync {
     fn is_leader(&self, file_key: &str, group: &str) -> bool;
 
-    /// Counts on when the answers may have changed.
+    /// Returns a counter that increases whenever leadership may have changed.
     fn changes(&self) -> watch::Receiver<u64>;
 }
 
-/// What groups work with as long as the node runs.
+/// The dependencies of rule groups that stay the same for the lifetime of the node.
 #[derive(Clone, Debug)]
 pub struct Ports {
     pub store: Arc<dyn Store>,
-    /// Without it a new leader knows of a group what its series say.
+    /// The replicated state of groups. Without it, a new leader restores a group's state from its series.
     pub log: Option<Arc<dyn StateLog>>,
     pub leadership: Arc<dyn Leadership>,
-    /// All of them are notified of alerts.
+    /// The notifiers, each of which receives all alerts.
     pub notifiers: Vec<Arc<dyn Notifier>>,
     pub clock: Arc<dyn Clock>,
     pub supervisor: Supervisor,
     pub metrics: RuleMetrics,
-    /// `--rules.max-concurrent-evals` where rules of a group may be evaluated side by side.
+    /// The permits for `--rules.max-concurrent-evals`, if the rules of a group may be evaluated concurrently.
     pub permits: Option<Arc<Semaphore>>,
 }
 
-/// What a configuration says to all groups.
+/// The configuration settings that apply to all groups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     pub external_labels: LabelSet,
-    /// Where users reach this server.
+    /// The URL at which users reach this server.
     pub external_url: Arc<str>,
     pub outage: OutageOptions,
 }
@@ -87,13 +89,13 @@ impl Ports {
         }
     }
 
-    /// What the log says of a group, once all nodes know that there is one.
+    /// Returns the group's view of the Raft log, once all nodes support replicated rule state.
     fn log_of<'a>(&'a self, configured: &'a ConfiguredGroup) -> Option<GroupLog<'a>> {
         let log = self.log.as_deref().filter(|log| log.is_enabled())?;
         Some(GroupLog { log, file_key: &configured.file_key, group: &configured.group.name })
     }
 
-    /// Notifies of a group's alerts, as they are known at a slot.
+    /// Sends a group's alerts, as of a slot, to all notifiers.
     fn notify(&self, configured: &ConfiguredGroup, state: &GroupState, at: BatchTime, settings: &Settings) {
         if self.notifiers.is_empty() {
             return;
@@ -103,22 +105,22 @@ impl Ports {
     }
 }
 
-/// A group as a node sees it that evaluates it.
+/// The status of a group on the node that evaluates it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EvaluatedGroup {
-    /// What every node calls the group's file.
+    /// The name of the group's file, which is the same on every node.
     pub file_key: String,
     pub status: GroupStatus,
 }
 
 type Key = (String, String);
 
-/// All groups of the configuration in force.
+/// Runs all groups of the configuration in effect.
 #[derive(Debug)]
 pub struct RuleManager {
     ports: Ports,
     running: Arc<Mutex<BTreeMap<Key, Arc<Running>>>>,
-    /// Ends what waits for series to end.
+    /// Cancelled at shutdown. This also stops the tasks that wait to mark the series of removed groups as stale.
     stop: CancellationToken,
 }
 
@@ -129,13 +131,13 @@ struct Running {
 }
 
 impl RuleManager {
-    /// Starts without any group.
+    /// Creates a manager without groups.
     pub fn new(ports: Ports) -> Self {
         Self { ports, running: Arc::default(), stop: CancellationToken::new() }
     }
 
-    /// Puts other groups into force; one call at a time. Equal ones go on; changed ones finish their evaluation, and their rules go on by name
-    /// and labels.
+    /// Replaces the configured groups. Calls must not overlap. Unchanged groups keep running. A changed group finishes
+    /// its current evaluation, and its rules keep their state if their names and labels are unchanged.
     pub async fn apply(&self, groups: Vec<ConfiguredGroup>, settings: &Settings) {
         let mut old = self.running.lock().clone();
         let (mut new, mut changed) = (BTreeMap::new(), Vec::new());
@@ -161,7 +163,7 @@ impl RuleManager {
         }
         {
             let mut running = self.running.lock();
-            // The node ends: nothing begins any more.
+            // The node is shutting down, so the new groups are dropped.
             if self.stop.is_cancelled() {
                 return;
             }
@@ -177,7 +179,8 @@ impl RuleManager {
         Running { runner, task: Mutex::new(Some(AbortOnDropHandle::new(tokio::spawn(run)))) }
     }
 
-    /// Ends the alerts of a group that is gone at once, and its series when another group has had the time to go on with them.
+    /// Resolves the alerts of a removed group immediately. Its series are marked stale after a delay, so that another
+    /// group can continue them.
     fn end(&self, gone: &GroupRunner, now: TimestampMs) {
         let Some(state) = gone.state() else { return };
         let ConfiguredGroup { group, interval_ms, .. } = &*gone.configured;
@@ -194,33 +197,34 @@ impl RuleManager {
             }
             let series: Vec<LabelSet> = state.open_series().into_iter().collect();
             if let Err(error) = ports.store.end(series, configured.group.samples_at(now)).await {
-                warn!(group = configured.group.name, err = error, "Series of a former group could not be ended");
+                warn!(group = configured.group.name, err = error, "Series of a removed group could not be marked stale");
             }
             let key = (configured.file_key.clone(), configured.group.name.clone());
             if running.lock().contains_key(&key) {
-                // It was added again, and goes on with what the log says.
+                // The group was added again, and continues from its state in the Raft log.
                 return;
             }
             if let (Some(log), Some(record_id)) = (ports.log_of(&configured), state.record_id) {
-                // Else it is forgotten when it is old, or another node has it still.
+                // A failure is harmless: either the state expires later, or another node still evaluates the group.
                 let _ = log.forget(record_id).await;
             }
         });
     }
 
-    /// The groups that this node evaluates.
+    /// Returns the groups that this node evaluates.
     pub fn evaluated_here(&self) -> Vec<EvaluatedGroup> {
         let evaluated_group = |running: &Arc<Running>| running.runner.evaluated_group();
         self.running.lock().values().filter_map(evaluated_group).collect()
     }
 
-    /// All groups, evaluated here or not.
+    /// Returns all configured groups, whether or not this node evaluates them.
     pub fn configured(&self) -> Vec<Arc<ConfiguredGroup>> {
         self.running.lock().values().map(|running| Arc::clone(&running.runner.configured)).collect()
     }
 
-    /// Ends all evaluations, and waits for those under way. Series do not end by it: another node goes on with them. Groups stay known as they
-    /// were: the node still answers, and alerts that are missing would be taken for over.
+    /// Stops all groups and waits for evaluations in progress. Series are not marked stale, because another node
+    /// continues them. The groups keep their last state, because the node still serves requests and missing alerts
+    /// would be treated as resolved.
     pub async fn stop(&self) {
         self.stop.cancel();
         let running = self.running.lock().clone();

@@ -1,4 +1,4 @@
-//! `prometheus_rule_*`: figures of evaluations, most of them by group.
+//! The `prometheus_rule_*` metrics about rule evaluation, most of them by group.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const GROUP_LABEL: &str = "rule_group";
 const RULE_QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 const GROUP_QUANTILES: [f64; 5] = [0.01, 0.05, 0.5, 0.9, 0.99];
 
-/// Of all groups. Clones share them.
+/// The metrics of all groups. Clones share them.
 #[derive(Clone, Debug)]
 pub struct RuleMetrics {
     rule_duration: SummaryVec<0>,
@@ -31,7 +31,7 @@ pub struct RuleMetrics {
     last_restore: GaugeVec,
 }
 
-/// Of one group, on the node that evaluates it: there as long as this.
+/// The metrics of one group on the node that evaluates it. Dropping this value removes their series.
 #[derive(Debug)]
 pub(crate) struct GroupMetrics {
     all: RuleMetrics,
@@ -48,7 +48,7 @@ pub(crate) struct GroupMetrics {
 }
 
 impl RuleMetrics {
-    /// Fails when the registry has them already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| {
             metrics::counters(registry, &format!("prometheus_rule_{name}_total"), help, &[GROUP_LABEL])
@@ -70,18 +70,18 @@ impl RuleMetrics {
             group_duration: summary("group", "The duration of rule group evaluations.", &GROUP_QUANTILES)?,
             evaluations: counter("evaluations", "The total number of rule evaluations.")?,
             failures: counter("evaluation_failures", "The total number of rule evaluation failures.")?,
-            iterations: counter("group_iterations", "Slots of a rule group, evaluated or missed.")?,
-            missed: counter("group_iterations_missed", "Slots that went by while a rule group was evaluated.")?,
+            iterations: counter("group_iterations", "The total number of scheduled rule group evaluations, whether executed or missed.")?,
+            missed: counter("group_iterations_missed", "The total number of rule group evaluations missed because an earlier evaluation was still running.")?,
             interval: gauge("interval_seconds", "The interval of a rule group.")?,
             rules: gauge("rules", "The number of rules.")?,
             last_evaluation: gauge("last_evaluation_timestamp_seconds", "When the last evaluation of a group began.")?,
             last_duration: gauge("last_duration_seconds", "The duration of the last rule group evaluation.")?,
             last_rule_durations: gauge(
                 "last_rule_duration_sum_seconds",
-                "The durations of the rules in the last evaluation, added up whether or not they ran side by side.",
+                "The sum of the rule durations in the last evaluation, whether or not the rules ran concurrently.",
             )?,
             last_samples: gauge("last_evaluation_samples", "The number of samples of the last rule group evaluation.")?,
-            last_restore: gauge("last_restore_duration_seconds", "How long it took to read what a group was like.")?,
+            last_restore: gauge("last_restore_duration_seconds", "The duration of the last restore of a rule group's state.")?,
         })
     }
 
@@ -105,7 +105,7 @@ impl RuleMetrics {
 }
 
 impl GroupMetrics {
-    /// Counts an evaluation of the whole group, after which it is in this state.
+    /// Records an evaluation of the whole group. `state` is the state after it.
     pub(crate) fn evaluated(&self, state: &GroupState, iteration: Iteration) {
         let took: Vec<f64> = state.rules.iter().map(|rule| rule.took.as_secs_f64()).collect();
         took.iter().for_each(|took| self.all.rule_duration.observe([], *took));
@@ -119,7 +119,7 @@ impl GroupMetrics {
         self.last_samples.set(iteration.samples as f64);
     }
 
-    /// Slots went by.
+    /// Counts slots that were skipped.
     pub(crate) fn missed(&self, slots: u64) {
         self.iterations.inc_by(slots);
         self.missed.inc_by(slots);
@@ -137,7 +137,7 @@ fn seconds(at: TimestampMs) -> f64 {
 impl Drop for GroupMetrics {
     fn drop(&mut self) {
         let all = &self.all;
-        // What is missing is removed already.
+        // Removal fails only if the series is already gone.
         for counter in [&all.evaluations, &all.failures, &all.iterations, &all.missed] {
             let _ = counter.remove_label_values(&[&self.group]);
         }

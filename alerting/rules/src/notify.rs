@@ -1,4 +1,4 @@
-//! The alerts of a group's evaluation, as notifiers get them.
+//! Conversion of a group's state into the batch of alerts that notifiers receive.
 
 use std::sync::Arc;
 
@@ -10,14 +10,15 @@ use super::alert::{Alert, AlertState};
 use super::configured_group::ConfiguredGroup;
 use super::state::GroupState;
 
-/// Which slot alerts are sent under, and [`notifier::AlertBatch::is_newest`].
+/// The slot under which alerts are sent, and [`notifier::AlertBatch::is_newest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchTime {
     pub slot: TimestampMs,
     pub is_newest: bool,
 }
 
-/// All alerts of the group that fire or are lately over, as known at a slot. The evaluation at the slot may have failed: they are what they were.
+/// Returns all firing and recently resolved alerts of a group, as of a slot. If the evaluation at that slot failed, the
+/// alerts are those from before it.
 pub fn batch(
     configured: &ConfiguredGroup,
     state: &GroupState,
@@ -30,7 +31,7 @@ pub fn batch(
         let url = url(rule.query());
         alerts.extend(state.alerts.iter().filter_map(|(labels, alert)| notified(labels, alert, &url)));
     }
-    // Another rule may have the same alert now.
+    // A current rule may produce the same alert as a removed one, and then takes precedence.
     let is_taken = |labels: &LabelSet| state.rules.iter().any(|rule| rule.alerts.contains_key(labels));
     let orphans = state.orphans.iter().filter(|((_, labels), _)| !is_taken(labels));
     alerts.extend(orphans.filter_map(|((expression, labels), alert)| notified(labels, alert, &url(expression))));

@@ -1,4 +1,5 @@
-//! Which rules of a group may be evaluated before any of them is written: none that reads what another one of them writes.
+//! Dependency analysis that splits a group's rules into batches. The rules of a batch are evaluated before any of them
+//! is written, so no rule may read the output of an earlier rule in its batch.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_promql::ast::{Expr, ExprKind, VectorSelector};
@@ -8,13 +9,13 @@ use pharos_template::Template;
 use super::alert::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE};
 use super::group::{Group, Rule};
 
-/// The places of a group's rules, in batches that are evaluated one after the other.
+/// The indexes of a group's rules, in batches that are evaluated in order.
 pub(crate) type Batches = Vec<Vec<usize>>;
 
-/// Most rules whose results are held until they are written.
+/// Maximum number of rules in a batch, whose results are held in memory until they are written.
 const BATCH_MAX: usize = 20;
 
-/// What was read once may have any part of the language.
+/// Enables all language features, because the expressions have already been validated.
 const EVERYTHING: ParserOptions = ParserOptions {
     experimental_functions: true,
     duration_expressions: true,
@@ -22,7 +23,7 @@ const EVERYTHING: ParserOptions = ParserOptions {
     binop_fill_modifiers: true,
 };
 
-/// All rules in their order, as many together as read nothing of each other.
+/// Keeps the rules in order, and batches consecutive rules that do not depend on each other.
 pub(crate) fn sequential(group: &Group) -> Batches {
     let mut batches: Batches = Vec::new();
     for (at, rule) in group.rules.iter().enumerate() {
@@ -35,7 +36,7 @@ pub(crate) fn sequential(group: &Group) -> Batches {
     batches
 }
 
-/// Whether a rule may read a series that another one writes.
+/// Returns whether `rule` may read a series that `other` writes.
 fn reads(rule: &Rule, other: &Rule) -> bool {
     let asks = |template: &Template| template.text().contains("query");
     let has_questions = match rule {
@@ -49,7 +50,8 @@ fn reads(rule: &Rule, other: &Rule) -> bool {
     has_questions || selectors(&expression).into_iter().any(is_read)
 }
 
-/// What is evaluated side by side: first those that read no other rule's series, together; then one by one those that also are read; then the others, together.
+/// Returns the batches for concurrent evaluation. First come the rules that read no other rule's series, together. Then
+/// come the rules that both read and are read, one at a time. The remaining rules come last, together.
 pub(crate) fn concurrent(group: &Group) -> Batches {
     let rules = &group.rules;
     let singly = || (0..rules.len()).map(|at| vec![at]).collect();
@@ -57,7 +59,7 @@ pub(crate) fn concurrent(group: &Group) -> Batches {
     for (at, rule) in rules.iter().enumerate() {
         let Ok(expression) = parse_expr(rule.query(), &EVERYTHING) else { return singly() };
         for selector in selectors(&expression) {
-            // One that names no metric may read any rule's series.
+            // A selector without a metric name may read any rule's series.
             if !selector.matchers.iter().any(|matcher| matcher.name == METRIC_NAME) {
                 return singly();
             }
@@ -85,7 +87,7 @@ fn selectors(expression: &Expr) -> Vec<&VectorSelector> {
     selectors
 }
 
-/// Whether a selector may select a series that a rule writes.
+/// Returns whether a selector may match a series that `rule` writes.
 fn is_selected(selector: &VectorSelector, rule: &Rule) -> bool {
     let matches = |label: &str, value: &str| {
         selector.matchers.iter().filter(|matcher| matcher.name == label).all(|matcher| matcher.matches(value))

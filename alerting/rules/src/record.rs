@@ -1,8 +1,12 @@
-//! What the log of a partition says about the rule groups that belong to it, and how a group's state follows from it.
+//! The records about rule groups in a partition's Raft log, and the state machine that derives a group's state from
+//! them. `docs/format/alert-state.md` describes the encoding.
 //!
-//! Layout: `docs/format/alert-state.md`. The state is a function of the records alone, so that all replicas have the same.
-//! Invariants: a record is applied only where the one that it follows is the newest. So of two nodes that evaluate a group at the same time
-//! one alone counts. Changes that take several records count once the last of them is there.
+//! Invariants:
+//!
+//! - The state depends only on the records, so it is the same on all replicas.
+//! - A record is applied only if the record that it follows is the newest (compare-and-swap). If two nodes evaluate a
+//!   group at the same time, only one evaluation takes effect.
+//! - Changes that span several records take effect together, with the last record.
 
 mod bytes;
 
@@ -17,7 +21,7 @@ use super::group::{Group, Rule};
 pub use bytes::{Command, RECORD_KIND};
 pub use pharos_model::binary::Malformed;
 
-/// A rule group of one tenant, by what all nodes call it.
+/// Identifies a tenant's rule group, by names that are the same on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupKey {
     pub tenant: String,
@@ -25,26 +29,27 @@ pub struct GroupKey {
     pub name: String,
 }
 
-/// Names a record of a group.
+/// Identifies a record of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordId {
-    /// That it was written at: the newest one that was evaluated, as far as the log knows.
+    /// The slot of the evaluation that wrote the record.
     pub slot: TimestampMs,
-    /// One more than that of the record before. The first one has its slot's: a group that was forgotten and comes again counts on from there.
+    /// The previous record's number plus one. A group's first record uses its slot as the number, so that numbers keep
+    /// increasing if a group is removed and added again.
     pub number: u64,
 }
 
-/// What an evaluation changed, or a part of that.
+/// The changes of one evaluation, or a part of them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The newest one so far; `None` for a group of which nothing is known.
+    /// The record that this one follows, or `None` if the group has no state yet.
     pub before: Option<RecordId>,
     pub slot: TimestampMs,
     pub part: Part,
     pub changes: Vec<Change>,
 }
 
-/// Which of the records that an evaluation's changes take.
+/// The position of a record among the records of one evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Whole,
@@ -53,49 +58,51 @@ pub enum Part {
     Last,
 }
 
-/// Rules are named by their places in the group's newest list.
+/// One change to a group's state. Rules are identified by their index in the group's newest list of rules.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// The group has the rules that follow, and no others.
+    /// Starts a new list of rules, which consists of the `Rule` changes that follow.
     Rules,
-    /// The next rule of the new list. It goes on with the state of one of the old list, by its place there.
+    /// The next rule of the new list. It inherits the state of the rule with index `from` in the old list.
     Rule { identity: RuleIdentity, from: Option<usize> },
-    /// An alert as it is now; `None`: nobody needs to know of it any more.
+    /// The current state of an alert, or `None` if the alert is removed.
     Alert { rule: usize, labels: LabelSet, alert: Option<Arc<Alert>> },
-    /// An alert of before an outage; `None`: it was found again, or its time is up.
+    /// An alert from before an outage, or `None` if that alert was resumed or has expired.
     RestoredAlert { rule: usize, labels: LabelSet, alert: Option<RestoredAlert> },
     /// A series that a recording rule writes.
     Written { rule: usize, series: LabelSet },
-    /// A series that ends by this evaluation.
+    /// A series that this evaluation marks as stale.
     Ended { rule: usize, series: LabelSet },
     /// Whether a recording rule has too many series to list them.
     Unlisted { rule: usize, is_unlisted: bool },
-    /// Whether a series is left over of a rule that is gone.
+    /// Whether a series is left over from a removed rule.
     StaleSeries { series: LabelSet, is_stale_series: bool },
-    /// An alert of a rule that is gone, which had this expression.
+    /// An alert of a removed rule that had this expression, or `None` if the alert is removed.
     Orphan { expression: String, labels: LabelSet, alert: Option<Arc<Alert>> },
-    /// The group is gone.
+    /// The group is removed.
     Forgotten,
 }
 
-/// What a rule is known by when the configuration changes.
+/// The properties by which a rule is recognized across configuration changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleIdentity {
     pub is_alerting: bool,
     pub name: String,
     pub expression: String,
-    /// As configured.
+    /// The configured labels, with templates unexpanded.
     pub labels: BTreeMap<String, String>,
 }
 
-/// What the log says of a group. Clones share what is large.
+/// A group's state according to the Raft log. Clones share the large parts.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicatedGroup {
     /// The newest record.
     pub record_id: RecordId,
-    /// The newest evaluation that is here as a whole: all below is of that. `None` before the first one.
+    /// The slot of the newest completely committed evaluation, which `rules`, `stale_series` and `orphans` reflect.
+    /// `None` before the first.
     pub slot: Option<TimestampMs>,
-    /// What the log has of a later one, record by record, while its last record is missing. At most as much as a group's whole state.
+    /// The changes of a later evaluation whose last record has not arrived, by record. They are at most as large as a
+    /// group's whole state.
     pub unfinished: Vec<Arc<Vec<Change>>>,
     pub rules: Vec<ReplicatedRule>,
     pub stale_series: BTreeSet<LabelSet>,
@@ -105,17 +112,18 @@ pub struct ReplicatedGroup {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicatedRule {
     pub identity: RuleIdentity,
-    /// Annotations and values are those of each alert's last change.
+    /// The alerts, with the annotations and values from their last change.
     pub alerts: Arc<BTreeMap<LabelSet, Arc<Alert>>>,
     pub restored_alerts: Arc<BTreeMap<LabelSet, RestoredAlert>>,
-    /// Of a recording rule. Those of an alerting one follow from its alerts.
+    /// The series of a recording rule. The series of an alerting rule are derived from its alerts.
     pub written: Arc<BTreeSet<LabelSet>>,
     pub is_unlisted: bool,
-    /// Series that the evaluation at the newest slot ended. Whoever wrote the record may have died before it wrote that.
+    /// The series that the evaluation at the newest slot marked as stale. The node may have died before it wrote the
+    /// staleness markers.
     pub ended: BTreeSet<LabelSet>,
 }
 
-/// Why a record changes nothing.
+/// The reason why a record is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
     #[error("another evaluation was written since")]
@@ -124,7 +132,7 @@ pub enum RejectReason {
     NoRule(usize),
 }
 
-/// The group after a record; `None` when it is gone.
+/// Returns a group's state after `record`, or `None` if the record removes the group.
 pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<ReplicatedGroup>, RejectReason> {
     if state.map(|state| state.record_id) != record.before {
         return Err(RejectReason::Overtaken);
@@ -141,7 +149,7 @@ pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<
     group.record_id = record_id;
     let mut earlier = std::mem::take(&mut group.unfinished);
     if matches!(record.part, Part::Whole | Part::First) {
-        // Whoever wrote them has given up.
+        // A new evaluation has begun, so the incomplete one was abandoned.
         earlier.clear();
     }
     if matches!(record.part, Part::First | Part::Middle) {
@@ -163,7 +171,7 @@ pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<
 }
 
 impl Record {
-    /// Of the group once this is applied.
+    /// Returns the id that the group's newest record has once this record is applied.
     pub fn record_id(&self) -> RecordId {
         let first = || self.slot.max(1).unsigned_abs();
         RecordId { slot: self.slot, number: self.before.map_or_else(first, |before| before.number + 1) }
@@ -171,7 +179,7 @@ impl Record {
 }
 
 impl ReplicatedGroup {
-    /// `old_rules` are those of the list before the newest one which no rule has gone on with.
+    /// Applies one change. `old_rules` holds the rules of the previous list whose state no new rule has inherited yet.
     fn change(&mut self, change: &Change, old_rules: &mut Vec<Option<ReplicatedRule>>) -> Result<(), RejectReason> {
         match change {
             Change::Rules => *old_rules = std::mem::take(&mut self.rules).into_iter().map(Some).collect(),
@@ -219,7 +227,7 @@ impl ReplicatedGroup {
         self.rules.get_mut(at).ok_or(RejectReason::NoRule(at))
     }
 
-    /// What it is like, as the changes that make it of nothing.
+    /// Returns the changes that rebuild this state from an empty group.
     pub fn changes(&self) -> Vec<Change> {
         let stale_series = self
             .stale_series
@@ -272,12 +280,13 @@ impl RuleIdentity {
         group.rules.iter().map(Self::from).collect()
     }
 
-    /// Whether it is the same rule to users, though what it evaluates may have changed.
+    /// Returns whether both are the same rule from a user's point of view. The expression may differ.
     pub fn is_same(&self, other: &Self) -> bool {
         (self.is_alerting, &self.name, &self.labels) == (other.is_alerting, &other.name, &other.labels)
     }
 
-    /// For each of the new rules the place of the old one that it goes on with. Equal ones pair up in their order.
+    /// Returns, for each new rule, the index of the old rule whose state it inherits. Identical rules are paired in
+    /// order.
     pub fn pair_up(old: &[Self], new: &[Self]) -> Vec<Option<usize>> {
         let mut taken = vec![false; old.len()];
         let mut pair = |rule: &Self| {

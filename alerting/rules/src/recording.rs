@@ -1,4 +1,4 @@
-//! What a recording rule makes of its expression's result.
+//! Conversion of a recording rule's query result into its output series.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use pharos_model::vector::Element;
 use super::RuleError;
 use super::group::RecordingRule;
 
-/// The elements under the rule's name and with its labels.
+/// Applies the rule's name and labels to each element. Fails on duplicate series, or if there are more than `limit`.
 pub fn recorded(rule: &RecordingRule, result: Vec<Element>, limit: usize) -> Result<Vec<Element>, RuleError> {
     let mut seen = HashSet::with_capacity(result.len());
     let mut recorded = Vec::with_capacity(result.len());

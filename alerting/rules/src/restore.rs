@@ -1,5 +1,5 @@
-//! A group's memory from the series that it wrote, for whoever evaluates it next: after the death of a node, after a restart, and after the
-//! move from a Prometheus whose samples are here.
+//! Restoring a group's state from the series that it wrote. This is used after a node failure or restart, and after
+//! migrating from a Prometheus whose samples were imported.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,28 +18,30 @@ use super::state::GroupState;
 use super::store::{NewSample, Store};
 use pharos_model::vector::Point;
 
-/// How long a group may have been without evaluations and go on as if nothing had been: queries still see what there was before.
+/// Maximum gap between evaluations that does not count as an outage. Within it, queries still see the earlier samples.
 const PAUSE_MAX_MS: i64 = 5 * 60 * 1000;
-/// Intervals after an outage in which an alert has to be found again to go on: targets have to be scraped first.
+/// The number of intervals after an outage within which an evaluation must return an alert for it to be resumed.
+/// Targets need this time to be scraped again.
 pub(crate) const FIND_AGAIN_INTERVALS: i64 = 3;
-/// Names of rules that are looked for together: a pattern has a limit.
+/// Maximum number of rule names in one selector, because the size of a regular expression is limited.
 const NAMES_MAX: usize = 256;
 
-/// What of an alert counts after an outage.
+/// Settings for resuming alerts after an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutageOptions {
-    /// `--rules.alert.for-outage-tolerance`: after a longer outage alerts begin anew.
+    /// `--rules.alert.for-outage-tolerance`: after a longer outage, alerts start over.
     pub tolerance_ms: i64,
-    /// `--rules.alert.for-grace-period`: an alert that was pending is for at least as long again, and begins anew if its `for` is shorter.
+    /// `--rules.alert.for-grace-period`: an alert that was pending stays pending for at least this long. It starts over
+    /// if its `for` is shorter.
     pub grace_ms: i64,
 }
 
-/// The longest pause of a group after which it is as if nothing had been.
+/// Returns the longest gap between a group's evaluations that does not count as an outage.
 pub(crate) fn pause_max(interval_ms: i64) -> i64 {
     PAUSE_MAX_MS.max(2 * interval_ms)
 }
 
-/// What a group was like when it was evaluated last, wherever that was, as far as its own series tell.
+/// Reconstructs the state of a group after its last evaluation on any node, as far as its series allow.
 pub async fn restore(
     configured: &ConfiguredGroup,
     store: &dyn Store,
@@ -64,7 +66,8 @@ impl Restorer<'_> {
         pause_max(self.configured.interval_ms)
     }
 
-    /// The newest samples of the series that the group's rules of a kind may have written, not older than `back`.
+    /// Returns the newest sample of each series that the group's alerting rules (`of_alerts`) or recording rules may
+    /// have written within the last `back` milliseconds.
     async fn newest(&self, store: &dyn Store, of_alerts: bool, back: i64) -> Result<Vec<NewSample>, String> {
         let rules = self.configured.group.rules.iter().filter(|rule| matches!(rule, Rule::Alerting(_)) == of_alerts);
         let names: BTreeSet<&str> = rules.map(Rule::name).collect();
@@ -89,7 +92,7 @@ impl Restorer<'_> {
         let mut written = vec![BTreeSet::new(); group.rules.len()];
         for sample in recorded.iter().chain(&of_alerts).filter(|sample| self.goes_on(sample)) {
             let writers: Vec<usize> = writers(group, &sample.labels).collect();
-            // Which of several rules wrote it does not matter: it ends unless one of them does again.
+            // If several rules may have written the series, it is marked stale unless one of them writes it again.
             match writers[..] {
                 [] => continue,
                 [only] => drop(written[only].insert(sample.labels.clone())),
@@ -105,7 +108,8 @@ impl Restorer<'_> {
         state
     }
 
-    /// Whether a series goes on as if nothing had been. Others may write series of the same names, but not at this group's slots.
+    /// Returns whether a sample is recent and was written by this group. Other writers may use the same metric names,
+    /// but their samples do not fall on this group's slots.
     fn goes_on(&self, sample: &NewSample) -> bool {
         let slot = self.slot_of(sample);
         self.slots.newest(slot) == slot && self.now - slot <= self.pause_max()
@@ -115,7 +119,8 @@ impl Restorer<'_> {
         sample.ts + self.configured.group.query_offset_ms.unwrap_or(0)
     }
 
-    /// By rule, the alerts that go on. Those of before an outage are remembered, and so are those that may be of several rules.
+    /// Returns the alerts that continue, by rule. Alerts from before an outage, and alerts that could belong to several
+    /// rules, are added to `state` as restored alerts instead.
     fn alerts(&self, state: &mut GroupState, samples: &[NewSample]) -> Vec<Alerts> {
         let group = &self.configured.group;
         let of_series = |sample: &NewSample| identity_of_series(&sample.labels);
@@ -150,27 +155,27 @@ impl Restorer<'_> {
         alerts
     }
 
-    /// The series has whole seconds: the slot in that second, if there is one.
+    /// Converts a value of `ALERTS_FOR_STATE`, which has whole seconds, to the slot within that second if there is one.
     fn active_at(&self, seconds: f64) -> TimestampMs {
         let second = seconds as i64 * 1000;
         self.slots.newest(second + 999).max(second)
     }
 
     fn alert(&self, rule: &AlertingRule, active_at: TimestampMs, fires: bool) -> Alert {
-        // The first slot at which it had lasted long enough.
+        // The alert fired at the first slot at which it had been active for long enough.
         let fired_at = || self.slots.next(active_at + rule.hold_ms - 1);
         let state = if fires { AlertState::Firing } else { AlertState::Pending };
         Alert { state, fired_at: fires.then(fired_at), ..Alert::pending_since(active_at) }
     }
 }
 
-/// A text as the pattern that it alone matches.
+/// Escapes `text` for use as a literal in a regular expression.
 fn escaped(text: &str) -> String {
     let escaped = |c: char| if c.is_ascii_punctuation() && c != '_' { vec!['\\', c] } else { vec![c] };
     text.chars().flat_map(escaped).collect()
 }
 
-/// The rules that may have written a series, by their places.
+/// Returns the indexes of the rules that may have written `series`.
 pub(crate) fn writers<'a>(group: &'a Group, series: &'a LabelSet) -> impl Iterator<Item = usize> + 'a {
     let is_of_alert = matches!(series.metric_name(), Some(ALERTS | ALERTS_FOR_STATE));
     let writes = move |rule: &Rule| match rule {
@@ -188,7 +193,7 @@ pub(crate) fn writers<'a>(group: &'a Group, series: &'a LabelSet) -> impl Iterat
     group.rules.iter().enumerate().filter(move |(_, rule)| writes(rule)).map(|(at, _)| at)
 }
 
-/// Since when an alert counts that is found again after an outage; `None` where it begins anew.
+/// Returns the `active_at` with which an alert resumes after an outage, or `None` if it starts over.
 pub(crate) fn after_outage(
     rule: &AlertingRule,
     active_at: TimestampMs,
@@ -200,11 +205,11 @@ pub(crate) fn after_outage(
         return None;
     }
     match rule.hold_ms - (down_at - active_at) {
-        // It fired.
+        // The alert was already firing.
         ..=0 => Some(active_at),
         _ if rule.hold_ms < outage.grace_ms => None,
         left if left < outage.grace_ms => Some(now + outage.grace_ms - rule.hold_ms),
-        // The outage does not count.
+        // The outage does not count towards `for`.
         _ => Some(active_at + now - down_at),
     }
 }

@@ -1,6 +1,7 @@
-//! A group as its next leader finds it in the log.
+//! Resuming a group from its replicated state, on a new leader.
 //!
-//! After an outage of all nodes the rules for outages hold, as where only series tell of alerts ([`super::restore`]).
+//! After an outage of all nodes, alerts are treated in the same way as when they are restored from series
+//! ([`super::restore`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,10 +16,12 @@ use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
 use super::restore::{FIND_AGAIN_INTERVALS, OutageOptions, after_outage, pause_max};
 use super::state::{GroupState, RuleState};
 
-/// A slot so far ahead is from before the clock was set: nobody waits until it is reached.
+/// A slot that is further in the future than this was evaluated before the clock was set back. The group does not wait
+/// for it.
 pub(crate) const AHEAD_MAX_MS: i64 = 60_000;
 
-/// The group at a time, after the last evaluation that the log has; `None` where it has none as a whole. Its rules may be others by now.
+/// Returns the group's state at `now`, based on the last evaluation in the Raft log. Returns `None` if no evaluation
+/// was committed completely. The group's rules may have changed since.
 pub(crate) fn resume(
     replicated: &ReplicatedGroup,
     configured: &ConfiguredGroup,
@@ -42,7 +45,7 @@ pub(crate) fn resume(
         for (rule, state) in configured.group.rules.iter().zip(&mut state.rules) {
             let Rule::Alerting(rule) = rule else { continue };
             let was_pending = |active_at| after_outage(rule, active_at, slot, now, outage);
-            // Those of an outage before, which nobody has found since.
+            // Alerts from an earlier outage that no evaluation has returned since.
             let before = state.restored_alerts.iter().map(|(labels, alert)| (labels, was_pending(alert.active_at)));
             let of_alerts = state.alerts.iter().map(|(labels, alert)| {
                 let active_at = match alert.state {
@@ -62,13 +65,14 @@ pub(crate) fn resume(
                 AlertState::Firing => is_tolerable,
             });
         }
-        // What was missed is too long ago to be evaluated now.
+        // The missed slots are too old to be evaluated.
         (state.slot, state.lacks_alerts) = (None, !is_tolerable);
     }
     Some(state)
 }
 
-/// What is remembered is so until `until`, as after the outage: its targets have to be scraped again.
+/// Builds a rule's state from its replicated state. Restored alerts get the new deadline `until`, because their targets
+/// must be scraped again.
 fn rule_state(replicated: &ReplicatedRule, now: TimestampMs, until: TimestampMs) -> RuleState {
     let alerts: Alerts =
         alerts(replicated).into_iter().map(|(labels, alert)| (labels, not_after(&alert, now))).collect();
@@ -80,7 +84,8 @@ fn rule_state(replicated: &ReplicatedRule, now: TimestampMs, until: TimestampMs)
     RuleState { alerts: Arc::new(alerts), restored_alerts, written: Arc::new(written), ..RuleState::default() }
 }
 
-/// An alert of a time when the clock was ahead would neither fire nor be forgotten.
+/// Caps an alert's times at `now`. An alert from a period in which the clock was ahead would otherwise neither fire nor
+/// expire.
 fn not_after(alert: &Alert, now: TimestampMs) -> Alert {
     let time = |at: Option<TimestampMs>| at.map(|at| at.min(now));
     Alert {

@@ -1,44 +1,49 @@
-//! When a group is evaluated: at fixed times, spread over its interval, that every node finds alike.
+//! Slots, the scheduled evaluation times of a group. Each group has a fixed offset within its interval, which spreads
+//! the load and is the same on every node.
 
 use pharos_model::TimestampMs;
 
-/// The times of one group.
+/// The slots of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slots {
     interval_ms: i64,
     phase_ms: i64,
 }
 
-/// What is to be evaluated now.
+/// An evaluation that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
     /// The newest slot.
     pub slot: TimestampMs,
-    /// Slots that went by since the one before.
+    /// The number of slots that were skipped since the previous evaluation.
     pub missed: u64,
 }
 
 impl Slots {
+    /// Creates the slots of a group.
+    ///
     /// # Panics
-    /// When the interval is not positive.
+    ///
+    /// If the interval is not positive.
     pub fn new(file: &str, group: &str, interval_ms: i64) -> Self {
         assert!(interval_ms > 0, "a group has an interval");
         let hash = twox_hash::XxHash64::oneshot(0, format!("{file}\0{group}").as_bytes());
         Self { interval_ms, phase_ms: (hash % interval_ms.unsigned_abs()) as i64 }
     }
 
-    /// The newest slot that is not after `now`.
+    /// Returns the newest slot that is not after `now`.
     pub fn newest(&self, now: TimestampMs) -> TimestampMs {
         now - (now - self.phase_ms).rem_euclid(self.interval_ms)
     }
 
-    /// The first slot after `now`.
+    /// Returns the first slot after `now`.
     pub fn next(&self, now: TimestampMs) -> TimestampMs {
         self.newest(now) + self.interval_ms
     }
 
-    /// The slot under which alerts are sent, for receivers take only what is newer than the last: those of the newest evaluation count more than
-    /// those of one that ended late, and these more than alerts as they were before it (`None`).
+    /// Returns the slot under which alerts are sent. Recipients accept only newer batches, so this ranks them: the
+    /// evaluation of the newest slot is highest, then an evaluation that finished late, and lowest the alerts from
+    /// before the evaluation in progress (`None`).
     pub fn notified(&self, evaluated: Option<TimestampMs>, now: TimestampMs) -> TimestampMs {
         let newest = self.newest(now);
         match evaluated {
@@ -48,13 +53,13 @@ impl Slots {
         }
     }
 
-    /// What is due after the slot `last`. Nothing where the clock was set back.
+    /// Returns the evaluation that is due after the slot `last`, if any. Nothing is due if the clock was set back.
     pub fn due(&self, last: TimestampMs, now: TimestampMs) -> Option<Due> {
         let slot = self.newest(now);
         (slot > last).then(|| Due { slot, missed: ((slot - last - 1) / self.interval_ms).unsigned_abs() })
     }
 
-    /// The newest slots between two, oldest first, at most `max`.
+    /// Returns the last `max` slots strictly between `last` and `next`, oldest first.
     pub fn between(&self, last: TimestampMs, next: TimestampMs, max: usize) -> Vec<TimestampMs> {
         let back = (1..=max as i64).rev().map(|back| next - back * self.interval_ms);
         back.filter(|slot| *slot > last).collect()

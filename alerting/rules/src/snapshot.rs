@@ -1,6 +1,7 @@
-//! What the log of one partition says about all of its rule groups: applied record by record, and as one piece of bytes.
+//! The replicated state of all rule groups of one partition. It is updated record by record, and encoded as a whole for
+//! checkpoints and Raft snapshots.
 //!
-//! Layout: `docs/format/alert-state.md`.
+//! `docs/format/alert-state.md` describes the layout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,18 +11,19 @@ use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_vari
 
 use super::record::{Change, Command, GroupKey, Part, Record, RecordId, ReplicatedGroup, apply};
 
-/// A group is forgotten when others were evaluated so long after it: the configuration does not have it any more, or its rules were not
-/// evaluated anywhere. All replicas apply records alike: another value needs another version of the protocol between nodes.
+/// A group is removed when another group is evaluated this long after it, which means that it is no longer configured
+/// or was not evaluated anywhere. All replicas must apply records identically, so changing this value requires a new
+/// protocol version.
 const FORGOTTEN_AFTER_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
-/// What became of a record. Its one byte is the answer to it.
+/// The result of applying a record. Its byte value is the response to the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ApplyResult {
     Applied = 0,
-    /// It does not follow the newest one.
+    /// The record does not follow the group's newest record.
     Rejected = 1,
-    /// It cannot be read.
+    /// The record cannot be decoded.
     Malformed = 255,
 }
 
@@ -61,7 +63,7 @@ impl ReplicatedGroups {
         self.0.read().get(group).cloned()
     }
 
-    /// All of it; nothing where there is no group.
+    /// Encodes all groups. The result is empty if there are none.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, group) in &*self.0.read() {
@@ -99,7 +101,7 @@ impl ReplicatedGroups {
         Ok(Self(RwLock::new(groups)))
     }
 
-    /// Has the groups of another from now on.
+    /// Replaces all groups with those of `other`.
     pub fn replace(&self, other: Self) {
         *self.0.write() = other.0.into_inner();
     }
@@ -125,9 +127,9 @@ mod tests {
     use super::super::record::RuleIdentity;
     use super::*;
 
-    /// Five records of one group and one of another, each with its length (4 bytes, little-endian) before it.
+    /// Five records of one group and one of another, each prefixed with its length (4 bytes, little-endian).
     const RECORDS: &[u8] = include_bytes!("../testdata/alert-state-records.bin");
-    /// The groups after them, as a checkpoint has them.
+    /// The groups after these records, encoded as in a checkpoint.
     const GROUPS: &[u8] = include_bytes!("../testdata/alert-state-groups.bin");
 
     fn key(name: &str) -> GroupKey {

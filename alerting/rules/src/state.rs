@@ -1,4 +1,4 @@
-//! What a group remembers between two evaluations, and what of it outlives a change of its rules.
+//! The state that a group keeps between evaluations, and how it carries over when the group's rules change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,40 +10,41 @@ use super::alert::{Alert, Alerts, RestoredAlert};
 use super::group::Group;
 use super::record::{RecordId, RuleIdentity};
 
-/// The memory of one group. Clones share what is large.
+/// The state of one group. Clones share the large parts.
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
-    /// One for each rule, in their order.
+    /// The state of each rule, in rule order.
     pub rules: Vec<RuleState>,
     /// The newest slot that was evaluated.
     pub slot: Option<TimestampMs>,
-    /// When its evaluation began.
+    /// When the evaluation of that slot began.
     pub evaluated_at: Option<TimestampMs>,
     pub took: Duration,
-    /// After a long outage: only the next evaluation tells which alerts fire still.
+    /// Whether the alerts are incomplete, as after a long outage. Only the next evaluation can determine which alerts
+    /// are still firing.
     pub(crate) lacks_alerts: bool,
-    /// The newest record of the log that this follows from; `None` while the log says nothing of the group.
+    /// The newest record in the Raft log on which this state is based, or `None` if the group has no records.
     pub(crate) record_id: Option<RecordId>,
-    /// Series that no rule writes any more, and that have not ended.
+    /// Series that no rule writes any more and that have not been marked stale yet.
     pub(crate) stale_series: BTreeSet<LabelSet>,
-    /// Alerts of rules that are gone, by expression and labels: all of them are over.
+    /// Alerts of removed rules, keyed by expression and labels. All of them are resolved.
     pub(crate) orphans: BTreeMap<(String, LabelSet), Alert>,
 }
 
-/// The memory of one rule.
+/// The state of one rule.
 #[derive(Clone, Debug, Default)]
 pub struct RuleState {
     pub alerts: Arc<Alerts>,
-    /// Why the last evaluation failed, or samples of it were refused.
+    /// The reason why the last evaluation failed or some of its samples were rejected.
     pub error: Option<String>,
-    /// Why a template of it printed an error instead of its text.
+    /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,
-    /// When its last evaluation began.
+    /// When the rule's last evaluation began.
     pub evaluated_at: Option<TimestampMs>,
     pub took: Duration,
-    /// Alerts of before an outage.
+    /// Alerts from before an outage, which may still be resumed.
     pub(crate) restored_alerts: BTreeMap<LabelSet, RestoredAlert>,
-    /// Series that it has written and not ended.
+    /// Series that the rule has written and not marked stale.
     pub(crate) written: Arc<BTreeSet<LabelSet>>,
 }
 
@@ -52,8 +53,9 @@ impl GroupState {
         Self { rules: vec![RuleState::default(); group.rules.len()], ..Self::default() }
     }
 
-    /// The memory of the group that takes the place of one with `old` rules at a time. Rules go on by kind, name and labels, equal ones in
-    /// their order. Of the others series are left over, and alerts are over.
+    /// Returns the state for `new`, which replaces a group with the rules `old` at time `at`. A rule keeps its state if
+    /// its kind, name and labels are unchanged, and identical rules are paired in order. The alerts of removed rules
+    /// are resolved, and their series are left to be marked stale.
     pub fn carried_over(mut self, old: &[RuleIdentity], new: &Group, at: TimestampMs) -> Self {
         let mut of_old: Vec<Option<RuleState>> = std::mem::take(&mut self.rules).into_iter().map(Some).collect();
         let from = RuleIdentity::pair_up(old, &RuleIdentity::of(new));
@@ -68,7 +70,7 @@ impl GroupState {
         self
     }
 
-    /// Adds what the series of the same rules say: which there are, and up to when.
+    /// Adds the series and the newest slot from `other`, a state that was restored from the series of the same rules.
     pub(crate) fn add_series(&mut self, other: Self) {
         self.slot = self.slot.max(other.slot);
         for (rule, other) in self.rules.iter_mut().zip(other.rules) {
@@ -77,7 +79,7 @@ impl GroupState {
         self.stale_series.extend(other.stale_series);
     }
 
-    /// Series that have not ended.
+    /// Returns all series that have not been marked stale.
     pub fn open_series(&self) -> BTreeSet<LabelSet> {
         self.rules.iter().flat_map(|rule| rule.written.iter()).chain(&self.stale_series).cloned().collect()
     }

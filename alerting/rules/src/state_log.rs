@@ -1,4 +1,4 @@
-//! The port to the log that keeps what rule groups are like, whichever node evaluates them.
+//! The interface to the Raft log that stores the state of rule groups, so that any node can continue evaluating them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,37 +12,39 @@ use super::record::{Change, Record, RecordId, ReplicatedGroup, RuleIdentity};
 use super::snapshot::ApplyResult;
 use super::state::GroupState;
 
-/// The log has a record of the group's slot at least this often, so that a new leader knows what was evaluated.
+/// A group writes a record at least this often, even without changes, so that a new leader knows which slots were
+/// evaluated.
 pub(crate) const SLOT_WRITTEN_EACH_MS: i64 = 60_000;
 
-/// What nodes keep together of rule groups.
+/// The replicated store for the state of rule groups.
 #[async_trait]
 pub trait StateLog: fmt::Debug + Send + Sync {
-    /// Whether all nodes know records. Until then nothing is written or read.
+    /// Returns whether all nodes support these records. Until they do, nothing is written or read.
     fn is_enabled(&self) -> bool;
 
-    /// What the log says of a group, with everything that was acknowledged before the call on any node.
+    /// Reads a group's state linearizably: the result includes every record that was acknowledged on any node before
+    /// the call.
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String>;
 
-    /// What has come to this node of it.
+    /// Returns the group's state on the local replica, which may lag behind.
     fn known(&self, file_key: &str, group: &str) -> Option<Arc<ReplicatedGroup>>;
 
     /// Writes a record.
     async fn write(&self, file_key: &str, group: &str, record: Record) -> Result<ApplyResult, WriteError>;
 }
 
-/// Why a record has no answer.
+/// The reason why writing a record produced no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// It is not there, and neither will others be for a while.
+    /// The record was not written, and further writes will fail for a while.
     #[error("{0}")]
     DiskFull(String),
-    /// It may be there or not.
+    /// The record may or may not have been written.
     #[error("{0}")]
     Unanswered(String),
 }
 
-/// The part of the log that is about one group.
+/// One group's view of the state log.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupLog<'a> {
     pub log: &'a dyn StateLog,
@@ -50,12 +52,13 @@ pub struct GroupLog<'a> {
     pub group: &'a str,
 }
 
-/// Why an evaluation is not in the log.
+/// The reason why an evaluation was not committed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LogError {
-    /// Another node has evaluated the group since, or an earlier record of this one is there after all.
+    /// The Raft log has a newer record. Either another node has evaluated the group, or an earlier write with an
+    /// unknown outcome succeeded.
     Overtaken,
-    /// The log takes no records for a while. The newest one is still this node's.
+    /// The Raft log accepts no records for a while. The newest record is still one that this node wrote.
     DiskFull {
         reason: String,
         newest: Option<RecordId>,
@@ -74,13 +77,14 @@ impl GroupLog<'_> {
         self.log.read(self.file_key, self.group).await
     }
 
-    /// Makes sure that nobody has evaluated the group since a record.
+    /// Checks that `record_id` is still the group's newest record.
     pub(crate) async fn expect(&self, record_id: Option<RecordId>) -> Result<(), LogError> {
         let newest = self.read().await?.map(|replicated| replicated.record_id);
         if newest == record_id { Ok(()) } else { Err(LogError::Overtaken) }
     }
 
-    /// Writes what the log does not say yet of the state at a slot. Returns the newest record after that.
+    /// Commits the differences between `state` at `slot` and the replicated state. Returns the id of the newest record
+    /// afterwards.
     pub(crate) async fn keep(
         &self,
         rules: &[RuleIdentity],
@@ -94,7 +98,7 @@ impl GroupLog<'_> {
                 return Err(LogError::Overtaken);
             }
             let newest = replicated.as_ref().and_then(|replicated| replicated.slot);
-            // A slot of a clock that was ahead is corrected at once.
+            // A recorded slot from a clock that was ahead is corrected immediately.
             let is_due = newest.is_none_or(|newest| slot < newest || slot - newest >= SLOT_WRITTEN_EACH_MS);
             (changes(replicated.as_deref(), rules, state, evaluated), is_due)
         };
@@ -104,7 +108,7 @@ impl GroupLog<'_> {
         self.write(state.record_id, slot, changes).await
     }
 
-    /// Has the log forget the group, unless somebody evaluates it still.
+    /// Removes the group's state, unless another node has written a record after `record_id`.
     pub(crate) async fn forget(&self, record_id: RecordId) -> Result<(), LogError> {
         self.write(Some(record_id), record_id.slot, vec![Change::Forgotten]).await.map(drop)
     }
@@ -121,7 +125,7 @@ impl GroupLog<'_> {
             match self.log.write(self.file_key, self.group, record).await {
                 Ok(ApplyResult::Applied) => newest = Some(record_id),
                 Ok(ApplyResult::Rejected) => return Err(LogError::Overtaken),
-                Ok(ApplyResult::Malformed) => return Err("the record cannot be read by its leader".to_owned().into()),
+                Ok(ApplyResult::Malformed) => return Err("the partition's leader cannot decode the record".to_owned().into()),
                 Err(WriteError::DiskFull(reason)) => return Err(LogError::DiskFull { reason, newest }),
                 Err(WriteError::Unanswered(reason)) => return Err(reason.into()),
             }

@@ -1,4 +1,4 @@
-//! What there is to see of a group, in the form of Prometheus' API. Nodes tell each other the same.
+//! The status of a rule group in the format of Prometheus's API. Nodes also exchange it in this format.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::configured_group::ConfiguredGroup;
 use super::group::{AlertingRule, RecordingRule, Rule};
 use super::state::{GroupState, RuleState};
 
-/// A time that has not been.
+/// Go's zero time, which is reported for an evaluation that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct GroupStatus {
     pub name: String,
     pub file: String,
     pub rules: Vec<RuleStatus>,
-    /// In seconds, as all durations here.
+    /// In seconds, like all durations in this module.
     #[serde(serialize_with = "as_go")]
     pub interval: f64,
     pub limit: usize,
@@ -40,7 +40,7 @@ pub enum RuleStatus {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AlertingStatus {
-    /// Of its alerts the one that matters most, or `unknown`.
+    /// The most severe state among the rule's alerts, or `unknown` before the first evaluation.
     pub state: String,
     pub name: String,
     pub query: String,
@@ -50,7 +50,7 @@ pub struct AlertingStatus {
     pub keep_firing_for: f64,
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
-    /// `None` where they are not asked for.
+    /// The active alerts, or `None` if the request excludes them.
     pub alerts: Option<Vec<AlertStatus>>,
     #[serde(flatten)]
     pub evaluated: Evaluated,
@@ -143,7 +143,7 @@ impl RuleStatus {
         }
     }
 
-    /// As configured.
+    /// Returns the configured labels.
     pub fn labels(&self) -> LabelSet {
         match self {
             Self::Alerting(AlertingStatus { labels, .. }) | Self::Recording(RecordingStatus { labels, .. }) => {
@@ -189,7 +189,7 @@ fn alerts(alerts: &Alerts) -> Vec<AlertStatus> {
     alerts.iter().filter(|(_, alert)| alert.is_active()).map(of).collect()
 }
 
-/// Go writes no `.0` behind whole numbers.
+/// Serializes a float as Go does, without `.0` after whole numbers.
 fn as_go<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     let whole = *number as i64;
     if whole as f64 == *number { serializer.serialize_i64(whole) } else { serializer.serialize_f64(*number) }

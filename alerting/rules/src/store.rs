@@ -1,4 +1,4 @@
-//! The port to the series that rules read and write.
+//! The interface to the storage that rules query and write.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,38 +10,42 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::group::Group;
 
-/// The series that rules read and write.
+/// The storage that rules query and write.
 #[async_trait]
 pub trait Store: fmt::Debug + Send + Sync {
-    /// Evaluates an expression over everything that was written before the call, or fails. A scalar is an element without labels.
+    /// Evaluates an expression. The query must see everything that was written before the call, or fail. A scalar is
+    /// returned as an element without labels.
     async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String>;
 
-    /// The same series for rules that read nothing of each other, which may read once what they have in common. Everything that was written
-    /// before the call is there; what comes later need not be. `None` where nothing is gained by it.
+    /// Returns a view for a batch of independent rules, which may share reads between them. The view sees everything
+    /// that was written before the call, but not necessarily later writes. Returns `None` if there is no benefit.
     fn together(&self) -> Option<Box<dyn Store>> {
         None
     }
 
-    /// The same series for the rules of a group, where it matters whose queries they are, or something can be prepared for them.
+    /// Returns a view for the rules of one group, if the store attributes queries to their group or can prepare for
+    /// them.
     fn of_group(&self, _file: &str, _group: &Group) -> Option<Arc<dyn Store>> {
         None
     }
 
-    /// Returns once queries see the samples, with those that were refused. After an error some may be there.
+    /// Writes samples and returns those that were rejected, once the others are visible to queries. After an error,
+    /// some samples may have been written.
     async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String>;
 
-    /// The newest samples of series that have not ended. A store that begins empty has none from before.
+    /// Returns the newest sample of each matching series that is not stale. The default returns none, which suits a
+    /// store that starts empty.
     async fn newest(&self, _: Vec<Matcher>, _: TimeRange) -> Result<Vec<NewSample>, String> {
         Ok(Vec::new())
     }
 
-    /// Ends series at a time. One that has gone on since then does not end.
+    /// Marks series as stale at `ts`. A series that has newer samples is not affected.
     async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
         self.write(markers(series, ts)).await.map(drop)
     }
 }
 
-/// What ends series at a time.
+/// Returns staleness markers for `series` at `ts`.
 pub fn markers(series: Vec<LabelSet>, ts: TimestampMs) -> Vec<NewSample> {
     series.into_iter().map(|labels| NewSample { labels, ts, point: Point::Float(stale_nan()) }).collect()
 }
@@ -53,10 +57,10 @@ pub struct NewSample {
     pub point: Point,
 }
 
-/// A sample that was not written, by its position.
+/// A sample that was not written, identified by its index in the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
     pub position: usize,
-    /// In Prometheus' words.
+    /// The reason, in Prometheus's wording.
     pub reason: String,
 }

@@ -1,4 +1,4 @@
-//! A store for tests of rules, whose only expressions are names of metrics, and a log.
+//! Test doubles for rules: a store whose only expressions are metric names, and an in-memory state log.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,13 +21,13 @@ type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     series: Mutex<Series>,
-    /// How long queries take, and why they fail then.
+    /// The latency of queries, and the error with which they then fail, if any.
     answers: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
 }
 
 impl Metrics {
-    /// All samples of series, each as `TIME VALUE`, staleness markers as `stale`.
+    /// Formats the samples of each series of a metric as `TIME VALUE`, with `stale` for staleness markers.
     pub(crate) fn written(&self, name: &str) -> Vec<String> {
         let all = self.series.lock().unwrap();
         let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(name));
@@ -41,12 +41,12 @@ impl Metrics {
             .collect()
     }
 
-    /// How often something was written.
+    /// Returns the number of write calls.
     pub(crate) fn writes(&self) -> usize {
         self.writes.load(Ordering::SeqCst)
     }
 
-    /// From now on queries take so long, and fail if there is a reason.
+    /// Makes further queries take `after`, and then fail if `failure` is set.
     pub(crate) fn answer(&self, after: Duration, failure: Option<&'static str>) {
         *self.answers.lock().unwrap() = (after, failure);
     }
@@ -59,7 +59,7 @@ impl Metrics {
 
 #[async_trait]
 impl Store for Metrics {
-    /// The newest sample of each series that has not ended.
+    /// Returns the newest sample of each series that is not stale.
     async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
         match expression {
             "broken" => return Err("no such thing".to_owned()),
@@ -80,7 +80,7 @@ impl Store for Metrics {
         Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
     }
 
-    /// The series as they are now.
+    /// Returns a snapshot of the current series.
     fn together(&self) -> Option<Box<dyn Store>> {
         let series = Mutex::new(self.series.lock().unwrap().clone());
         let answers = Mutex::new(*self.answers.lock().unwrap());
@@ -98,7 +98,8 @@ impl Store for Metrics {
             .collect())
     }
 
-    /// Refuses what is older than its series, and another value at the same time. Nothing can be written of a metric named `unwritable`.
+    /// Rejects out-of-order samples, and different values for the same timestamp. Any write to the metric `unwritable`
+    /// fails.
     async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
         self.writes.fetch_add(1, Ordering::SeqCst);
         if samples.iter().any(|sample| sample.labels.metric_name() == Some("unwritable")) {
@@ -121,13 +122,13 @@ impl Store for Metrics {
     }
 }
 
-/// What all nodes have agreed on, in memory.
+/// An in-memory state log, which stands for the state that all nodes have agreed on.
 #[derive(Debug, Default)]
 pub(crate) struct Agreed {
     groups: ReplicatedGroups,
-    /// How many more records can be written, and why others cannot.
+    /// The number of writes that still succeed, and the error for those after them.
     failure: Mutex<Option<(usize, WriteError)>>,
-    /// Not every node knows records yet.
+    /// Simulates a cluster in which not all nodes support records yet.
     is_disabled: AtomicBool,
 }
 

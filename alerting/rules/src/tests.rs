@@ -12,7 +12,7 @@ fn errors(text: &str) -> Vec<String> {
     read_groups(text, UnknownKeys::Rejected, &ParserOptions::default()).expect_err(text)
 }
 
-/// A file with one group and one rule, each key on its line.
+/// Builds a rule file with one group and one rule. `rule` has one key on each line.
 fn one_rule(rule: &str) -> String {
     format!("groups:\n- name: g\n  rules:\n  - {}\n", rule.replace('\n', "\n    "))
 }
@@ -124,7 +124,7 @@ fn what_is_no_yaml_is_refused_at_its_line() {
         ("groups:\n- name: [a\n", "yaml: line 2: unclosed bracket '['"),
         (
             "groups:\n- name:\u{a0}a\n  rules: []\n",
-            "yaml: line 3: mapping values are not allowed in this context (line 2, column 8: U+00A0 looks like a space and is none)",
+            "yaml: line 3: mapping values are not allowed in this context (line 2, column 8: U+00A0 looks like a space but is not one)",
         ),
     ] {
         assert!(errors(text)[0].starts_with(error), "{text}: {:?}", errors(text));

@@ -1,5 +1,5 @@
-//! Tests of rules as `promtool` has them: series are written down, and what alerts and expressions must be at some times. The rules are
-//! evaluated as everywhere, over whatever store is given.
+//! Rule unit tests in `promtool`'s format. A test defines input series, and the expected alerts and query results at
+//! given times. The rules run through the regular evaluation code, on a store that the caller provides.
 
 mod alerts;
 mod diff;
@@ -15,29 +15,29 @@ use pharos_promql::script::LoadedSeries;
 pub use file::read;
 pub use run::{Outcome, Run};
 
-/// A file of tests.
+/// A parsed test file.
 #[derive(Debug)]
 pub struct TestFile {
-    /// Patterns, as they are written.
+    /// The glob patterns of the rule files, as written.
     pub rule_files: Vec<String>,
     pub evaluation_interval_ms: i64,
-    /// Groups in the order of their evaluation; others come first.
+    /// Group names in evaluation order. Groups that are not listed come first.
     group_order: Vec<String>,
-    /// Whether floats that are neighbours count as equal.
+    /// Whether adjacent floats (one ULP apart) count as equal.
     pub is_fuzzy: bool,
     pub tests: Vec<Test>,
 }
 
-/// Series, and what is expected of rules over them.
+/// One test: input series and the expected results of the rules.
 #[derive(Debug)]
 pub struct Test {
-    /// Empty where it has none.
+    /// The test's name, which may be empty.
     pub name: String,
-    /// The time of the first samples and of the first evaluation. All others are relative to it.
+    /// The time of the first samples and the first evaluation. All other times are relative to it.
     pub start: TimestampMs,
-    /// Between two samples of a series.
+    /// The interval between the samples of an input series.
     step_ms: i64,
-    /// Why it is no series that is written there.
+    /// The input series, or the error from parsing them.
     series: Result<Vec<LoadedSeries>, String>,
     external_labels: BTreeMap<String, String>,
     external_url: String,
@@ -45,7 +45,7 @@ pub struct Test {
     expressions: Vec<ExpectedResult>,
 }
 
-/// All alerts of a name that fire at a time.
+/// The complete list of alerts with one name that are expected to fire at a given time.
 #[derive(Debug)]
 struct ExpectedAlerts {
     at_ms: i64,
@@ -59,7 +59,7 @@ struct LabelsAndAnnotations {
     annotations: BTreeMap<String, String>,
 }
 
-/// What an expression returns at a time.
+/// The expected result of an expression at a given time.
 #[derive(Debug)]
 struct ExpectedResult {
     at_ms: i64,
@@ -71,12 +71,12 @@ struct ExpectedResult {
 struct ExpectedSample {
     labels: String,
     value: f64,
-    /// Empty for a float.
+    /// The histogram in test notation, or empty for a float sample.
     histogram: String,
 }
 
 impl TestFile {
-    /// The position of groups that have one.
+    /// Returns the position of each group in `group_eval_order`. Fails if a name is repeated.
     pub fn positions(&self) -> Result<HashMap<&str, usize>, String> {
         let mut positions = HashMap::new();
         for (position, name) in self.group_order.iter().enumerate() {
@@ -89,12 +89,12 @@ impl TestFile {
 }
 
 impl Test {
-    /// Why it cannot be run.
+    /// Returns the error in the input series that prevents the test from running, if any.
     pub fn syntax_error(&self) -> Option<&str> {
         self.series.as_ref().err().map(String::as_str)
     }
 
-    /// The last time that anything is expected at, from the start.
+    /// Returns the time of the last expectation, relative to the start.
     pub fn length_ms(&self) -> i64 {
         let alerts = self.alerts.iter().map(|expected| expected.at_ms);
         alerts.chain(self.expressions.iter().map(|expected| expected.at_ms)).max().unwrap_or(0)

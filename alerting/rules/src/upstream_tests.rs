@@ -1,6 +1,7 @@
-//! Prometheus' own rule files, read in place: what it loads loads here, what it refuses is refused for the same reason.
+//! Compatibility tests with Prometheus's own rule files. Files that it loads must load here, and files that it rejects
+//! must be rejected for the same reason.
 //!
-//! They are in the folder that `PHAROS_PROMETHEUS` names, or in Go's module cache, where
+//! The files are read from the directory in `PHAROS_PROMETHEUS`, or from Go's module cache, where
 //! `go mod download github.com/prometheus/prometheus@v0.316.0` puts them.
 
 use std::io::Write as _;
@@ -12,7 +13,7 @@ use super::check::{UnknownKeys, read_groups};
 
 const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 
-/// Files that are refused, and a part of what is said of each.
+/// Files that must be rejected, each with a part of the expected error.
 const REJECTED: [(&str, &str); 14] = [
     ("bad_expr.bad.yaml", "parse error"),
     ("bad_field.bad.yaml", "field annotation not found in type rulefmt.Rule"),
@@ -55,7 +56,7 @@ fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
             let (name, text) =
                 (path.file_name().unwrap().to_string_lossy().into_owned(), std::fs::read(&path).unwrap());
             let text = String::from_utf8_lossy(&text);
-            // Tests of rules and configurations are beside them.
+            // Skip the rule tests and configuration files in the same directories.
             if !text.contains("groups:") || !name.ends_with("ml") {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Where an Alertmanager is that discovery found.
+//! Construction of an Alertmanager's URL from a discovered target.
 
 use pharos_model::labels::quote;
 use pharos_model::{LabelSet, LabelSetBuilder};
@@ -7,18 +7,19 @@ const ADDRESS: &str = "__address__";
 const SCHEME: &str = "__scheme__";
 const PATH: &str = "__alerts_path__";
 
-/// A target of discovery after relabelling.
+/// The result of relabeling a discovered target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TargetUrl {
-    /// Takes alerts at this URL.
+    /// The target receives alerts at this URL.
     Active(String),
-    /// Relabelling dropped it.
+    /// Relabeling dropped the target, which had this URL.
     Dropped(String),
-    /// Why it cannot be asked.
+    /// The target is unusable, for this reason.
     Invalid(String),
 }
 
-/// The URL for the labels of a target. `scheme` and `path_prefix` are configured, and relabelling may change what comes of them.
+/// Builds the URL for a target's labels. `scheme` and `path_prefix` come from the configuration, and relabeling may
+/// override them.
 pub(super) fn find(
     target: &LabelSet,
     scheme: &str,
@@ -47,7 +48,7 @@ fn url(labels: &LabelSetBuilder) -> String {
     format!("{scheme}://{address}{slash}{path}")
 }
 
-/// Below the prefix, which may be written with or without slashes.
+/// Returns the path of the alerts API under `prefix`, with or without leading and trailing slashes.
 fn path(prefix: &str) -> String {
     let parts = prefix.split('/').filter(|part| !part.is_empty() && *part != ".");
     parts.chain(["api", "v2", "alerts"]).map(|part| format!("/{part}")).collect()

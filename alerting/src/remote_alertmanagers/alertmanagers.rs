@@ -1,4 +1,4 @@
-//! The Alertmanagers of the configuration in force: follows what discovery finds.
+//! The external Alertmanagers of the configuration in effect, kept up to date by service discovery.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use super::send_loop::Options;
 use super::{NotifierManager, Recipients};
 use crate::notifier::Notifier;
 
-/// Finds Alertmanagers and sends alerts to them. Has to be ended by [`Alertmanagers::finish`], or what waits is lost.
+/// Discovers Alertmanagers and sends alerts to them. [`Alertmanagers::finish`] must be called at shutdown, or queued
+/// alerts are lost.
 #[derive(Debug)]
 pub struct Alertmanagers {
     context: ClientContext,
@@ -30,21 +31,22 @@ pub struct Alertmanagers {
 struct Shared {
     manager: Arc<NotifierManager>,
     targets: watch::Receiver<Arc<TargetSets>>,
-    /// Locked while discovery takes a new one: what was found before may be for others.
+    /// The `alerting` section in effect. It is locked while discovery switches to a new one, because earlier targets
+    /// may belong to other entries.
     configured: Mutex<Option<AlertingSection>>,
     urls: RwLock<Arc<Urls>>,
 }
 
-/// Where alerts are sent.
+/// The URLs of the discovered Alertmanagers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Urls {
     pub active: Vec<String>,
-    /// Found, and dropped by relabelling.
+    /// The Alertmanagers that relabeling dropped.
     pub dropped: Vec<String>,
 }
 
 impl Alertmanagers {
-    /// Starts without any. Fails when the registry has its metrics already.
+    /// Starts without any Alertmanagers. Fails if the metrics are already registered.
     pub fn start(
         options: Options,
         discovery: DiscoveryOptions,
@@ -66,11 +68,13 @@ impl Alertmanagers {
         Ok(Self { context, discovery, shared, _following: following })
     }
 
-    /// Takes a new configuration, or nothing of it and says why. Alerts go to its static Alertmanagers once this returns.
+    /// Applies a new configuration, or fails without changing anything. Once this returns, alerts are sent to the
+    /// statically configured Alertmanagers.
     pub async fn apply(&self, config: &Config) -> Result<(), ClientError> {
         let new = AlertingSection::new(config, &self.context)?;
         let mut configured = self.shared.configured.lock().await;
-        // Discovery keeps what was found until there is more: it must not get the password of another entry.
+        // Discovery keeps an entry's old targets until it has new ones. Remove changed entries first, so that old
+        // targets are not sent another entry's credentials.
         let go_on = configured.as_ref().map_or_else(Vec::new, |old| new.discovery_since(old));
         self.discovery.look_for(go_on).await;
         self.discovery.look_for(new.discovery()).await;
@@ -86,7 +90,7 @@ impl Alertmanagers {
         self.shared.urls.read().clone()
     }
 
-    /// Sends what waits, for a while at most. Nobody may notify any more.
+    /// Sends the queued alerts, up to a time limit. No alerts may be added afterwards.
     pub async fn finish(&self) {
         self.shared.manager.finish().await;
     }

@@ -1,4 +1,4 @@
-//! What `alerting` of the configuration says: how alerts are relabelled, where Alertmanagers are looked for and how they are asked.
+//! The `alerting` section of the configuration: alert relabeling, discovery of Alertmanagers, and their HTTP clients.
 
 use std::sync::Arc;
 
@@ -22,19 +22,19 @@ pub(super) struct AlertingSection {
     entries: Vec<Entry>,
 }
 
-/// One of `alertmanagers`.
+/// One entry of `alertmanagers`.
 #[derive(Debug)]
 struct Entry {
     config: AlertmanagerConfig,
-    /// Of its targets.
+    /// The relabeling of the entry's targets.
     relabel_targets: Relabel,
-    /// Of alerts; `None` changes nothing.
+    /// The entry's own alert relabeling, if any.
     relabel_alerts: Option<Relabel>,
     post: Arc<dyn Post>,
 }
 
 impl AlertingSection {
-    /// Fails for certificates that cannot be read and proxies that cannot be used.
+    /// Builds the section. Fails if a certificate cannot be read or a proxy is unusable.
     pub(super) fn new(config: &Config, context: &ClientContext) -> Result<Self, ClientError> {
         let validation = config.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8);
         let relabel = |rules: &[RelabelConfig]| {
@@ -58,13 +58,14 @@ impl AlertingSection {
         })
     }
 
-    /// Where Alertmanagers are looked for, under the names that Prometheus' metrics have for it.
+    /// Returns the discovery configuration of each entry, under the name that Prometheus's metrics use for it.
     pub(super) fn discovery(&self) -> Vec<(String, DiscoveryConfigs)> {
         let entries = self.entries.iter().enumerate();
         entries.map(|(i, entry)| (name(i), entry.config.discovery.clone())).collect()
     }
 
-    /// The same, without entries that look elsewhere and ask in another way than those in their places did in `old`.
+    /// Like `discovery`, but omits entries whose discovery and HTTP settings both differ from the entry at the same
+    /// position in `old`.
     pub(super) fn discovery_since(&self, old: &Self) -> Vec<(String, DiscoveryConfigs)> {
         let goes_on = |(new, old): (&Entry, &Entry)| {
             new.config.http == old.config.http || new.config.discovery == old.config.discovery
@@ -73,7 +74,7 @@ impl AlertingSection {
         self.discovery().into_iter().zip(go_on).filter_map(|(entry, goes_on)| goes_on.then_some(entry)).collect()
     }
 
-    /// Who gets alerts of those that were found, and the URLs of those that relabelling dropped.
+    /// Returns the recipients for the discovered targets, and the URLs of the targets that relabeling dropped.
     pub(super) fn recipients(&self, found: &TargetSets) -> (Recipients, Vec<String>) {
         let (mut sets, mut dropped) = (Vec::new(), Vec::new());
         for (i, Entry { config, relabel_targets, relabel_alerts, post }) in self.entries.iter().enumerate() {
@@ -82,7 +83,7 @@ impl AlertingSection {
                 match find(&target, &config.scheme, &config.path_prefix, &*relabel_targets.0) {
                     TargetUrl::Active(url) => urls.push(url),
                     TargetUrl::Dropped(url) => dropped.push(url),
-                    TargetUrl::Invalid(problem) => error!(%target, err = problem, "an Alertmanager cannot be asked"),
+                    TargetUrl::Invalid(problem) => error!(%target, err = problem, "skipping an Alertmanager with an invalid address"),
                 }
             }
             sets.push(RecipientSet { relabel: relabel_alerts.clone(), post: post.clone(), urls });

@@ -1,4 +1,4 @@
-//! Requests to Alertmanagers as an entry of `alertmanagers` describes them.
+//! The HTTP transport to the Alertmanagers of one `alertmanagers` entry.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use url::Url;
 
 use super::send_loop::Post;
 
-/// Most of an answer's body that is read so that its connection can be used again.
+/// Maximum number of bytes of a response body that are drained so that the connection can be reused.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Post for HttpPost {
                 bytes += chunk.len();
             }
         };
-        // The status is what counts, whatever becomes of the body.
+        // Only the status matters, so a timeout while reading the body is ignored.
         let _ = tokio::time::timeout_at(until, read).await;
         Ok(answer.status().as_u16())
     }

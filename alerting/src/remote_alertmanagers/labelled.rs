@@ -1,6 +1,6 @@
-//! Which labels an Alertmanager sees on an alert: its own, external ones that it lacks, then what relabelling makes of them.
+//! The labels with which an alert is sent: its own labels plus any missing external labels, followed by relabeling.
 //!
-//! Relabelling may leave two alerts with the same labels. To the Alertmanager they are one, which fires as long as either does.
+//! Relabeling may give two alerts the same labels. They are then sent as one alert, which fires as long as either does.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,10 +9,10 @@ use pharos_model::{LabelSet, LabelSetBuilder};
 
 use crate::notifier::{Alert, AlertBatch};
 
-/// Alerts by the labels that they are sent with.
+/// Alerts, keyed by the labels with which they are sent.
 pub type LabeledAlerts<'a> = BTreeMap<LabelSet, &'a Alert>;
 
-/// The alerts of a batch as all Alertmanagers get them. `relabel` says whether an alert is kept.
+/// Applies the external labels and the global relabeling to a batch. `relabel` returns whether to keep an alert.
 pub fn for_all<'a>(
     batch: &'a AlertBatch,
     external: &LabelSet,
@@ -28,7 +28,7 @@ pub fn for_all<'a>(
     relabelled(alerts, relabel)
 }
 
-/// The same with the relabelling of some Alertmanagers after that of all.
+/// Applies the relabeling of one set of Alertmanagers to the result of `for_all`.
 pub(super) fn for_some<'a>(
     alerts: &LabeledAlerts<'a>,
     relabel: impl Fn(&mut LabelSetBuilder) -> bool,
@@ -42,7 +42,7 @@ fn relabelled<'a>(
 ) -> LabeledAlerts<'a> {
     let mut all = LabeledAlerts::new();
     for (mut labels, alert) in alerts {
-        // An Alertmanager refuses alerts without labels.
+        // An Alertmanager rejects alerts without labels.
         if !relabel(&mut labels) || labels.is_empty() {
             continue;
         }

@@ -1,4 +1,4 @@
-//! What is sent to Alertmanagers, under Prometheus' names.
+//! Metrics about the alerts sent to Alertmanagers, with Prometheus's metric names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaug
 const LABEL: &str = "alertmanager";
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
-/// Clones count together.
+/// The metrics of all Alertmanagers. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
     pub(super) discovered: IntGauge,
@@ -28,11 +28,12 @@ struct Families {
     queue_length: IntGaugeVec,
     latency: SummaryVec,
     latency_histogram: HistogramVec,
-    /// How many count for each Alertmanager.
+    /// The number of `AlertmanagerMetrics` handles for each URL.
     users: Mutex<BTreeMap<String, usize>>,
 }
 
-/// The metrics of one Alertmanager. They are there from the start, and go with the last one who counts.
+/// The metrics of one Alertmanager. Its series are created with the first handle for its URL, and removed with the
+/// last.
 #[derive(Debug)]
 pub(super) struct AlertmanagerMetrics {
     pub(super) sent: IntCounter,
@@ -45,11 +46,11 @@ pub(super) struct AlertmanagerMetrics {
 }
 
 impl Metrics {
-    /// Creates the metrics and registers them. Fails when the registry has them already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub(super) fn register(registry: &Registry, queue_capacity: usize) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| metrics::counters(registry, name, help, &[LABEL]);
         let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
-        let queue_length = Opts::new("prometheus_notifications_queue_length", "Alerts that wait to be sent.");
+        let queue_length = Opts::new("prometheus_notifications_queue_length", "Alerts in the queue, waiting to be sent.");
         let queue_length = metrics::register(registry, IntGaugeVec::new(queue_length, &[LABEL])?)?;
         let latency = "prometheus_notifications_latency_seconds";
         let latency = metrics::register(
@@ -64,14 +65,14 @@ impl Metrics {
             registry,
             HistogramVec::new(latency_histogram.buckets(vec![0.01, 0.1, 1.0, 10.0]), &[LABEL])?,
         )?;
-        gauge("prometheus_notifications_queue_capacity", "Most alerts that wait for one Alertmanager.")?
+        gauge("prometheus_notifications_queue_capacity", "The capacity of each Alertmanager's queue, in alerts.")?
             .set(i64::try_from(queue_capacity).unwrap_or(i64::MAX));
         let families = Families {
-            sent: counter("prometheus_notifications_sent_total", "Alerts that an Alertmanager has taken.")?,
+            sent: counter("prometheus_notifications_sent_total", "Alerts that an Alertmanager has accepted.")?,
             errors: counter("prometheus_notifications_errors_total", "Alerts that could not be sent.")?,
             dropped: counter(
                 "prometheus_notifications_dropped_total",
-                "Alerts that were not sent, or not with success, and are not tried again.",
+                "Alerts that were dropped, either unsent or after a failed request, and are not retried.",
             )?,
             retried: counter(
                 "pharos_notifications_retried_total",
@@ -130,7 +131,7 @@ impl Drop for AlertmanagerMetrics {
             let _ = family.remove_label_values(&url);
         }
         let _ = queue_length.remove_label_values(&url);
-        // Not there if there was no answer.
+        // The latency series do not exist if no request has succeeded.
         let _ = latency_histogram.remove_label_values(&url);
         latency.remove(url);
     }

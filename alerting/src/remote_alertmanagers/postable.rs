@@ -1,4 +1,4 @@
-//! An alert as version 2 of the Alertmanager's API takes it.
+//! Alerts in the format of the Alertmanager's API v2.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use serde::{Serialize, Serializer};
 
 use crate::notifier::Alert;
 
-/// One alert at one time.
+/// The state of one alert at one evaluation.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PostableAlert {
     pub(super) annotations: BTreeMap<String, String>,
-    /// When it was over, or counts as over unless it is sent again.
+    /// When the alert was resolved, or when it expires unless it is sent again.
     #[serde(serialize_with = "time")]
     pub(super) ends_at: TimestampMs,
     #[serde(serialize_with = "time")]
@@ -25,13 +25,13 @@ pub(super) struct PostableAlert {
     pub(super) labels: LabelSet,
     #[serde(skip)]
     pub(super) is_resolved: bool,
-    /// The evaluation that says so.
+    /// The time of the evaluation that produced this state.
     #[serde(skip)]
     pub(super) slot: TimestampMs,
 }
 
 impl PostableAlert {
-    /// `ends_at` is for one that fires.
+    /// Creates an alert for sending. `ends_at` is used only if the alert is firing.
     pub(super) fn new(labels: LabelSet, alert: &Alert, slot: TimestampMs, ends_at: TimestampMs) -> Self {
         Self {
             annotations: alert.annotations.clone(),
@@ -44,18 +44,20 @@ impl PostableAlert {
         }
     }
 
-    /// Whether it fired when it was evaluated, and an Alertmanager that receives it only now would take it for over.
+    /// Returns whether the alert was firing but has waited past its `ends_at`, so that an Alertmanager would treat it
+    /// as resolved.
     pub(super) fn is_outdated(&self, now: TimestampMs) -> bool {
         !self.is_resolved && self.ends_at <= now
     }
 
-    /// Whether this says more of the same alert than the other one does: the newer evaluation, or of the same one what fires.
+    /// Returns whether this state should replace `other` for the same alert. The newer evaluation wins, and within one
+    /// evaluation a firing state wins.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
         (self.slot, !self.is_resolved) >= (other.slot, !other.is_resolved)
     }
 }
 
-/// The body of a request.
+/// Encodes alerts as a request body.
 pub(super) fn body(alerts: &[Arc<PostableAlert>]) -> Vec<u8> {
     let alerts: Vec<&PostableAlert> = alerts.iter().map(|alert| &**alert).collect();
     serde_json::to_vec(&alerts).expect("texts and times can be written as JSON")

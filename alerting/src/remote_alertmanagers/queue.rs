@@ -1,4 +1,4 @@
-//! The alerts that wait to be sent to one Alertmanager, each once, as it was last evaluated.
+//! The queue of alerts for one Alertmanager. It holds each alert at most once, in its most recent state.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use pharos_model::LabelSet;
 
 use super::postable::PostableAlert;
 
-/// First come, first served. An alert that waits keeps its place when there is news of it, or one that is renewed again and again would
-/// never leave.
+/// A FIFO queue. A queued alert keeps its position when it is updated, because an alert that is updated constantly
+/// would otherwise never be sent.
 #[derive(Debug)]
 pub(super) struct Queue {
     capacity: usize,
     waiting: VecDeque<Arc<PostableAlert>>,
-    /// The number of the first one that waits.
+    /// The sequence number of the alert at the front.
     first: u64,
     numbers: HashMap<LabelSet, u64>,
 }
@@ -23,7 +23,7 @@ impl Queue {
         Self { capacity, waiting: VecDeque::new(), first: 0, numbers: HashMap::new() }
     }
 
-    /// Takes alerts in, and drops those that wait longest where there are too many. Returns how many.
+    /// Adds alerts, and drops the oldest if the capacity is exceeded. Returns the number of dropped alerts.
     pub(super) fn push(&mut self, alerts: impl IntoIterator<Item = PostableAlert>) -> usize {
         for alert in alerts {
             if let Some(number) = self.numbers.get(&alert.labels) {
@@ -39,7 +39,7 @@ impl Queue {
         self.take(self.waiting.len().saturating_sub(self.capacity)).len()
     }
 
-    /// Takes out those that wait longest.
+    /// Removes and returns up to `most` of the oldest alerts.
     pub(super) fn take(&mut self, most: usize) -> Vec<Arc<PostableAlert>> {
         let dequeued: Vec<_> = self.waiting.drain(..most.min(self.waiting.len())).collect();
         self.first += dequeued.len() as u64;
@@ -49,7 +49,7 @@ impl Queue {
         dequeued
     }
 
-    /// Whether there is news of an alert that was taken out.
+    /// Returns whether an alert is queued. For an alert in flight, this means that a newer state is waiting.
     pub(super) fn has(&self, labels: &LabelSet) -> bool {
         self.numbers.contains_key(labels)
     }
@@ -69,7 +69,7 @@ mod tests {
         PostableAlert::new(alert.labels.clone(), &alert, slot, slot + 100)
     }
 
-    /// Takes all: names with their slots, those that are over with a `-`.
+    /// Dequeues up to `most` alerts and formats each as its name and slot, followed by `-` if it is resolved.
     fn dequeued(queue: &mut Queue, most: usize) -> Vec<String> {
         let shown = |alert: Arc<PostableAlert>| {
             let name = alert.labels.get_or_empty("alertname");
@@ -95,7 +95,7 @@ mod tests {
         let mut queue = Queue::new(2);
         queue.push([at(1, firing("A", &[])), at(1, firing("B", &[]))]);
         assert_eq!(queue.push([at(2, over("A", &[], 2))]), 0);
-        // From a leader of before.
+        // A stale update from a former leader.
         queue.push([at(1, firing("A", &[]))]);
         assert!(queue.has(&firing("A", &[]).labels));
         assert_eq!(dequeued(&mut queue, 1), ["A2-"]);

@@ -1,4 +1,5 @@
-//! Which alerts are due to be sent to one Alertmanager. No clock: time is that of the evaluations.
+//! The schedule that decides which alerts are due to be sent to one Alertmanager. It uses evaluation times and reads no
+//! clock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,12 +10,13 @@ use super::labelled::LabeledAlerts;
 use super::postable::PostableAlert;
 use crate::notifier::{Alert, AlertBatch};
 
-/// An alert counts as over when it was not sent again for so many times.
+/// The number of missed resends after which a firing alert expires.
 const MESSAGES_MISSED_MAX: i64 = 4;
-/// As if evaluations were never closer than that.
+/// The lower bound on the interval from which an alert's expiry is computed.
 const INTERVAL_MIN_MS: i64 = 60_000;
 
-/// What an Alertmanager was sent, and when. What is older than the resend delay says nothing, and is forgotten.
+/// Records which alerts an Alertmanager was sent, and when. Records older than the resend delay have no effect and are
+/// dropped.
 #[derive(Debug)]
 pub(super) struct ResendSchedule {
     resend_delay_ms: i64,
@@ -45,11 +47,12 @@ impl ResendSchedule {
         Self { resend_delay_ms, groups: HashMap::new() }
     }
 
-    /// Those of a batch that are due, which count as sent from now on: what began or ended since, and what was sent last more than the
-    /// resend delay ago. `alerts` are those of the batch, by the labels that this Alertmanager gets.
+    /// Returns the alerts of a batch that are due, and records them as sent. An alert is due if it has started or been
+    /// resolved since it was last sent, or if the resend delay has passed. `alerts` are the batch's alerts with the
+    /// labels for this Alertmanager.
     pub(super) fn due(&mut self, batch: &AlertBatch, alerts: &LabeledAlerts<'_>) -> Vec<PostableAlert> {
         let (slot, delay) = (batch.slot, self.resend_delay_ms);
-        // One that is far ahead is from before a clock was set.
+        // Also drop groups whose slot is far in the future, which date from before the clock was set back.
         self.groups.retain(|_, group| (-delay.max(INTERVAL_MIN_MS)..=delay).contains(&(slot - group.slot)));
         let group = self.groups.entry(batch.group.clone()).or_insert_with(|| Group { slot, sent: HashMap::new() });
         if slot < group.slot {
@@ -83,7 +86,8 @@ mod tests {
         resend_schedule.due(batch, &for_all(batch, &LabelSet::empty(), |_| true))
     }
 
-    /// The seconds at which an alert is sent that is evaluated every `interval` seconds, firing before second `until`.
+    /// Returns the seconds at which an alert is sent, if it is evaluated every `interval` seconds and fires before
+    /// second `until`.
     fn sent_at(interval: i64, delay: i64, until: i64, end: i64) -> Vec<i64> {
         let mut resend_schedule = ResendSchedule::new(delay * SECOND);
         let slots = (0..end).step_by(interval as usize);

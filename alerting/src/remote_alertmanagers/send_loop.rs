@@ -1,7 +1,8 @@
-//! Sends what waits for one Alertmanager, one request after the other.
+//! The loop that sends the queued alerts of one Alertmanager, one request at a time.
 //!
-//! A request that fails is made once more if that can help. Alerts of which there is news meanwhile are left out of it, so that no older
-//! state comes after a newer one. What fails again is dropped: alerts that go on are due again soon.
+//! A request that fails with a retryable error is retried once. The retry omits alerts that have been updated
+//! meanwhile, so that an older state never arrives after a newer one. Alerts that fail again are dropped, because
+//! active alerts are resent soon anyway.
 
 use std::fmt;
 use std::pin::pin;
@@ -22,38 +23,39 @@ use super::queue::Queue;
 use super::resend::ResendSchedule;
 use crate::notifier::AlertBatch;
 
-/// Before a request is made once more.
+/// The delay before a retry.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long an Alertmanager that gets no more alerts is sent those that wait.
+/// Maximum time for draining the queue of an Alertmanager that gets no more alerts.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(10);
 
-/// How a request reaches an Alertmanager: over HTTP, or not at all in tests.
+/// The transport to an Alertmanager: HTTP, or a fake in tests.
 #[async_trait]
 pub(super) trait Post: fmt::Debug + Send + Sync {
-    /// Sends JSON and returns the status of the answer, or why there is none. Ends by itself when the Alertmanager takes too long.
+    /// Posts a JSON body and returns the response status, or the transport error. The implementation enforces its own
+    /// timeout.
     async fn post(&self, url: &str, body: Vec<u8>) -> Result<u16, String>;
 }
 
-/// What is the same for all Alertmanagers.
+/// Settings that apply to all Alertmanagers.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Alerts that wait for one Alertmanager.
+    /// Maximum number of alerts queued for one Alertmanager.
     pub queue_capacity: usize,
-    /// Alerts in one request.
+    /// Maximum number of alerts in one request.
     pub batch_size: usize,
-    /// Whether what waits is still sent when the node ends.
+    /// Whether queued alerts are still sent when the node shuts down.
     pub drains: bool,
-    /// What goes on firing is sent again after more than that.
+    /// An unchanged alert is resent once more than this time has passed.
     pub resend_delay_ms: i64,
 }
 
-/// One Alertmanager, and what has to be sent to it.
+/// The queue and sender for one Alertmanager.
 #[derive(Debug)]
 pub(super) struct SendLoop {
     url: String,
     options: Options,
     clock: Arc<dyn Clock>,
-    /// Another one after a reload.
+    /// The transport, which a reload may replace.
     post: Mutex<Arc<dyn Post>>,
     state: Mutex<State>,
     has_work: Notify,
@@ -65,11 +67,11 @@ pub(super) struct SendLoop {
 struct State {
     resend_schedule: ResendSchedule,
     queue: Queue,
-    /// Alerts of the request that is under way.
+    /// The number of alerts in the request in flight.
     in_flight: usize,
 }
 
-/// Why alerts were not taken.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 enum PostError {
     #[error("{0}")]
@@ -79,7 +81,7 @@ enum PostError {
 }
 
 impl PostError {
-    /// Whether the same request may be taken next time.
+    /// Returns whether a retry may succeed.
     fn may_pass(&self) -> bool {
         matches!(self, Self::Transport(_) | Self::Status(500..))
     }
@@ -111,7 +113,7 @@ impl SendLoop {
         &self.url
     }
 
-    /// Requests from now on are made that way.
+    /// Replaces the transport for all further requests.
     pub(super) fn set_transport(&self, post: Arc<dyn Post>) {
         *self.post.lock() = post;
     }
@@ -132,12 +134,12 @@ impl SendLoop {
         self.has_work.notify_one();
     }
 
-    /// No more alerts come: [`Self::run`] ends soon.
+    /// Signals that no more alerts will be queued, so that [`Self::run`] returns soon.
     pub(super) fn close(&self) {
         self.closing.cancel();
     }
 
-    /// Sends alerts until some time after [`Self::close`].
+    /// Sends alerts until [`Self::close`] is called and the queue is drained or dropped.
     pub(super) async fn run(self: Arc<Self>) {
         let mut work = pin!(self.work());
         tokio::select! {
@@ -150,7 +152,7 @@ impl SendLoop {
             let dropped = state.queue.take(usize::MAX).len() + state.in_flight;
             self.metrics.queue_length.set(0);
             if dropped > 0 {
-                warn!(alertmanager = self.url, count = dropped, "dropped alerts that were not sent before the end");
+                warn!(alertmanager = self.url, count = dropped, "dropped alerts that were still queued when sending stopped");
                 self.metrics.dropped.inc_by(dropped as u64);
             }
         }
@@ -197,7 +199,7 @@ impl SendLoop {
             warn!(
                 alertmanager = self.url,
                 count = dropped,
-                "dropped alerts that waited too long to say that they fire"
+                "dropped firing alerts that expired in the queue"
             );
             self.metrics.dropped.inc_by(dropped as u64);
         }

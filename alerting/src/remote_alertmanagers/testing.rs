@@ -1,4 +1,4 @@
-//! Alerts for tests.
+//! Builders of alerts for tests.
 
 use pharos_model::{LabelSet, TimestampMs};
 

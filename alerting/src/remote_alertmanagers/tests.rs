@@ -1,4 +1,4 @@
-//! Alertmanagers that answer as told, in the time of a paused runtime.
+//! Tests with scripted Alertmanagers, on a runtime with paused time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::notifier::Alert;
 
 const MINUTE: i64 = 60_000;
 
-/// Goes with the runtime's time.
+/// A clock that follows the runtime's time.
 #[derive(Debug)]
 struct RuntimeClock(Instant);
 
@@ -28,11 +28,11 @@ impl Clock for RuntimeClock {
     }
 }
 
-/// Answers requests as it was told, then with 200. It takes a second for each.
+/// Returns the scripted responses, and 200 after those. Each request takes one second.
 #[derive(Debug, Default)]
 struct Scripted {
     answers: Mutex<VecDeque<Result<u16, String>>>,
-    /// When, where to, and the alerts: those that are over with a `-`.
+    /// The requests so far, each with its destination and alerts. Resolved alerts end in `-`.
     requests: Mutex<Vec<String>>,
 }
 
@@ -87,7 +87,7 @@ impl Fixture {
         self.manager.notify(Arc::new(batch(slot, alerts)));
     }
 
-    /// The values of `prometheus_notifications_NAME` by Alertmanager.
+    /// Returns the values of `prometheus_notifications_NAME` by Alertmanager.
     fn metric(&self, name: &str) -> Vec<(String, f64)> {
         let families = self.registry.gather();
         let of_name = families.iter().filter(|family| family.name().ends_with(&format!("_notifications_{name}")));
@@ -123,7 +123,7 @@ fn alerts(names: &str) -> impl Iterator<Item = Alert> {
     names.split(' ').map(|name| firing(name, &[]))
 }
 
-/// Until nothing is left to do before that.
+/// Advances the time by slightly more than `seconds`, so that all work that is due by then has run.
 async fn wait(seconds: u64) {
     tokio::time::sleep(Duration::from_millis(seconds * 1000 + 500)).await;
 }
@@ -181,7 +181,7 @@ async fn what_waited_too_long_does_not_end_an_alert() {
     let failures = (0..100).map(|_| Err("timeout"));
     let (fixture, post) = (Fixture::new(|options| options.batch_size = 1), Scripted::answering(failures));
     fixture.send_to(&post, &["a"]);
-    // They count as over after ten seconds; each takes three.
+    // The alerts expire after ten seconds, and sending each takes three.
     fixture.notify(10_000 - 4 * MINUTE, alerts("A B C D E F"));
     wait(60).await;
     assert_eq!(post.requests(), ["a: A", "a: A", "a: B", "a: B", "a: C", "a: C", "a: D"]);

@@ -1,4 +1,4 @@
-//! The functions that every template of Go's has.
+//! The built-in functions of Go's templates.
 
 use std::cmp::Ordering;
 
@@ -27,7 +27,7 @@ pub(crate) fn len(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::Int(length as i64))
 }
 
-/// No value here is a function.
+/// Implements `call`, which always fails because no value here is a function.
 pub(crate) fn call(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Err(match &arguments[0] {
         Value::Missing => Stop::failed("call of nil"),
@@ -53,7 +53,7 @@ pub(crate) fn index(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(item)
 }
 
-/// An index into so many things; `end` allows for the one behind the last.
+/// Validates an index into `length` elements. With `end`, the index just past the last element is allowed too.
 fn position(at: &Value, length: usize, end: bool) -> Result<usize, Stop> {
     let Value::Int(at) = at else {
         return Err(Stop::failed(format!("cannot index slice/array with type {}", at.type_name())));
@@ -85,7 +85,7 @@ pub(crate) fn slice(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     })
 }
 
-/// What is printed of values, if it may be so long.
+/// Formats values as `print` does, after checking the size limit.
 fn printed(arguments: &[Value]) -> Result<String, Stop> {
     Extent::of(arguments).check()?;
     Ok(print::print(arguments))
@@ -149,13 +149,13 @@ pub(crate) fn urlquery(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::text(query_escape(&printed(arguments)?)))
 }
 
-/// As Go's `url.QueryEscape`.
+/// Escapes a string like Go's `url.QueryEscape`.
 pub(crate) fn query_escape(text: &str) -> String {
     let escaped: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
     escaped.replace("%7E", "~").replace('*', "%2A")
 }
 
-/// Whether the first argument equals any of the others.
+/// Returns whether the first argument equals any of the others.
 pub(crate) fn eq(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let (one, others) = arguments.split_first().expect("one is required");
     if others.is_empty() {
@@ -174,13 +174,13 @@ fn equal(one: &Value, other: &Value) -> Result<bool, Stop> {
         (Value::Missing, Value::Missing) => Ok(true),
         (Value::Missing, _) | (_, Value::Missing) => Ok(false),
         (Value::Bool(one), Value::Bool(other)) => Ok(one == other),
-        // Numbers that are no numbers equal nothing, and have no order either.
+        // NaN equals nothing and is unordered.
         (Value::Float(one), Value::Float(other)) => Ok(one == other),
         _ => Ok(order(one, other)? == Some(Ordering::Equal)),
     }
 }
 
-/// `None` where one is no number.
+/// Compares two values. Returns `None` if either is NaN.
 fn order(one: &Value, other: &Value) -> Result<Option<Ordering>, Stop> {
     match (one, other) {
         (Value::Int(one), Value::Int(other)) | (Value::Duration(one), Value::Duration(other)) => {
@@ -216,7 +216,8 @@ pub(crate) fn le(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     compare(arguments, |order| matches!(order, Some(Ordering::Less | Ordering::Equal)))
 }
 
-/// Go has it as the opposite of `le`, so that it holds where one is no number. So with `ge`.
+/// Implements `gt` as the negation of `le`, as Go does, so it is true if an operand is NaN. `ge` is likewise the
+/// negation of `lt`.
 pub(crate) fn gt(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     compare(arguments, |order| !matches!(order, Some(Ordering::Less | Ordering::Equal)))
 }

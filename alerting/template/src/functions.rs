@@ -1,4 +1,4 @@
-//! The functions that templates may call: what they take, and where they are.
+//! The tables of functions that templates may call, with their signatures and implementations.
 
 use super::value::Value;
 use super::value::collection::ListKind;
@@ -10,7 +10,7 @@ use super::{
 pub(crate) struct Function {
     pub(crate) name: &'static str,
     pub(crate) takes: &'static [Type],
-    /// What further arguments have to be, where there may be any.
+    /// The type of further arguments, if the function is variadic.
     pub(crate) more: Option<Type>,
     pub(crate) run: Run,
 }
@@ -18,20 +18,21 @@ pub(crate) struct Function {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Run {
     Call(fn(&Environment<'_>, &[Value]) -> Result<Value, Stop>),
-    /// `and`, `or`: the first argument that is this, else the last; what follows it is not evaluated.
+    /// `and` and `or`: returns the first argument with this truth value, or else the last. Later arguments are not
+    /// evaluated.
     First(bool),
-    /// What a label of the route prints.
+    /// `routeLabels`: renders a label of the route.
     RouteLabel,
 }
 
-/// What a function takes for an argument.
+/// The type of a function parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
     Any,
     Text,
     Sample,
     Samples,
-    /// Any list of texts.
+    /// Any list of strings.
     Texts,
     /// `[]interface {}`
     List,
@@ -66,12 +67,12 @@ impl Type {
     }
 }
 
-/// What rules may call.
+/// Looks up a function that rule templates may call.
 pub(crate) fn of_rules(name: &str) -> Option<&'static Function> {
     FUNCTIONS_OF_GO.iter().chain(FUNCTIONS_OF_RULES).find(|function| function.name == name)
 }
 
-/// What notifications may call.
+/// Looks up a function that notification templates may call.
 pub(crate) fn of_notifications(name: &str) -> Option<&'static Function> {
     FUNCTIONS_OF_GO.iter().chain(FUNCTIONS_OF_NOTIFICATIONS).find(|function| function.name == name)
 }

@@ -1,7 +1,8 @@
-//! Templates of HTML: what is printed is escaped for the place where it stands.
+//! Contextual escaping for HTML templates: each value is escaped for the context in which it appears.
 //!
-//! Go's `html/template` infers places before a template runs; here the page is followed while it is printed. Where Go accepts a
-//! template, both escape alike. In scripts only values and quoted texts are known, no regular expressions and no text in back quotes.
+//! Go's `html/template` infers contexts before a template runs, whereas this module tracks the context while the page
+//! is rendered. For templates that Go accepts, both escape identically. In scripts, only values and quoted strings are
+//! recognized, not regular expressions or template literals.
 
 mod attribute;
 mod context;
@@ -18,14 +19,15 @@ use escape::Escaper;
 pub(crate) use escape::Predefined;
 use state::State;
 
-/// A page that is being printed.
+/// An HTML page that is being rendered, with its current context.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     context: HtmlContext,
 }
 
 impl Page {
-    /// How the template's own text goes out: without comments, and a `<` that begins no tag is escaped.
+    /// Returns the output for literal template text. Comments are removed, and a `<` that does not start a tag is
+    /// escaped.
     pub(crate) fn literal(&mut self, text: &str) -> String {
         let (mut out, mut rest) = (String::with_capacity(text.len()), text);
         while !rest.is_empty() {
@@ -51,7 +53,8 @@ impl Page {
         out
     }
 
-    /// How a value goes out. `predefined` is an escaper that the template calls itself, last.
+    /// Returns a value escaped for the current context. `predefined` is an escaper that the template calls itself at
+    /// the end of the pipeline.
     pub(crate) fn value(&mut self, value: &Value, predefined: Option<Predefined>) -> String {
         self.context = self.context.nudged();
         let mut escapers = Escaper::at(&self.context);
@@ -79,7 +82,7 @@ fn push_without_tags(out: &mut String, text: &str) {
     out.push_str(&text[written..]);
 }
 
-/// The text of a piece of HTML, its tags left out.
+/// Returns the text of an HTML fragment without its tags.
 fn without_tags(html: &str) -> String {
     let (mut context, mut out, mut rest) = (HtmlContext::default(), String::new(), html);
     while !rest.is_empty() {

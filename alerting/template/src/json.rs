@@ -1,10 +1,10 @@
-//! Values as JSON, written as Go's `encoding/json` does.
+//! JSON encoding of template values, matching Go's `encoding/json`.
 
 use serde_json::{Map, Value as Json};
 
 use super::value::Value;
 
-/// Fails for what JSON has no form for.
+/// Converts a value to JSON. Fails if JSON cannot represent it.
 pub fn of(value: &Value) -> Result<Json, String> {
     Ok(match value {
         Value::Missing => Json::Null,
@@ -32,7 +32,7 @@ pub fn of(value: &Value) -> Result<Json, String> {
     })
 }
 
-/// The text of a value, in which `<`, `>` and `&` are escaped, so that it may stand in HTML.
+/// Serializes JSON, escaping `<`, `>` and `&` so that the result can be embedded in HTML.
 pub fn written(value: &Json) -> String {
     let mut out = String::new();
     write(&mut out, value);
@@ -88,7 +88,7 @@ fn write_text(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// With an exponent only for what is very small or large.
+/// Formats a float, using an exponent only for very small or very large numbers.
 fn float_text(number: f64) -> String {
     let magnitude = number.abs();
     if magnitude != 0.0 && !(1e-6..1e21).contains(&magnitude) {

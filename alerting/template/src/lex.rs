@@ -1,4 +1,4 @@
-//! Cuts a template into tokens. Spaces are tokens too: `.a .b` is two operands, `.a.b` is one.
+//! The template lexer. Spaces are tokens too, because `.a .b` is two operands and `.a.b` is one.
 
 use std::ops::Range;
 
@@ -6,7 +6,8 @@ use pharos_model::labels::quote;
 
 const OPEN: &str = "{{";
 const CLOSE: &str = "}}";
-/// Beside a delimiter and followed by a space, it trims the text on its side.
+/// The trim marker. Next to a delimiter and separated from the action by a space, it trims whitespace from the adjacent
+/// text.
 const TRIM: &str = "-";
 const SPACES: [char; 4] = [' ', '\t', '\r', '\n'];
 
@@ -21,7 +22,7 @@ pub(crate) enum Kind {
     CloseParen,
     Declare,
     Assign,
-    /// Any other printable character: a comma between variables, or a mistake.
+    /// Any other printable character: either a comma between variables, or an error.
     Other,
     Dot,
     Nil,
@@ -56,18 +57,18 @@ pub(crate) enum Keyword {
 #[derive(Clone, Debug)]
 pub(crate) struct Token {
     pub(crate) kind: Kind,
-    /// Its place in the template.
+    /// The token's byte range in the template.
     pub(crate) span: Range<usize>,
 }
 
-/// What is no token, and where it was met.
+/// A lexical error and its position.
 #[derive(Clone, Debug)]
 pub(crate) struct LexError {
     pub(crate) message: String,
     pub(crate) at: usize,
 }
 
-/// The tokens up to the end, or up to what is none.
+/// Returns the tokens up to the end of `text`, or up to the first error.
 pub(crate) fn tokens(text: &str) -> (Vec<Token>, Option<LexError>) {
     let mut lexer = Lexer { text, at: 0, parens: 0, tokens: Vec::new() };
     let error = lexer.run().err().map(|message| LexError { message, at: lexer.at.min(text.len()) });
@@ -77,7 +78,7 @@ pub(crate) fn tokens(text: &str) -> (Vec<Token>, Option<LexError>) {
 struct Lexer<'a> {
     text: &'a str,
     at: usize,
-    /// Parentheses that are open in the action.
+    /// The number of open parentheses in the current action.
     parens: usize,
     tokens: Vec<Token>,
 }
@@ -113,7 +114,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// An action or a comment, from its opening delimiter to behind its closing one.
+    /// Lexes an action or a comment, including both delimiters.
     fn action(&mut self, trims: bool) -> Result<(), String> {
         let open = self.at;
         self.at += OPEN.len() + if trims { TRIM.len() + 1 } else { 0 };
@@ -136,7 +137,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Passes over a closing delimiter, if there is one here, and over the spaces that it trims.
+    /// Consumes a closing delimiter and the whitespace that it trims. Returns whether there was one.
     fn close(&mut self, is_token: bool) -> bool {
         let rest = self.rest();
         let trimming =
@@ -156,7 +157,7 @@ impl<'a> Lexer<'a> {
         true
     }
 
-    /// One token inside an action.
+    /// Lexes one token inside an action.
     fn inside(&mut self) -> Result<(), String> {
         let rest = self.rest();
         let first = rest.chars().next().ok_or("unclosed action")?;
@@ -190,7 +191,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// A name with the dot or dollar sign before it, which must end where names may.
+    /// Lexes a name, including a leading dot or dollar sign, and checks that a valid terminator follows.
     fn word(&mut self, kind: Kind) -> Result<(), String> {
         let rest = self.rest();
         let sign = usize::from(kind != Kind::Function);
@@ -223,7 +224,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// How much of a text is taken for a number.
+/// Returns the length of the number at the start of `text`.
 fn number_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let run = |from: usize, is_digit: fn(&u8) -> bool| {
@@ -252,16 +253,16 @@ fn starts_with_trim(after_open: &str) -> bool {
     after_open.strip_prefix(TRIM).is_some_and(|rest| rest.starts_with(SPACES))
 }
 
-/// How many of the spaces at the front are not part of a closing delimiter.
+/// Returns the number of leading spaces that do not belong to a closing delimiter.
 fn spaces_before_close(rest: &str) -> usize {
     let after = rest.trim_start_matches(SPACES);
     let spaces = rest.len() - after.len();
     let closes = after.strip_prefix(TRIM).is_some_and(|rest| rest.starts_with(CLOSE));
-    // One alone would have been taken for the delimiter before.
+    // The result is never 0, because `close` would already have consumed a single space with the delimiter.
     if closes { spaces - 1 } else { spaces }
 }
 
-/// The length of a text in quotes, both included; it may not go over a line's end.
+/// Returns the length of a quoted string, including both quotes. The string must not contain a newline.
 fn quoted_length(rest: &str) -> Option<usize> {
     let quote = rest.chars().next()?;
     let mut escaped = false;

@@ -1,9 +1,9 @@
-//! Go's templates: those of labels and annotations with Prometheus' functions, and those of notifications ([`notification`]) with the
-//! Alertmanager's.
+//! An implementation of Go's templates. It provides Prometheus's functions for the labels and annotations of rules, and
+//! the Alertmanager's functions for notifications ([`notification`]).
 //!
-//! An own reader and runner, not a library's: rule files have to be refused where Prometheus refuses them, and numbers, missing
-//! labels and errors have to print as they do there. Nothing here waits: a template that asks for a query's result stops, and runs
-//! again once [`QueryResults`] has it.
+//! The crate has its own parser and interpreter instead of using a library, because it must reject the same rule files
+//! as Prometheus and print numbers, missing labels and errors identically. Nothing here blocks: a template that needs a
+//! query result stops, and is run again once [`QueryResults`] has that result.
 
 mod lex;
 mod number;
@@ -44,14 +44,14 @@ pub use time::format_time;
 pub use time_layout::duration as go_duration;
 use value::{AlertData, Sample, Value};
 
-/// Stands before the text of every template.
+/// The variable definitions that are prepended to every rule template.
 const VARIABLES: &str =
     "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}";
 
-/// What one label or annotation may cost.
+/// The limits for expanding one label or annotation.
 const RULE_LIMITS: Limits = Limits { steps: 100_000, printed_bytes: 1 << 20 };
 
-/// A template that was read. Clones share it.
+/// A parsed template of a rule's label or annotation. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Template {
     text: Arc<str>,
@@ -60,23 +60,23 @@ pub struct Template {
 
 #[derive(Clone, Debug)]
 enum Body {
-    /// Nothing but text, as in most.
+    /// Text without actions, which is the common case.
     Plain,
     Actions(Arc<Actions>),
-    /// It is no template.
+    /// The template has a syntax error.
     Mistaken(Arc<SyntaxError>),
 }
 
 #[derive(Debug)]
 struct SyntaxError {
     name: String,
-    /// What Go says, with the place.
+    /// The error in Go's wording, including the position.
     message: String,
 }
 
 #[derive(Debug)]
 struct Actions {
-    /// Its text begins with [`VARIABLES`], which errors count.
+    /// The parsed template. Its text begins with [`VARIABLES`], and positions in errors include that prefix.
     template: Arc<Definition>,
     library: Library,
 }
@@ -87,29 +87,29 @@ impl PartialEq for Template {
     }
 }
 
-/// What a template can find out besides its subject.
+/// The inputs of a template other than its data.
 #[derive(Clone, Copy, Debug)]
 pub struct Environment<'a> {
-    /// The evaluation's time.
+    /// The evaluation time.
     pub now_ms: TimestampMs,
     pub external_url: &'a str,
     pub query_results: &'a QueryResults,
 }
 
-/// The results of queries, all at one time.
+/// The results of the queries that templates run, all at the same evaluation time.
 #[derive(Clone, Debug, Default)]
 pub struct QueryResults(BTreeMap<String, QueryResult>);
 
 type QueryResult = Result<Arc<[Arc<Sample>]>, String>;
 
-/// What a template is about: an element of an alerting rule's result.
+/// The data of a rule template: one element of an alerting rule's result.
 #[derive(Clone, Debug)]
 pub struct TemplateData(Value);
 
-/// Why a template printed nothing.
+/// The reason why a template stopped without producing output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It needs the result of this query.
+    /// The template needs the result of this query.
     Unanswered(String),
     Failed(String),
 }
@@ -121,7 +121,7 @@ impl Stop {
 }
 
 impl Template {
-    /// Reads a template of an alert.
+    /// Parses a template of the alerting rule named `alert`. A syntax error is stored in the result.
     pub fn new(alert: &str, text: &str) -> Self {
         let body = if text.contains("{{") {
             let (name, mut library) = (format!("__alert_{alert}"), Library::default());
@@ -136,22 +136,22 @@ impl Template {
         Self { text: text.into(), body }
     }
 
-    /// As it was written.
+    /// Returns the template's source text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it prints its own text, whatever it is about.
+    /// Returns whether the template has no actions, so that it always expands to its own text.
     pub fn is_plain(&self) -> bool {
         matches!(self.body, Body::Plain)
     }
 
-    /// Why it can print nothing.
+    /// Returns the template's syntax error, if any.
     pub fn syntax_error(&self) -> Option<&str> {
         if let Body::Mistaken(syntax_error) = &self.body { Some(&syntax_error.message) } else { None }
     }
 
-    /// What it prints of a subject.
+    /// Expands the template for one alert.
     pub fn expand(&self, template_data: &TemplateData, environment: &Environment<'_>) -> Result<String, Stop> {
         let Actions { template, library } = match &self.body {
             Body::Plain => return Ok(self.text.to_string()),
@@ -180,7 +180,7 @@ impl Template {
 }
 
 impl TemplateData {
-    /// `external_url` is that of the flags.
+    /// Creates the data for one element. `external_url` is the server's external URL from the command-line flags.
     pub fn new(element: &Element, external_labels: &LabelSet, external_url: &Arc<str>) -> Self {
         Self(Value::Alert(Arc::new(AlertData {
             labels: element.labels.clone(),
@@ -192,7 +192,7 @@ impl TemplateData {
 }
 
 impl QueryResults {
-    /// Keeps the result of a query.
+    /// Stores the result of a query.
     pub fn put(&mut self, query: String, result: Result<Vec<Element>, String>) {
         let sample = |element: Element| Arc::new(Sample { value: Value::from(&element.point), labels: element.labels });
         self.0.insert(query, result.map(|elements| elements.into_iter().map(sample).collect()));
@@ -216,7 +216,7 @@ impl From<&Point> for Value {
     }
 }
 
-/// The address of a query's table, below that of the node.
+/// Returns the link to a query's table view in the web UI, relative to the external URL.
 pub fn table_link(query: &str) -> String {
     format!("/graph?g0.expr={}&g0.tab=1", builtin_functions::query_escape(query))
 }

@@ -1,4 +1,4 @@
-//! Named templates, each with the text that it was read from: errors show the place there.
+//! Sets of named templates. Each template keeps its source text, so that errors can show positions in it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use super::functions::Function;
 use super::parse;
 use super::tree::{List, is_blank};
 
-/// What templates were read from: a file, a field of a configuration, a label.
+/// The source of templates: a file, a configuration field or a label.
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// As errors call it.
+    /// The name that errors show.
     pub(crate) name: String,
     pub(crate) text: String,
 }
@@ -22,12 +22,13 @@ pub(crate) struct Definition {
     pub(crate) body: List,
 }
 
-/// Templates by their names. Clones share them.
+/// Templates by name. Clones share the templates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Library(BTreeMap<String, Arc<Definition>>);
 
 impl Library {
-    /// Reads a text, whose own name is that of its source. What it defines replaces what was there, unless it is empty.
+    /// Parses a source and adds it under the source's name, along with the templates that it defines. A definition
+    /// replaces an existing one, unless the new one is blank.
     pub(crate) fn read(
         &mut self,
         source: Source,

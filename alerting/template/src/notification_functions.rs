@@ -1,4 +1,4 @@
-//! The functions that the Alertmanager gives to templates besides Go's own.
+//! The functions that the Alertmanager provides to templates in addition to Go's built-ins.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ fn time(value: &Value) -> &Time {
     time
 }
 
-/// Makes the first letter of each word large and all others small.
+/// Converts the first letter of each word to upper case and the other letters to lower case.
 pub(crate) fn title(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::text(rules::with_titles(text(&arguments[0]), |c, out| out.extend(c.to_lowercase()))))
 }
@@ -50,7 +50,7 @@ pub(crate) fn safe_url(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::Safe(Safe::Url, text(&arguments[0]).into()))
 }
 
-/// As Go's `url.QueryUnescape`.
+/// Decodes a string like Go's `url.QueryUnescape`.
 pub(crate) fn url_unescape(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let (escaped, mut bytes) = (text(&arguments[0]), Vec::new());
     let mut rest = escaped.as_bytes();
@@ -84,7 +84,7 @@ pub(crate) fn date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 pub(crate) fn tz(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let zone = match text(&arguments[0]) {
-        // A node has no zone of its own.
+        // Nodes have no local time zone and use UTC.
         "" | "Local" => "UTC",
         name => name,
     };
@@ -100,7 +100,7 @@ pub(crate) fn since(environment: &Environment<'_>, arguments: &[Value]) -> Outco
     Ok(Value::Duration(Time::from_milliseconds(environment.now_ms).since(time(&arguments[0]))))
 }
 
-/// The zero time where the text does not fit.
+/// Parses a time, and returns the zero time if the text does not match the layout.
 pub(crate) fn to_date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::Time(time_parse::parse(text(&arguments[0]), text(&arguments[1])).unwrap_or_else(|_| Time::zero())))
 }

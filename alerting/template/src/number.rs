@@ -1,4 +1,4 @@
-//! Numbers in a template: Go's integers in any base, floats, and characters, which are numbers too.
+//! Number literals in templates: Go's integers in any base, floats, and character constants.
 
 use pharos_model::number::{parse_float_checked, parse_uint};
 
@@ -8,7 +8,7 @@ pub(crate) enum Number {
     Float(f64),
 }
 
-/// Fails with Go's words for what it does not take for a number, and for integers that no `int` holds.
+/// Parses a number literal. Fails with Go's error text for invalid syntax and for integers that overflow `int`.
 pub(crate) fn parse(text: &str) -> Result<Number, &'static str> {
     if let Some(magnitude) = parse_uint(text.strip_prefix(['+', '-']).unwrap_or(text)) {
         let magnitude = i128::from(magnitude);

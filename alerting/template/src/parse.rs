@@ -1,4 +1,4 @@
-//! Reads a template by the grammar of Go's `text/template`, with the same refusals.
+//! The template parser. It follows the grammar of Go's `text/template` and rejects the same inputs.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,15 +13,15 @@ use super::number::{self, Number};
 use super::quoted::unquote;
 use super::tree::{Branch, Command, List, Node, Operand, Pipeline, Position, Term, Tree, is_blank};
 
-/// Most controls and parentheses around any part of a template.
+/// Maximum nesting depth of control structures and parentheses.
 const NESTING_MAX: usize = 100;
-/// Characters of a token that an error quotes.
+/// Maximum number of characters of a token that an error quotes.
 const QUOTED_MAX: usize = 10;
 
-/// The functions that a kind of template may call.
+/// Looks up the functions that a kind of template may call.
 pub(crate) type Find = fn(&str) -> Option<&'static Function>;
 
-/// The tree of a text, or what is wrong with it behind `template: NAME:LINE: `.
+/// Parses a template. Errors start with `template: NAME:LINE: `.
 pub(crate) fn parse(name: &str, text: &str, find: Find) -> Result<Tree, String> {
     let (tokens, broken) = lex::tokens(text);
     let mut parser = Parser {
@@ -50,18 +50,18 @@ struct Parser<'a> {
     text: &'a str,
     find: Find,
     tokens: Vec<Token>,
-    /// Why there are no more tokens, where that is not their end.
+    /// The lexical error at which the tokens end, if any.
     broken: Option<LexError>,
     at: usize,
-    /// Those that can be seen here.
+    /// The variables that are in scope.
     variables: Vec<String>,
-    /// Enclosing ranges.
+    /// The number of enclosing `range` actions.
     ranges: usize,
     nesting: usize,
     defined: BTreeMap<String, List>,
 }
 
-/// What ends a list.
+/// An action that ends a list of nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     End,
@@ -77,7 +77,7 @@ impl Ending {
     }
 }
 
-/// A node, or what ends the list that it would be in.
+/// Either a node or the action that ends the enclosing list.
 enum Item {
     Node(Node),
     Ending(Ending),
@@ -95,11 +95,11 @@ impl<'a> Parser<'a> {
         self.peek()
     }
 
-    /// Fails where the text cannot be cut further.
+    /// Returns the next token. Fails when it reaches a lexical error.
     fn next(&mut self) -> Result<Token, String> {
         let Some(token) = self.tokens.get(self.at).cloned() else {
             let broken = self.broken.clone().expect("tokens end with the text unless it is broken");
-            // Its place, for the line of the error.
+            // Add a token at the error's position, from which the line number is derived.
             self.tokens.push(Token { kind: Kind::End, span: broken.at..broken.at });
             self.at = self.tokens.len();
             return Err(broken.message);
@@ -135,7 +135,7 @@ impl<'a> Parser<'a> {
         if token.kind == kind { Ok(token) } else { self.unexpected(&token, context) }
     }
 
-    /// Runs `read` one level deeper.
+    /// Runs `read` one nesting level deeper.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, String>) -> Result<T, String> {
         if self.nesting == NESTING_MAX {
             return Err("max expression depth exceeded".to_owned());
@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
         Ok(body)
     }
 
-    /// Where a definition goes on behind its keyword, if one begins here.
+    /// Returns the index of the token after the `define` keyword, if a definition starts here.
     fn behind_define(&self) -> Option<usize> {
         let (open, rest) = self.tokens[self.at..].split_first()?;
         let spaces = rest.iter().take_while(|token| token.kind == Kind::Space).count();
@@ -170,7 +170,7 @@ impl<'a> Parser<'a> {
         is_define.then_some(self.at + 1 + spaces + 1)
     }
 
-    /// Whether there is more, which a broken text may only pretend.
+    /// Returns whether tokens remain. Fails if the input ends at a lexical error.
     fn has_more(&mut self) -> Result<bool, String> {
         if self.at == self.tokens.len() {
             self.next()?;
@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
         Ok(self.peek() != Kind::End)
     }
 
-    /// Nodes up to what ends them.
+    /// Parses nodes up to the `end` or `else` that terminates them.
     fn list(&mut self) -> Result<(List, Ending), String> {
         let mut list = List::new();
         while self.has_more()? {
@@ -223,7 +223,8 @@ impl<'a> Parser<'a> {
                 return Ok(Item::Ending(Ending::End));
             }
             Keyword::Else => {
-                // `else if` is an `if` in the other branch: its keyword is left for whoever reads that.
+                // `else if` is parsed as an `if` in the else branch, so its keyword is left for the parser of that
+                // branch.
                 if !matches!(self.peek_behind_space(), Kind::Keyword(Keyword::If | Keyword::With)) {
                     self.expect(Kind::Close, "else")?;
                 }
@@ -288,7 +289,7 @@ impl<'a> Parser<'a> {
         self.define(name, "define clause")
     }
 
-    /// Reads the body of a template that stands in this one, and sees none of its variables.
+    /// Parses the body of a nested template definition, which cannot see the outer template's variables.
     fn define(&mut self, name: String, context: &str) -> Result<(), String> {
         let outer = mem::replace(&mut self.variables, vec!["$".to_owned()]);
         let ranges = mem::take(&mut self.ranges);
@@ -330,13 +331,13 @@ impl<'a> Parser<'a> {
         Ok(Node::Template { position, name, data })
     }
 
-    /// Errors show the call whole.
+    /// Returns the position of a template call. Errors show the whole call.
     fn position_of_call(&self, token: Token, name: &str, data: Option<&Pipeline>) -> Position {
         let data = data.map_or_else(String::new, |data| format!(" {}", &self.text[data.position.span.clone()]));
         Position { shown: Some(format!("{{{{template {}{data}}}}}", quote(name))), ..Position::of(token) }
     }
 
-    /// Reads up to `end`, which it passes.
+    /// Parses a pipeline up to and including the `end` token.
     fn pipeline(&mut self, context: &str, end: Kind) -> Result<Pipeline, String> {
         self.peek_behind_space();
         let start = self.tokens.get(self.at).map_or(self.text.len(), |token| token.span.start);
@@ -383,7 +384,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// `$a := `, `$a = ` or, in a range, `$a, $b := `.
+    /// Parses a declaration or assignment: `$a := `, `$a = ` or, in a `range`, `$a, $b := `.
     fn declarations(&mut self, context: &str) -> Result<(Vec<String>, bool), String> {
         let mut variables = Vec::new();
         while self.peek_behind_space() == Kind::Variable {
@@ -413,7 +414,7 @@ impl<'a> Parser<'a> {
         Ok((variables, false))
     }
 
-    /// Operands up to a pipe, which it passes, or to the end of the pipeline, which it does not.
+    /// Parses the operands of a command. It consumes a following pipe, but not the end of the pipeline.
     fn command(&mut self) -> Result<Command, String> {
         let start = self.tokens[self.at].span.start;
         let mut operands = Vec::new();
@@ -438,7 +439,7 @@ impl<'a> Parser<'a> {
         Ok(Command { position: Position { at: start, span: start..start + written, shown: None }, operands })
     }
 
-    /// `None` where something else stands.
+    /// Parses an operand, or returns `None` if the next token does not start one.
     fn operand(&mut self) -> Result<Option<Operand>, String> {
         let Some((start, term)) = self.term()? else { return Ok(None) };
         let term_end = self.tokens[self.at - 1].span.end;
@@ -453,7 +454,7 @@ impl<'a> Parser<'a> {
             if is_value {
                 return Err(format!("unexpected . after term {}", quote(&self.text[start..term_end])));
             }
-            // Where Go says that a chain is.
+            // Go reports a chain of fields at this position.
             at = term_end;
         }
         while self.peek() == Kind::Field {
@@ -472,7 +473,7 @@ impl<'a> Parser<'a> {
                 Some(function) => Term::Function(function),
                 None => return Err(format!("function {} not defined", quote(written))),
             },
-            // The name of a field is taken by the caller.
+            // The caller reads the field name.
             Kind::Dot | Kind::Field => Term::Dot,
             Kind::Nil => Term::Nil,
             Kind::Variable if self.variables.iter().any(|known| known == written) => Term::Variable(written.to_owned()),

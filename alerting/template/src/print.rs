@@ -1,4 +1,4 @@
-//! Values as text: what Go's `%v` prints, and `printf`.
+//! Formatting of values, matching Go's `%v` and `printf`.
 
 use std::fmt;
 use std::iter::Peekable;
@@ -12,7 +12,7 @@ use super::time_layout::{self, MONTHS, WEEKDAYS};
 use super::value::Value;
 use super::value::collection::{Extent, ListKind, check_bytes, sorted_pairs};
 
-/// Widest field and most digits that `printf` pads to.
+/// Maximum width and precision in `printf`.
 const WIDTH_MAX: usize = 1000;
 
 impl fmt::Display for Value {
@@ -52,7 +52,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A value within another one, where nothing is `<nil>`.
+/// Formats a value inside a collection, where a missing value prints as `<nil>`.
 struct Inner<'a>(&'a Value);
 
 impl fmt::Display for Inner<'_> {
@@ -95,7 +95,7 @@ fn write_map<N: fmt::Display, V: fmt::Display>(
     f.write_str("]")
 }
 
-/// `print`: a space between two values neither of which is a text.
+/// Implements `print`, which adds a space between two values if neither is a string.
 pub(crate) fn print(values: &[Value]) -> String {
     let mut out = String::new();
     for (i, value) in values.iter().enumerate() {
@@ -107,12 +107,12 @@ pub(crate) fn print(values: &[Value]) -> String {
     out
 }
 
-/// A value that a function prints, where nothing is `nil`.
+/// Formats an argument of a print function, where a missing value prints as `<nil>`.
 pub(crate) fn argument(value: &Value) -> String {
     if matches!(value, Value::Missing) { "<nil>".to_owned() } else { value.to_string() }
 }
 
-/// How one verb of `printf` is to print.
+/// One verb of a `printf` format, with its flags, width and precision.
 #[derive(Clone, Copy, Debug, Default)]
 struct Verb {
     minus: bool,
@@ -123,13 +123,13 @@ struct Verb {
     width: usize,
     precision: Option<usize>,
     letter: char,
-    /// Whether it says which value it is for.
+    /// Whether the verb has an explicit argument index.
     is_reordered: bool,
 }
 
-/// `printf` with Go's texts for what does not fit.
+/// Implements `printf`, with Go's markers for mismatched verbs and arguments.
 pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
-    // A verb may print any of them, and all may.
+    // Any verb may print any of the values, so their total size is used as the bound for each verb.
     let longest = Extent::of(values).check()?.bytes();
     let (mut out, mut next, mut is_reordered) = (String::new(), 0, false);
     let mut rest = format.chars().peekable();
@@ -171,7 +171,7 @@ fn typed(value: &Value) -> String {
 }
 
 impl Verb {
-    /// `next` is the place of the value that follows, which `%[3]d` changes and `%*d` moves on.
+    /// Parses a verb. `next` is the index of the next argument, which `%[3]d` sets and `%*d` advances.
     fn read(rest: &mut Peekable<Chars<'_>>, values: &[Value], next: &mut usize) -> Option<Self> {
         let mut verb = Self::default();
         while let Some(flag) = rest.next_if(|c| "-+# 0".contains(*c)) {
@@ -206,7 +206,7 @@ impl Verb {
     fn print(self, value: &Value) -> String {
         let inner = |values: &[Value]| values.iter().map(|value| self.print(value)).collect::<Vec<_>>().join(" ");
         match value {
-            // These have texts of their own.
+            // These types have a `String` method in Go.
             Value::Set(_) | Value::Month(_) | Value::Weekday(_) if matches!(self.letter, 's' | 'v' | 'q') => {
                 return self.print(&Value::text(value.to_string()));
             }
@@ -241,7 +241,7 @@ impl Verb {
             ('X', Value::Text(text)) => self.bytes(text),
             ('v', Value::Missing) => "<nil>".to_owned(),
             ('v', value) => value.to_string(),
-            // Both have a method that makes a text of them.
+            // These types have a `String` method in Go.
             ('s', Value::Time(_) | Value::Duration(_) | Value::Histogram(_)) => value.to_string(),
             ('s', Value::Labels(_)) => value.to_string(),
             (letter, value) => format!("%!{letter}({})", typed(value)),
@@ -273,7 +273,7 @@ impl Verb {
 
     fn signed(self, text: String) -> String {
         match text.strip_prefix('+') {
-            // Infinity has a plus of its own.
+            // Positive infinity is already formatted with a plus sign.
             Some(infinity) if self.space && !self.plus => format!(" {infinity}"),
             _ if text.starts_with(['-', '+']) => text,
             _ if self.plus => format!("+{text}"),
@@ -304,7 +304,7 @@ impl Verb {
     }
 }
 
-/// `[3]` before a verb: the place of its value, from 1.
+/// Parses an argument index such as `[3]`, counted from 1. Returns whether there was one.
 fn index(rest: &mut Peekable<Chars<'_>>, next: &mut usize) -> bool {
     if rest.next_if_eq(&'[').is_none() {
         return false;
@@ -314,7 +314,7 @@ fn index(rest: &mut Peekable<Chars<'_>>, next: &mut usize) -> bool {
     true
 }
 
-/// A width or precision that is a value itself.
+/// Reads a width or precision from the next argument.
 fn from_value(values: &[Value], next: &mut usize) -> i64 {
     let value = values.get(*next);
     *next += 1;
@@ -330,7 +330,7 @@ fn number(rest: &mut Peekable<Chars<'_>>) -> Option<usize> {
     number
 }
 
-/// `%.<digits>g`: so many significant digits at most.
+/// Formats a number like `%.<digits>g`, with at most `digits` significant digits.
 pub(crate) fn general(number: f64, digits: usize) -> String {
     if !number.is_finite() || number == 0.0 {
         return format_f(number);
@@ -345,7 +345,7 @@ pub(crate) fn general(number: f64, digits: usize) -> String {
     }
 }
 
-/// Without the zeros that end a fraction.
+/// Removes the trailing zeros of a fraction.
 fn without_end_zeros(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }

@@ -1,4 +1,4 @@
-//! The functions that Prometheus gives to the templates of rules.
+//! The functions that Prometheus provides to rule templates.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use super::{Environment, Stop, time_layout};
 
 type Outcome = Result<Value, Stop>;
 
-/// Significant digits of what is made readable.
+/// The number of significant digits in the output of the `humanize` functions.
 const DIGITS: usize = 4;
-/// A pattern is taken to match at most at each so many-th character.
+/// To estimate the output size of a replacement, a pattern is assumed to match at most once in this many bytes.
 const REPLACED_SHARE: usize = 4;
-/// What a number is divided by between two units, with their signs.
+/// The unit prefixes that the `humanize` functions use.
 const LARGE: [&str; 8] = ["k", "M", "G", "T", "P", "E", "Z", "Y"];
 const SMALL: [&str; 8] = ["m", "u", "n", "p", "f", "a", "z", "y"];
 const BINARY: [&str; 8] = ["ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi"];
@@ -41,7 +41,7 @@ fn samples(value: &Value) -> &Arc<[Arc<Sample>]> {
     samples
 }
 
-/// Numbers may come as text, too.
+/// Converts a value to a float. Strings are parsed as numbers.
 fn float(value: &Value) -> Result<f64, Stop> {
     match value {
         Value::Float(number) => Ok(*number),
@@ -90,7 +90,7 @@ pub(crate) fn args(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Map::checked(named.collect())
 }
 
-/// The number in the largest of the units that leaves at least 1, or at most the last.
+/// Formats a number with the largest unit that keeps its magnitude at least 1, up to the last of `units`.
 fn scaled_up(mut number: f64, base: f64, units: [&'static str; 8]) -> String {
     let mut unit = "";
     for larger in units {
@@ -155,7 +155,7 @@ pub(crate) fn humanize_duration(_: &Environment<'_>, arguments: &[Value]) -> Out
     }))
 }
 
-/// In whole milliseconds.
+/// Converts Unix seconds to a time, truncated to milliseconds.
 fn time(seconds: f64) -> Result<Time, Stop> {
     let nanoseconds = seconds * 1e9;
     if nanoseconds.abs() > i64::MAX as f64 {
@@ -194,12 +194,12 @@ pub(crate) fn now(environment: &Environment<'_>, _: &[Value]) -> Outcome {
     Ok(Value::Float(environment.now_ms as f64 / 1000.0))
 }
 
-/// Makes the first letter of each word large and leaves the others.
+/// Converts the first letter of each word to upper case and leaves the other letters unchanged.
 pub(crate) fn title(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::text(with_titles(text(&arguments[0]), |c, out| out.push(c))))
 }
 
-/// The first letter of each word large, and the others as `rest` has them.
+/// Converts the first letter of each word to upper case, and passes all other characters to `rest`.
 pub(crate) fn with_titles(text: &str, rest: fn(char, &mut String)) -> String {
     let (mut out, mut in_word, mut has_title) = (String::new(), false, false);
     for c in text.chars() {
@@ -210,13 +210,13 @@ pub(crate) fn with_titles(text: &str, rest: fn(char, &mut String)) -> String {
         } else {
             rest(c, &mut out);
         }
-        // These join the letters around them.
+        // Apostrophes, dots and colons do not end a word.
         in_word = c.is_alphanumeric() || c == '_' || in_word && matches!(c, '\'' | '’' | '.' | ':');
     }
     out
 }
 
-/// A letter for a letter, as in Go: `ß` stays.
+/// Converts a character to a single upper-case character, as Go does, so `ß` is unchanged.
 fn upper(c: char) -> char {
     let mut upper = c.to_uppercase();
     match (upper.next(), upper.next()) {
@@ -247,12 +247,12 @@ pub(crate) fn replace_all(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         Stop::failed(format!("regexp: Compile({shown}): {error}"))
     })?;
     let (replacement, text) = (text(&arguments[1]), text(&arguments[2]));
-    // It may match at each character.
+    // The pattern may match many times, so check the estimated size before replacing.
     check_bytes(text.len().saturating_mul(replacement.len()) / REPLACED_SHARE)?;
     Ok(Value::text(compiled.replace_all(text, replacement)))
 }
 
-/// Host and port of an address that has both; brackets of IPv6 addresses are taken off.
+/// Splits an address into host and port if it has both, removing the brackets of an IPv6 address.
 fn split_host_port(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     match host.strip_prefix('[') {
@@ -298,7 +298,7 @@ pub(crate) fn url_query_escape(_: &Environment<'_>, arguments: &[Value]) -> Outc
     Ok(Value::text(query_escape(text(&arguments[0]))))
 }
 
-/// Marks what is not to be escaped; in a text nothing is.
+/// Returns its argument unchanged, because rule templates never escape their output.
 pub(crate) fn safe_html(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(arguments[0].clone())
 }

@@ -1,4 +1,4 @@
-//! Runs a template over its data.
+//! The interpreter, which executes a parsed template with its data.
 
 mod evaluate;
 
@@ -13,38 +13,40 @@ use super::tree::{Branch, List, Node, Pipeline, Position};
 use super::value::Value;
 use super::{Environment, Stop};
 
-/// Most templates within each other. Go has 100,000, and a stack that grows.
+/// Maximum depth of nested template calls. Go allows 100,000, but its stacks can grow.
 const DEPTH_MAX: usize = 50;
-/// Most controls, templates and parentheses around any part that runs: what a thread's stack surely holds.
+/// Maximum combined nesting depth of control structures, template calls and parentheses. It is low enough to fit a
+/// thread's stack.
 const NESTING_MAX: usize = 200;
 
-/// How much one run may do.
+/// The resource limits of one run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Most nodes and commands that it works through, loops counted as often as they run.
+    /// Maximum number of nodes and commands executed, counting each iteration of a loop.
     pub(crate) steps: usize,
-    /// Longest text that it may print.
+    /// Maximum size of the output.
     pub(crate) printed_bytes: usize,
 }
 
-/// What is to run, over what.
+/// A template with everything that is needed to run it.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'a> {
     pub(crate) template: &'a Definition,
-    /// Those that it may call.
+    /// The templates that it may call.
     pub(crate) library: &'a Library,
     pub(crate) data: &'a Value,
     pub(crate) environment: &'a Environment<'a>,
-    /// What a label of the route prints, with how much is around the call.
+    /// Renders a route label. It receives the label name and the nesting depth of the call.
     pub(crate) route_label: &'a dyn Fn(&str, usize) -> Result<String, Stop>,
-    /// What is around the whole already.
+    /// The nesting depth at which the run starts.
     pub(crate) nesting: usize,
     pub(crate) limits: Limits,
-    /// Whether values are escaped for their place in a page.
+    /// Whether values are escaped for their context in HTML.
     pub(crate) is_html: bool,
 }
 
-/// The text that a template prints. Errors say `executing "NAME" at <PART>: ...`, behind the place of the part.
+/// Runs a template and returns its output. An error gives the position of the failing part, followed by
+/// `executing "NAME" at <PART>: ...`.
 pub(crate) fn run(job: Job<'_>) -> Result<String, Stop> {
     let mut runner = Runner {
         job,
@@ -64,7 +66,7 @@ pub(crate) fn run(job: Job<'_>) -> Result<String, Stop> {
     }
 }
 
-/// What follows a node.
+/// The control flow after a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flow {
     On,
@@ -77,9 +79,9 @@ struct Runner<'a> {
     out: String,
     page: Option<Page>,
     variables: Vec<(String, Value)>,
-    /// The one that runs.
+    /// The template that is currently executing.
     template: &'a Definition,
-    /// What is looked at, for errors.
+    /// The position of the part that is being evaluated, for errors.
     at: Option<&'a Position>,
     steps: usize,
     depth: usize,
@@ -124,10 +126,10 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Runs something that is within another part.
+    /// Runs `run` one nesting level deeper.
     fn nested<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, Stop>) -> Result<T, Stop> {
         if self.nesting == NESTING_MAX {
-            return Err(Stop::failed(format!("exceeded the limit of {NESTING_MAX} parts within each other")));
+            return Err(Stop::failed(format!("exceeded the limit of {NESTING_MAX} nesting levels")));
         }
         self.nesting += 1;
         let result = run(self);
@@ -178,7 +180,7 @@ impl<'a> Runner<'a> {
         let (last, before) = pipeline.commands.split_last().expect("the parser wants a command");
         let (value, predefined) = match last.escaper() {
             None => (self.pipeline(pipeline, dot)?, None),
-            // The page does what it would do, at the right moment.
+            // The page applies the predefined escaper itself, at the right point among the other escapers.
             Some((escaper, arguments)) => {
                 self.at = Some(&pipeline.position);
                 let piped = self.commands(before, dot)?;
@@ -195,7 +197,7 @@ impl<'a> Runner<'a> {
         self.print(&text)
     }
 
-    /// Forgets the variables that come up in `run`.
+    /// Runs `run` in a new scope, and drops the variables that it declares.
     fn scoped<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, Stop>) -> Result<T, Stop> {
         let known = self.variables.len();
         let result = run(self);
@@ -213,7 +215,7 @@ impl<'a> Runner<'a> {
     }
 
     fn range(&mut self, branch: &'a Branch, dot: &Value) -> Result<Flow, Stop> {
-        // Set for each element, not to the whole.
+        // The range variables are set for each element, not to the whole collection.
         let known = self.variables.len();
         let over = self.pipeline(&branch.pipeline, dot)?;
         if !branch.pipeline.assigns {
@@ -261,7 +263,7 @@ impl<'a> Runner<'a> {
         let outer = std::mem::replace(&mut self.variables, vec![("$".to_owned(), data.clone())]);
         let caller = std::mem::replace(&mut self.template, template);
         self.depth += 1;
-        // On an error nothing follows, and it is of this template.
+        // The state is not restored on an error, because the run ends and the error must name this template.
         self.list(&template.body, &data)?;
         self.depth -= 1;
         (self.variables, self.template) = (outer, caller);
@@ -276,7 +278,8 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// What a range goes through, each with its key. They are made one by one: a number may be any.
+/// Returns the keys and elements that a `range` iterates over. They are produced lazily, because an integer range can
+/// be arbitrarily large.
 fn elements<'v>(over: &'v Value, pipeline: &Pipeline) -> Result<Box<dyn Iterator<Item = (Value, Value)> + 'v>, Stop> {
     let numbered = |(i, value): (usize, Value)| (Value::Int(i as i64), value);
     Ok(match over {

@@ -90,7 +90,7 @@ fn numbers_are_made_readable_as_in_prometheus() {
     }
 }
 
-/// Found beside `promtool`.
+/// These cases were found by comparing with `promtool`.
 #[test]
 fn rare_forms_print_as_in_go() {
     for (text, printed) in [
@@ -173,7 +173,7 @@ fn a_template_stops_for_the_result_of_a_query() {
     assert_eq!(expand_with(sorted, 0.0, &query_results), Ok("a1 b1 ".into()));
 }
 
-/// Texts of Prometheus 3.16, which has the same variables before the template.
+/// The expected texts are from Prometheus 3.16, which prepends the same variables to a template.
 #[test]
 fn errors_say_where_and_why_as_in_prometheus() {
     let at = |text: &str, part: &str| VARIABLES.len() + text.find(part).unwrap();

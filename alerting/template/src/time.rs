@@ -1,4 +1,4 @@
-//! Instants with the zone that they are shown in.
+//! Points in time, with the time zone in which they are displayed.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub struct Time {
 #[derive(Clone, Debug)]
 pub enum Zone {
     Named(Tz),
-    /// As a text gave it, with its name if that is all it gave.
+    /// A fixed offset from a parsed time, with the zone's name if the input had one.
     Offset {
         seconds: i32,
         name: Option<Arc<str>>,
@@ -24,7 +24,7 @@ pub enum Zone {
 }
 
 impl Time {
-    /// Go's zero: the first second of year 1.
+    /// Returns Go's zero time, the start of year 1.
     pub fn zero() -> Self {
         Self::utc(DateTime::from_timestamp(-62_135_596_800, 0).expect("the calendar has a year 1"))
     }
@@ -37,7 +37,7 @@ impl Time {
         Self::utc(DateTime::from_timestamp_nanos(nanoseconds))
     }
 
-    /// Times that no text has are Go's zero.
+    /// Converts Unix milliseconds. Times outside the years 0 to 9999 become Go's zero time.
     pub fn from_milliseconds(ms: i64) -> Self {
         DateTime::from_timestamp_millis(ms).filter(has_text).map_or_else(Self::zero, Self::utc)
     }
@@ -65,7 +65,7 @@ impl Time {
         time_layout::format(&self.wall_time(), layout)
     }
 
-    /// As JSON has it.
+    /// Formats the time as Go does in JSON.
     pub fn rfc3339(&self) -> String {
         if !matches!(self.zone, Zone::Named(Tz::UTC)) {
             return self.format("2006-01-02T15:04:05.999999999Z07:00");
@@ -77,14 +77,14 @@ impl Time {
         }
     }
 
-    /// Nanoseconds from `earlier`, as far as a duration goes.
+    /// Returns the nanoseconds since `earlier`, saturating at the limits of a duration.
     pub fn since(&self, earlier: &Self) -> i64 {
         let between = self.at - earlier.at;
         between.num_nanoseconds().unwrap_or(if between < TimeDelta::zero() { i64::MIN } else { i64::MAX })
     }
 }
 
-/// What a layout of Go shows of a time, in the zone in which it came.
+/// Formats a time with a Go layout, in the time's own offset.
 pub fn format_time(time: DateTime<FixedOffset>, layout: &str) -> String {
     let zone = match time.offset().local_minus_utc() {
         0 => Zone::Named(Tz::UTC),
@@ -93,12 +93,13 @@ pub fn format_time(time: DateTime<FixedOffset>, layout: &str) -> String {
     Time { at: time.to_utc(), zone }.format(layout)
 }
 
-/// Whether JSON and layouts have a form for it. So no zone leads out of the calendar.
+/// Returns whether the year is from 0 to 9999, the range that JSON and layouts can represent. Within it, no zone offset
+/// overflows the calendar.
 pub fn has_text(at: &DateTime<Utc>) -> bool {
     (0..=9999).contains(&at.year())
 }
 
-/// Zones without a name are called by their hours.
+/// Returns the name of a zone that has no abbreviation, which is its offset, such as `+03` or `+0530`.
 fn number_name(ahead_seconds: i32) -> String {
     let (sign, minutes) = (if ahead_seconds < 0 { '-' } else { '+' }, ahead_seconds.unsigned_abs() / 60);
     match minutes % 60 {

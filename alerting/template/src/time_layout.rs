@@ -1,4 +1,5 @@
-//! Times and durations as Go prints them. A layout shows how the second of January 2006, 15:04:05, would be written.
+//! Formatting of times and durations as in Go. A layout shows how the reference time, January 2, 2006 at 15:04:05,
+//! would be written.
 
 use std::fmt::Write as _;
 
@@ -6,7 +7,7 @@ use chrono::{Datelike, NaiveDateTime, Timelike};
 
 pub(crate) const SECOND_NS: i64 = 1_000_000_000;
 
-/// What a clock on the wall shows, and how far it is ahead of UTC.
+/// A local time with its offset from UTC.
 #[derive(Clone, Debug)]
 pub(crate) struct WallTime {
     pub(crate) clock: NaiveDateTime,
@@ -14,7 +15,7 @@ pub(crate) struct WallTime {
     pub(crate) zone_name: Option<String>,
 }
 
-/// How a time prints by itself.
+/// The layout with which Go prints a time by default.
 pub(crate) const DEFAULT: &str = "2006-01-02 15:04:05.999999999 -0700 MST";
 
 pub(crate) const MONTHS: [&str; 12] = [
@@ -32,10 +33,10 @@ pub(crate) const MONTHS: [&str; 12] = [
     "December",
 ];
 pub(crate) const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-/// Letters of a short name.
+/// The length of an abbreviated month or weekday name.
 pub(crate) const SHORT: usize = 3;
 
-/// Parts of a layout, those first that others begin with.
+/// The elements of a layout. An element comes before any other that is a prefix of it.
 const PARTS: &[&str] = &[
     "January",
     "Jan",
@@ -72,17 +73,17 @@ const PARTS: &[&str] = &[
     "5",
 ];
 
-/// A piece of a layout.
+/// One token of a layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Piece<'l> {
     Literal(&'l str),
     /// One of [`PARTS`].
     Part(&'static str),
-    /// A point or comma, and zeros or nines.
+    /// Fractional seconds: a period or comma, followed by zeros or nines.
     Fraction(&'l str),
 }
 
-/// The first piece of a layout that has one, and the rest.
+/// Splits a layout into its first token and the rest. Returns `None` if the layout is empty.
 pub(crate) fn first_piece(layout: &str) -> Option<(Piece<'_>, &str)> {
     let first = layout.chars().next()?;
     if let Some(length) = fraction_length(layout) {
@@ -98,9 +99,9 @@ pub(crate) fn first_piece(layout: &str) -> Option<(Piece<'_>, &str)> {
 fn is_part(layout: &str, part: &str) -> bool {
     let Some(rest) = layout.strip_prefix(part) else { return false };
     match part {
-        // The beginning of another word.
+        // These do not count if they are the start of a longer word.
         "Jan" | "Mon" => !rest.starts_with(|c: char| c.is_ascii_lowercase()),
-        // An underscore before a year.
+        // `_2006` is a literal underscore followed by the year.
         "_2" => !rest.starts_with("006"),
         _ => true,
     }
@@ -155,7 +156,7 @@ fn push_part(out: &mut String, part: &str, wall_time: &WallTime) {
     written.expect("a string takes every write");
 }
 
-/// How far a zone is ahead of UTC; layouts with a `Z` have that for UTC itself.
+/// Formats a UTC offset. Layout elements that start with `Z` print `Z` for UTC.
 fn ahead(seconds: i32, part: &str) -> String {
     if part.starts_with('Z') && seconds == 0 {
         return "Z".to_owned();
@@ -181,7 +182,7 @@ fn fraction_length(rest: &str) -> Option<usize> {
     ends.then_some(length + 1)
 }
 
-/// Nines leave out zeros at the end.
+/// Appends fractional seconds. A layout with nines omits trailing zeros.
 fn push_fraction(out: &mut String, layout: &str, nanoseconds: u32) {
     let digits = format!("{nanoseconds:09}");
     let digits = &digits[..(layout.len() - 1).min(9)];
@@ -192,7 +193,7 @@ fn push_fraction(out: &mut String, layout: &str, nanoseconds: u32) {
     }
 }
 
-/// A duration as Go prints it: `1h15m30.918s`, `1.5ms`, `0s`.
+/// Formats a duration as Go does: `1h15m30.918s`, `1.5ms`, `0s`.
 pub fn duration(nanoseconds: i64) -> String {
     let sign = if nanoseconds < 0 { "-" } else { "" };
     let magnitude = nanoseconds.unsigned_abs();

@@ -1,4 +1,4 @@
-//! Reads times by the layout that they print with.
+//! Parsing of times with Go layouts.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use pharos_model::labels::quote;
 use super::time::{Time, Zone};
 use super::time_layout::{MONTHS, Piece, SHORT, WEEKDAYS, first_piece};
 
-/// What a text has said so far. What it does not say is the first of its kind.
+/// The remaining input and the fields parsed so far. A field that the input omits has its lowest value.
 #[derive(Debug)]
 struct Reader<'t> {
     rest: &'t str,
@@ -25,7 +25,7 @@ struct Reader<'t> {
     zone: Option<Zone>,
 }
 
-/// Why a part was not read.
+/// The reason why a layout element could not be parsed.
 enum TimeParseError {
     Unlike,
     OutOfRange(&'static str),
@@ -77,7 +77,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// One stands for any number.
+    /// Matches a space in the layout against any number of spaces in the input.
     fn space(&mut self, is_behind_space: bool) -> Result<(), TimeParseError> {
         if !is_behind_space && !self.rest.is_empty() && !self.rest.starts_with(' ') {
             return Err(Unlike);
@@ -86,7 +86,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A number of so many digits.
+    /// Parses a number with `least` to `most` digits.
     fn digits(&mut self, least: usize, most: usize) -> Result<u32, TimeParseError> {
         let found = self.rest.bytes().take(most).take_while(u8::is_ascii_digit).count();
         if found < least {
@@ -97,7 +97,7 @@ impl Reader<'_> {
         digits.parse().map_err(|_| Unlike)
     }
 
-    /// The place of a name in a list, in any case.
+    /// Parses one of `names`, ignoring case, and returns its index.
     fn name(&mut self, names: &[&str], is_short: bool) -> Result<u32, TimeParseError> {
         for (at, name) in names.iter().enumerate() {
             let name = if is_short { &name[..SHORT] } else { name };
@@ -140,7 +140,7 @@ impl Reader<'_> {
             "04" | "4" => self.minute = within(self.digits(part.len(), 2)?, 59, "minute")?,
             "05" | "5" => {
                 self.second = within(self.digits(part.len(), 2)?, 59, "second")?;
-                // A text may have a fraction that its layout has not.
+                // The input may have fractional seconds even if the layout does not.
                 if !matches!(first_piece(layout_behind), Some((Piece::Fraction(_), _))) {
                     self.fraction(".9")?;
                 }
@@ -156,7 +156,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Nines take any number of digits, or none.
+    /// Parses fractional seconds. A layout with nines accepts any number of digits, including none.
     fn fraction(&mut self, layout: &str) -> Result<(), TimeParseError> {
         let digits = self.rest.strip_prefix(['.', ',']).unwrap_or_default();
         let found = digits.bytes().take_while(u8::is_ascii_digit).count();
@@ -171,7 +171,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Letters that name a zone. None but UTC is known, the others count as that.
+    /// Parses a zone abbreviation. Only UTC is known, and other names have offset 0 unless the input also gives an
+    /// offset.
     fn zone_name(&mut self) -> Result<(), TimeParseError> {
         let letters = self.rest.bytes().take_while(u8::is_ascii_uppercase).count();
         if !(3..=5).contains(&letters) {
@@ -214,7 +215,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// `None` for a day that its month has not.
+    /// Builds the time. Returns `None` if the day does not exist in the month or year.
     fn time(self) -> Option<Time> {
         let date = match self.day_of_year {
             Some(day) => NaiveDate::from_yo_opt(self.year, day)?,

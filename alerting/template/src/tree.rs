@@ -1,4 +1,4 @@
-//! What a template is read to.
+//! The syntax tree of a template.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::functions::Function;
 use super::number::Number;
 
-/// A template, with those that it defines.
+/// A template's body, and the templates that it defines.
 #[derive(Debug)]
 pub(crate) struct Tree {
     pub(crate) body: List,
@@ -19,10 +19,10 @@ pub(crate) type List = Vec<Node>;
 #[derive(Debug)]
 pub(crate) enum Node {
     Text(String),
-    /// Its value is printed, unless it goes to a variable.
+    /// A pipeline whose value is printed, unless it is assigned to a variable.
     Action(Pipeline),
     If(Branch),
-    /// As `if`, with the value for the dot.
+    /// Like `if`, but sets the dot to the pipeline's value.
     With(Branch),
     Range(Branch),
     Template {
@@ -41,25 +41,25 @@ pub(crate) struct Branch {
     pub(crate) otherwise: List,
 }
 
-/// Commands, each of which gets the value of the one before as its last argument.
+/// A sequence of commands. Each receives the value of the previous one as its last argument.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     pub(crate) position: Position,
-    /// Variables that take the value; two only in a `range`.
+    /// The variables that receive the value. Only a `range` can have two.
     pub(crate) variables: Vec<String>,
-    /// Whether they were there before.
+    /// Whether the variables are assigned (`=`) instead of declared (`:=`).
     pub(crate) assigns: bool,
     pub(crate) commands: Vec<Command>,
 }
 
-/// At least one operand; further ones are arguments of the first.
+/// A command with at least one operand. Further operands are the arguments of the first.
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) position: Position,
     pub(crate) operands: Vec<Operand>,
 }
 
-/// A term, and the fields that are taken from it one after the other.
+/// A term followed by a chain of field accesses.
 #[derive(Debug)]
 pub(crate) struct Operand {
     pub(crate) position: Position,
@@ -79,16 +79,16 @@ pub(crate) enum Term {
     Pipeline(Box<Pipeline>),
 }
 
-/// What errors say of a part: where it is, and how it is written.
+/// The location and source text of a node, for error messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
     pub(crate) at: usize,
     pub(crate) span: Range<usize>,
-    /// Where they say it otherwise than it is written.
+    /// The text that errors show, if it differs from the source text.
     pub(crate) shown: Option<String>,
 }
 
-/// Whether nothing but space would be printed.
+/// Returns whether the nodes print only whitespace.
 pub(crate) fn is_blank(list: &List) -> bool {
     list.iter().all(|node| matches!(node, Node::Text(text) if text.trim().is_empty()))
 }

@@ -1,4 +1,5 @@
-//! What templates work with: Go's values as far as rules and notifications meet them, and the fields and methods that these have.
+//! The values that templates operate on: the Go types that occur in rules and notifications, with their fields and
+//! methods.
 
 pub mod collection;
 mod time_methods;
@@ -10,14 +11,14 @@ use pharos_model::{FloatHistogram, LabelSet};
 use super::time::Time;
 use collection::{Extent, List, ListKind, Map, Set, Struct};
 
-/// Copied in the time of one step.
+/// The amount of copying that counts as one execution step.
 const BYTES_A_STEP: usize = 256;
 const ITEMS_A_STEP: usize = 16;
 
-/// A value. The names in [`Value::type_name`] are Go's, errors show them.
+/// A template value. [`Value::type_name`] returns the Go type name that errors show.
 #[derive(Clone, Debug)]
 pub enum Value {
-    /// Nothing; prints as `<no value>`.
+    /// A missing value, which prints as `<no value>`.
     Missing,
     Bool(bool),
     Int(i64),
@@ -29,24 +30,24 @@ pub enum Value {
     Sample(Arc<Sample>),
     Samples(Arc<[Arc<Sample>]>),
     Map(Map),
-    /// Labels or annotations of a message.
+    /// The labels or annotations of a notification.
     Set(Arc<Set>),
     List(List),
     Struct(Arc<Struct>),
-    /// A text that HTML takes as it is.
+    /// A string that is marked as safe, and so is not escaped in its kind of HTML context.
     Safe(Safe, Arc<str>),
     Time(Time),
-    /// From 1.
+    /// A month, where January is 1.
     Month(u32),
-    /// From Sunday, which is 0.
+    /// A weekday, where Sunday is 0.
     Weekday(u32),
-    /// Nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
-    /// The dot that a rule's template begins with.
+    /// The initial dot of a rule template.
     Alert(Arc<AlertData>),
 }
 
-/// What a text was said to be.
+/// The kind of content for which a string is marked as safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Safe {
     Html,
@@ -99,7 +100,7 @@ impl Value {
         }
     }
 
-    /// Whether `if` takes it for true.
+    /// Returns whether `if` treats the value as true.
     pub fn is_true(&self) -> bool {
         match self {
             Self::Missing => false,
@@ -128,7 +129,8 @@ impl Value {
         }
     }
 
-    /// What a function that takes or makes it costs, besides being called: else a value that grows in a loop would take for ever.
+    /// Returns the extra steps that a function is charged for receiving or returning this value. Without them, a loop
+    /// that grows a value could run practically forever.
     pub fn copying_steps(&self) -> usize {
         match self {
             Self::Text(text) => text.len() / BYTES_A_STEP,
@@ -138,7 +140,8 @@ impl Value {
         }
     }
 
-    /// In nanoseconds. Constants are durations too, where one is wanted: `.StartsAt.Add 28800e9`.
+    /// Returns the value as a duration in nanoseconds. Number constants are accepted too, as in
+    /// `.StartsAt.Add 28800e9`.
     pub fn as_duration(&self) -> Option<i64> {
         match self {
             Self::Duration(nanoseconds) | Self::Int(nanoseconds) => Some(*nanoseconds),
@@ -147,7 +150,8 @@ impl Value {
         }
     }
 
-    /// A field, the entry of a map, or what a method returns. An entry that a map lacks is the zero of its type.
+    /// Evaluates a field, a map entry or a method call. A missing map entry is the zero value of the map's element
+    /// type.
     pub fn field(&self, name: &str, arguments: &[Value]) -> Result<Value, String> {
         if let Some(result) = self.method(name, arguments) {
             return result;
@@ -177,7 +181,7 @@ impl Value {
         }
     }
 
-    /// What a map has under a name. Nothing there is the zero of its type.
+    /// Returns the map entry for `name`, or the zero value of the map's element type.
     pub fn entry(&self, name: &str) -> Value {
         match self {
             Self::Labels(labels) => Self::text(labels.get_or_empty(name)),
@@ -187,7 +191,7 @@ impl Value {
         }
     }
 
-    /// `None` where the type has no such method.
+    /// Calls a method. Returns `None` if the type has no such method.
     fn method(&self, name: &str, arguments: &[Value]) -> Option<Result<Value, String>> {
         let result = match (self, name, arguments) {
             (Self::Time(time), _, _) => return time.method(name, arguments),
@@ -217,7 +221,7 @@ impl Value {
     }
 }
 
-/// To the nearest multiple, halves away from zero.
+/// Rounds to the nearest multiple of `to`, with halves rounded away from zero.
 fn rounded(nanoseconds: i64, to: i64) -> i64 {
     if to <= 0 {
         return nanoseconds;

@@ -1,12 +1,13 @@
-//! How far aliases may unfold: a few lines could become billions of values.
+//! The limit on alias expansion, without which a few lines could expand to billions of values.
 
 use std::cell::Cell;
 
-/// Nodes up to which nearly all may come from aliases, and from which on only a tenth may.
+/// Up to the first number of nodes, nearly all may come from aliases. The allowed share then falls linearly, to a tenth
+/// at the second number.
 const ALIASED_FREELY: f64 = 400_000.0;
 const ALIASED_HARDLY: f64 = 4_000_000.0;
 
-/// How much of a document was decoded, and how much of it by way of aliases.
+/// Counts the decoded values of a document, and those of them that were reached through aliases.
 #[derive(Debug, Default)]
 pub struct Work {
     all: Cell<u64>,
@@ -14,7 +15,8 @@ pub struct Work {
 }
 
 impl Work {
-    /// Counts a value that is about to be decoded. Fails with the message for whoever wrote the document.
+    /// Counts a value that is about to be decoded. Fails with a message for the user if too many values come from
+    /// aliases.
     pub fn count(&self, is_aliased: bool) -> Result<(), &'static str> {
         self.all.set(self.all.get() + 1);
         self.aliased.set(self.aliased.get() + u64::from(is_aliased));

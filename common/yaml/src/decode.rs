@@ -1,5 +1,5 @@
-//! Decodes a YAML document as Go's libraries do: what does not fit is noted and passed over, so that one look at the messages tells
-//! all that is wrong with a file.
+//! A YAML decoder that behaves like Go's libraries. It records and skips values that do not fit their type, so that one
+//! run reports all errors in a file.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,30 +12,31 @@ use crate::{Content, Edge, Node, Position, Value, Work, first_document, unseen};
 use pharos_model::duration;
 use pharos_model::labels::quote;
 
-/// Characters of a value from which on a message has only its beginning, and how much of it.
+/// An error quotes a value in full up to the first length. A longer value is cut to the second.
 const SHOWN_WHOLE: usize = 10;
 const SHOWN_OF_LONGER: usize = 7;
 
-/// What becomes of keys that a section does not have.
+/// How keys that a section does not define are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownKeys {
     Rejected,
     Ignored,
 }
 
-/// Which of Go's libraries reads a kind of file.
+/// The Go library whose behavior the decoder follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// `yaml.v2`: an item of a list without a value is there, with nothing in it.
+    /// `yaml.v2`: a list item without a value becomes the zero value.
     V2,
-    /// `yaml.v3`: such an item is none.
+    /// `yaml.v3`: a list item without a value is skipped.
     V3,
 }
 
-/// The first document of a text, and whether there are more. The error is the one message for all that does not fit.
+/// Decodes the first document of `text`, and also returns whether there are more. All errors are combined in one
+/// message.
 pub fn decode<T: Decode>(text: &str, dialect: Dialect, unknown: UnknownKeys) -> Result<(T, bool), String> {
     let (root, has_more) = first_document(text).map_err(|problem| {
-        // The parser says what it was at, too: `while parsing a block mapping, did not find expected key`.
+        // Strip the parser's context from messages such as `while parsing a block mapping, did not find expected key`.
         let behind = problem.message.strip_prefix("while ").and_then(|message| message.split_once(", "));
         let message = behind.map_or(&*problem.message, |(_, message)| message);
         format!("yaml: {}", at_line(text, problem.position.0, message))
@@ -49,7 +50,7 @@ pub fn decode<T: Decode>(text: &str, dialect: Dialect, unknown: UnknownKeys) -> 
     Ok((decoded.unwrap_or_default(), has_more))
 }
 
-/// A message with its line, and with what may be overlooked there.
+/// Prefixes a message with its line number, and appends a hint if that line has a character that is easy to overlook.
 fn at_line(text: &str, line: usize, message: &str) -> String {
     let overlooked = unseen::hint(text, line).map(|hint| format!(" ({hint})"));
     format!("line {line}: {message}{}", overlooked.unwrap_or_default())
@@ -60,33 +61,34 @@ pub struct Decoder {
     dialect: Dialect,
     unknown: UnknownKeys,
     work: Work,
-    /// Around the value that is decoded.
+    /// The number of aliases that enclose the value being decoded.
     aliases: usize,
-    /// Each with its line.
+    /// The errors so far, each with its line number.
     errors: Vec<(usize, String)>,
 }
 
-/// Ends the decoding. Its message is all that is told then.
+/// A fatal error that stops decoding. Only its message is reported.
 #[derive(Debug)]
 pub struct Abort(pub String);
 
 impl Abort {
-    /// With the line, for files in which Go's library tells none.
+    /// Creates an error that starts with the node's line number, which Go's library omits for these errors.
     pub fn at(node: &Node<'_>, message: impl Display) -> Self {
         Self(format!("line {}: {message}", node.position.0))
     }
 }
 
-/// `None` for a value that does not fit, and that was noted.
+/// The result of decoding a value. `None` means that the value did not fit and an error was recorded.
 pub type Decoded<T> = Result<Option<T>, Abort>;
 
 pub trait Decode: Default {
-    /// The type's name in Go, which messages have.
+    /// Returns the name of the Go type, for error messages.
     fn type_name() -> Cow<'static, str>;
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self>;
 
-    /// What a key without a value means; `None` leaves what was there.
+    /// Returns the value for a key without a value. With `None`, `yaml.v2` uses the default value and `yaml.v3` keeps
+    /// the previous one.
     fn null(_: &Node<'_>) -> Option<Self> {
         None
     }
@@ -111,7 +113,7 @@ impl Decoder {
         decoded
     }
 
-    /// How much did not fit so far.
+    /// Returns the number of errors recorded so far.
     pub fn mistakes(&self) -> usize {
         self.errors.len()
     }
@@ -142,7 +144,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// The pairs of a mapping, then those that `<<` merges into it, whose keys count only where it lacks them.
+    /// Returns the entries of a mapping, followed by those that `<<` merges into it. A merged key applies only if the
+    /// mapping does not have it.
     pub fn pairs<'n, 't>(&mut self, node: &'n Node<'t>, wanted: &str) -> Decoded<Vec<Entry<'n, 't>>> {
         if !matches!(node.content, Content::Mapping(_)) {
             return self.report_unexpected(node, wanted).map(|()| None);
@@ -179,7 +182,7 @@ impl Decoder {
     }
 }
 
-/// A section with fixed keys, under the name that its type has in Go.
+/// Defines a section with fixed keys, with the name of its Go type for error messages.
 #[macro_export]
 macro_rules! section {
     ($(#[$doc:meta])* struct $name:ident as $go:literal { $($(#[$key_doc:meta])* $key:literal $field:ident: $type:ty,)* }) => {
@@ -217,7 +220,7 @@ macro_rules! section {
 }
 pub use crate::section;
 
-/// A value with its place.
+/// A value with its position in the file.
 #[derive(Clone, Debug, Default)]
 pub struct Located<T> {
     pub value: T,
@@ -243,7 +246,7 @@ impl Decode for String {
         "string".into()
     }
 
-    /// Any scalar, as it is written.
+    /// Accepts any scalar, exactly as it is written.
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         match &node.content {
             Content::Scalar(scalar) => Ok(Some(scalar.text().map_err(Abort)?.into_owned())),
@@ -287,7 +290,7 @@ impl<T: Decode> Decode for Vec<T> {
         format!("[]{}", T::type_name()).into()
     }
 
-    /// Items without a value are none.
+    /// Decodes a list, skipping items that yield no value.
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Content::Sequence(items) = &node.content else { return decoder.report_mismatch::<Self>(node) };
         let mut list = Self::with_capacity(items.len());
@@ -298,7 +301,7 @@ impl<T: Decode> Decode for Vec<T> {
     }
 }
 
-/// Labels, annotations.
+/// A map with string keys, such as labels or annotations.
 impl<T: Decode> Decode for BTreeMap<String, T> {
     fn type_name() -> Cow<'static, str> {
         format!("map[string]{}", T::type_name()).into()

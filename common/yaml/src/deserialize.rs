@@ -1,8 +1,12 @@
-//! From the tree to the types of the configuration, by serde.
+//! A serde deserializer from the document tree to configuration types.
 //!
-//! What Go's `yaml.v2` does and serde's usual formats do not: a key without a value is the zero value of its type; numbers fit
-//! every type of number that holds them; any scalar is a text; `<<` sets keys where it stands, so that keys of a section before it
-//! lose and keys after it win; in a free map (labels, headers) a key that is merged and given is an error.
+//! It follows Go's `yaml.v2` where that differs from the usual serde formats:
+//!
+//! - A key without a value is the zero value of its type.
+//! - A number fits every numeric type that can hold it.
+//! - Any scalar can be read as a string.
+//! - `<<` sets keys at its position in a section, so it overrides earlier keys and later keys override it.
+//! - In a free-form map, such as labels or headers, a key that is both merged and given is an error.
 
 use std::cell::Cell;
 use std::fmt;
@@ -28,7 +32,7 @@ pub fn deserialize<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>
 
 #[derive(Debug)]
 struct DecodeError {
-    /// Filled by the innermost value that knows.
+    /// Set by the innermost value that knows its position.
     position: Option<Position>,
     message: String,
     is_of_key: bool,
@@ -53,7 +57,7 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-/// Texts never repeat the value: it may be a secret.
+/// Error messages never include the value, because it may be a secret.
 impl de::Error for DecodeError {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self::new(message.to_string())
@@ -72,7 +76,7 @@ impl de::Error for DecodeError {
     }
 }
 
-/// A value of the tree, about to be decoded.
+/// A node of the tree that is about to be decoded.
 #[derive(Clone, Copy)]
 struct At<'d, 't> {
     node: &'d Node<'t>,
@@ -93,12 +97,12 @@ impl<'d, 't> At<'d, 't> {
         self.work.count(self.is_aliased).map_err(|message| DecodeError::new(message).at(self.node.position))
     }
 
-    /// Counts the value and runs `read` on it; an error that does not know its place gets this one.
+    /// Counts the value and runs `read` on it. An error without a position gets this node's.
     fn read<T>(self, read: impl FnOnce(Self) -> Result<T, DecodeError>) -> Result<T, DecodeError> {
         self.count().and_then(|()| read(self)).map_err(|error| error.at(self.node.position))
     }
 
-    /// Decodes as the seed's type. What that type finds wrong with the value is wrong here.
+    /// Decodes the node as the seed's type. Errors from that type get this node's position.
     fn decode<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, DecodeError> {
         seed.deserialize(self).map_err(|error| error.at(self.node.position))
     }
@@ -258,7 +262,8 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
         })
     }
 
-    /// A section. What one without a value means is a [`SECTION`]'s own matter; for other types it has no keys.
+    /// Decodes a section. If it has no value, a [`SECTION`] is visited as a unit and decides what that means, and any
+    /// other type is decoded from an empty map.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,

@@ -20,10 +20,10 @@ pub use deserialize::{SECTION, deserialize};
 pub use scalar::{Scalar, Value};
 pub use tree::{Content, Edge, Node, first_document};
 
-/// Line and column, from 1.
+/// A line and a column, both counted from 1.
 pub type Position = (usize, usize);
 
-/// What is wrong, and where.
+/// An error message with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub position: Position,

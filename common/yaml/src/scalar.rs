@@ -1,4 +1,4 @@
-//! What a scalar means to Go's `yaml.v2`, which goes by YAML 1.1: `on` is true, `010` is 8, `1_000` is 1000.
+//! Resolution of scalars as in Go's `yaml.v2`, which follows YAML 1.1: `on` is true, `010` is 8, and `1_000` is 1000.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -13,12 +13,12 @@ pub struct Scalar<'t> {
     pub(crate) tag: Tag,
 }
 
-/// What the file says of a scalar's type.
+/// The type that the file declares for a scalar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tag {
-    /// Nothing: the text decides.
+    /// No tag, so the type is inferred from the text.
     None,
-    /// Quoted, or a tag that says text or means nothing here.
+    /// A string: the scalar is quoted, is tagged as a string, or has an unknown tag.
     Text,
     Binary,
     Null,
@@ -28,7 +28,7 @@ pub(super) enum Tag {
 }
 
 impl Tag {
-    /// The tag of a name in YAML's own namespace.
+    /// Returns the tag for a name in YAML's standard namespace.
     pub(super) fn named(name: &str) -> Self {
         match name {
             "binary" => Self::Binary,
@@ -46,7 +46,7 @@ pub enum Value<'s> {
     Null,
     Bool(bool),
     Int(i64),
-    /// Beyond what [`Self::Int`] holds.
+    /// An integer that is too large for [`Self::Int`].
     Uint(u64),
     Float(f64),
     Text(Cow<'s, str>),
@@ -85,7 +85,7 @@ impl Value<'_> {
         if let Self::Bool(bool) = *self { Some(bool) } else { None }
     }
 
-    /// The type's name in messages.
+    /// Returns the YAML tag of the value's type, for error messages.
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Null => "!!null",
@@ -102,12 +102,12 @@ impl Scalar<'_> {
         self.tag == Tag::Null || (self.tag == Tag::None && is_null_word(&self.text))
     }
 
-    /// `<<`, which merges the value into the mapping.
+    /// Returns whether this is the merge key `<<`.
     pub fn is_merge(&self) -> bool {
         self.tag == Tag::None && self.text == "<<"
     }
 
-    /// The value with the type that it has. Fails where a tag promises another one.
+    /// Returns the typed value. Fails if it does not match an explicit tag.
     pub fn value(&self) -> Result<Value<'_>, String> {
         let found = match self.tag {
             Tag::Text => return Ok(Value::Text(Cow::Borrowed(&self.text))),
@@ -124,7 +124,7 @@ impl Scalar<'_> {
         }
     }
 
-    /// The value as a key wants it that takes any text: as it is written.
+    /// Returns the scalar as a string, as it is written, regardless of its inferred type.
     pub fn text(&self) -> Result<Cow<'_, str>, String> {
         match self.tag {
             _ if self.is_null() => Ok(Cow::Borrowed("")),
@@ -148,7 +148,7 @@ fn is_null_word(text: &str) -> bool {
     matches!(text, "" | "~" | "null" | "Null" | "NULL")
 }
 
-/// What a text without quotes and tag is.
+/// Infers the value of a scalar without quotes or a tag.
 fn plain(text: &str) -> Value<'_> {
     let infinity = |text: &str| matches!(text, ".inf" | ".Inf" | ".INF");
     match text {
@@ -179,7 +179,7 @@ fn number(text: &str) -> Option<Value<'static>> {
     })
 }
 
-/// An integer with the prefix of its base: `0x`, `0b`, `0o`, and the bare `0` of octal numbers.
+/// Parses an integer with an optional base prefix: `0x`, `0b`, `0o`, or a bare `0` for octal.
 fn integer(text: &str) -> Option<Value<'static>> {
     let (sign, digits) = match text.as_bytes().first()? {
         b'-' => ("-", &text[1..]),

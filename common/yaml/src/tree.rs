@@ -1,4 +1,5 @@
-//! One document as a tree. Anchored nodes are shared, not copied, so a small text cannot become a large tree.
+//! The tree of one YAML document. Anchored nodes are shared instead of copied, so a small input cannot become a large
+//! tree.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -9,7 +10,8 @@ use serde_saphyr::granit_parser::{self, Event, Parser, ScalarStyle, StrInput};
 use crate::scalar::{Scalar, Tag};
 use crate::{Position, Problem};
 
-/// Nodes of one file: discovery writes files of tens of thousands of groups.
+/// Maximum number of nodes in a document. It is high because file discovery reads files with tens of thousands of
+/// target groups.
 const NODES_MAX: usize = 10_000_000;
 
 #[derive(Debug)]
@@ -40,14 +42,14 @@ pub enum Content<'t> {
     Mapping(Vec<(Edge<'t>, Edge<'t>)>),
 }
 
-/// A node where it stands, or where an alias stands for it.
+/// A reference to a node, either at its definition or through an alias.
 #[derive(Clone, Debug)]
 pub struct Edge<'t> {
     pub node: Rc<Node<'t>>,
     pub is_alias: bool,
 }
 
-/// The first document of a text, and whether anything follows it, be it wrong.
+/// Parses the first document of `text`. Also returns whether anything follows it, even if that is invalid.
 pub fn first_document(text: &str) -> Result<(Option<Edge<'_>>, bool), Problem> {
     let mut reader = Reader::new(text);
     let root = loop {
@@ -77,7 +79,7 @@ impl<'t> Reader<'t> {
     fn new(text: &'t str) -> Self {
         let options = granit_parser::options! {
             emit_comments: false,
-            // As the library that Prometheus uses.
+            // This matches the library that Prometheus uses.
             block_scalar_eof_without_line_feed: true,
         };
         Self { text, events: Parser::new_from_str_with_options(text, options), anchors: HashMap::new(), nodes: 0 }
@@ -96,7 +98,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The node that begins with this event. Recursion ends at the parser's own limit of nesting.
+    /// Parses the node that starts with `event`. The parser's own nesting limit bounds the recursion.
     fn node(&mut self, event: Event<'t>, position: Position) -> Result<Edge<'t>, Problem> {
         self.nodes += 1;
         let problem = |message: String| Err(Problem { position, message });
@@ -143,7 +145,8 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// The place of the `|` or `>` that a block of text begins with: the parser says where its first line is.
+/// Returns the position of the `|` or `>` that starts a block scalar. The parser reports the position of its first
+/// content line instead.
 fn block_header(text: &str, content: &granit_parser::Marker) -> Option<Position> {
     let above = text.get(..content.byte_offset()?)?.rsplit('\n').enumerate().skip(1);
     let (up, line) = above.into_iter().find(|(_, line)| !line.trim().is_empty())?;

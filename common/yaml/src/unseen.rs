@@ -1,12 +1,14 @@
-//! What people overlook in a line that cannot be read: spaces and quotes that are others than they look like, and fences of Markdown.
+//! Hints about problems that are easy to overlook in a line that fails to parse: Unicode lookalikes of spaces and
+//! quotes, and Markdown code fences.
 
-/// What is odd about a line or the one before it, where a parser may notice it first. Lines count from 1.
+/// Returns a hint about `line`, counted from 1, or about the line before it, because the parser may notice a problem
+/// one line late.
 pub fn hint(text: &str, line: usize) -> Option<String> {
     let lines = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
     lines.filter_map(|(i, shown)| of_line(shown).map(|odd| format!("line {}, {odd}", i + 1))).last()
 }
 
-/// The first value that begins with a typographic quote, which then is a part of it.
+/// Returns a warning about the first value that starts with a typographic quote, which becomes part of the value.
 pub fn odd_quote(text: &str) -> Option<String> {
     let code = text.lines().map(|line| line.split(" #").next().unwrap_or_default());
     let odd = code.enumerate().filter(|(_, line)| !line.trim_start().starts_with('#'));
@@ -29,7 +31,7 @@ fn of_line(line: &str) -> Option<String> {
                 continue;
             }
         };
-        return Some(format!("column {}: U+{:04X} looks like {odd} and is none", at + 1, c as u32));
+        return Some(format!("column {}: U+{:04X} looks like {odd} but is not one", at + 1, c as u32));
     }
     None
 }
@@ -45,15 +47,15 @@ mod tests {
     #[test]
     fn typographic_quotes_of_values_are_told_and_those_of_texts_are_not() {
         let odd = odd_quote("a: 1\njobs: [\u{201c}b\u{201d}]\n").unwrap();
-        assert_eq!(odd, "line 2, column 8: U+201C looks like a quote and is none: it is a part of the value");
+        assert_eq!(odd, "line 2, column 8: U+201C looks like a quote but is not one: it is a part of the value");
         assert_eq!(odd_quote("# \u{201c}a\u{201d}\nb: 1 # \u{201c}c\u{201d}\nd: it\u{2019}s\n"), None);
     }
 
     #[test]
     fn characters_that_look_like_others_are_named() {
         for (text, line, expected) in [
-            ("a:\n  b:\u{a0}1\n  c: 2", 3, Some("line 2, column 5: U+00A0 looks like a space and is none")),
-            ("a: \u{201c}b\u{201d}", 1, Some("line 1, column 4: U+201C looks like a quote and is none")),
+            ("a:\n  b:\u{a0}1\n  c: 2", 3, Some("line 2, column 5: U+00A0 looks like a space but is not one")),
+            ("a: \u{201c}b\u{201d}", 1, Some("line 1, column 4: U+201C looks like a quote but is not one")),
             ("```yaml\na: 1", 1, Some("line 1, column 1: ``` belongs to Markdown, take the line out")),
             ("a: it\u{2019}s 10\u{a0}km\nb", 2, None),
             ("a:\u{a0}1\nb\nc", 3, None),

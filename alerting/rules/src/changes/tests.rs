@@ -21,7 +21,7 @@ fn alert(random: &mut Rng) -> Alert {
     Alert { state, annotations, value: random.f64(), fired_at, ..Alert::pending_since(random.i64(0..3)) }
 }
 
-/// What the log has to say: all but texts and values of alerts that have not changed.
+/// Clears annotations and values, leaving the parts of alerts that the Raft log must keep current.
 fn course(alerts: impl Iterator<Item = (LabelSet, Alert)>) -> Vec<(LabelSet, Alert)> {
     alerts.map(|(labels, alert)| (labels, Alert { annotations: BTreeMap::new(), value: 0.0, ..alert })).collect()
 }
@@ -153,7 +153,7 @@ fn a_group_with_many_series_lists_those_of_some_rules() {
     let mut state = GroupState { rules: vec![Default::default(); 3], ..GroupState::default() };
     let mut replicated: Option<ReplicatedGroup> = None;
     let ended = || many.difference(&few).cloned().collect();
-    // The first rule has fewer from the third evaluation on.
+    // The first rule has fewer series from the third evaluation on.
     let evaluations = [
         (&many, Vec::new(), [6000, 0, 0]),
         (&many, Vec::new(), [6000, 0, 0]),

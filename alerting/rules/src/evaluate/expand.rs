@@ -1,4 +1,4 @@
-//! The texts of a rule's alerts: labels and annotations, expanded for each element of its result.
+//! Expansion of an alerting rule's label and annotation templates for each element of its result.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use super::super::alert::{self, ActiveAlert};
 use super::super::group::AlertingRule;
 use super::EvaluationContext;
 
-/// Most queries that the templates of one evaluation of a rule may ask.
+/// Maximum number of queries that templates may run in one evaluation of a rule.
 const QUERIES_MAX: usize = 1000;
-/// Most bytes of one alert's labels and annotations: nodes write them to their log together.
+/// Maximum size of one alert's labels and annotations, which are written to the Raft log together.
 const ALERT_BYTES_MAX: usize = 256 << 10;
 
-/// The templates of one evaluation of a rule. They share the answers to their queries.
+/// Expands the templates of one evaluation of a rule, and caches the results of their queries.
 pub(super) struct TemplateExpander<'a> {
     context: &'a EvaluationContext<'a>,
     at: TimestampMs,
     query_results: QueryResults,
-    /// What went wrong first.
+    /// The first template error.
     pub(super) template_error: Option<String>,
 }
 
@@ -30,7 +30,7 @@ impl<'a> TemplateExpander<'a> {
         Self { context, at, query_results: QueryResults::default(), template_error: None }
     }
 
-    /// The alerts of a rule's result.
+    /// Builds the alerts for a rule's query result.
     pub(super) async fn active_alerts(
         &mut self,
         rule: &AlertingRule,
@@ -82,7 +82,7 @@ impl<'a> TemplateExpander<'a> {
                 }
                 Err(Stop::Unanswered(query)) => {
                     let result = match self.query_results.count() {
-                        QUERIES_MAX.. => Err(format!("templates of one evaluation may ask {QUERIES_MAX} queries")),
+                        QUERIES_MAX.. => Err(format!("templates may run at most {QUERIES_MAX} queries in one evaluation")),
                         _ => store.query(&query, self.at).await,
                     };
                     self.query_results.put(query, result);

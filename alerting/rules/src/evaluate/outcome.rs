@@ -1,4 +1,4 @@
-//! What rules say at a slot, and what becomes of their memory by it. Nothing is written here.
+//! Evaluation of rules at a slot, which produces their samples and next state. This module writes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::super::store::Store;
 use super::expand::TemplateExpander;
 use super::{EvaluationContext, EvaluationSlot, Iteration};
 
-/// What a rule says at a slot, before anybody knows of it.
+/// The result of evaluating one rule, before it is committed or written.
 pub(super) struct RuleResult {
     pub(super) at: usize,
     begun_at: TimestampMs,
@@ -30,18 +30,18 @@ pub(super) struct RuleResult {
 
 pub(super) struct Outcome {
     pub(super) series: Series,
-    /// The rule's memory once this is in the log.
+    /// The rule's state once this outcome is committed to the Raft log.
     pub(super) state: RuleState,
 }
 
-/// What a rule has to write.
+/// The samples that a rule must write, and the labels of their series.
 pub(super) struct Series {
     pub(super) elements: Vec<Element>,
     pub(super) names: BTreeSet<LabelSet>,
 }
 
 impl EvaluationContext<'_> {
-    /// What some of the rules say at a slot, or why all of them say nothing.
+    /// Evaluates the rules with the given indexes. If `failure` is set, each of them fails with it instead.
     pub(super) async fn results(
         &self,
         now: EvaluationSlot<'_>,
@@ -58,7 +58,7 @@ impl EvaluationContext<'_> {
             let outcome = match failure {
                 Some(failure) => Err(failure.clone()),
                 None => {
-                    // The other rules go on after a panic too.
+                    // A panic in one rule must not stop the others.
                     let outcome = catch_panic(self.outcome(now, &now.group.rules[at], &state.rules[at], store)).await;
                     outcome.unwrap_or_else(|panic| Err(RuleError::Panicked(panic)))
                 }
@@ -96,7 +96,8 @@ impl EvaluationContext<'_> {
     }
 }
 
-/// Rules go on with what they said, or with what they were like before. Returns the series to write.
+/// Applies the results to the group's state. A rule that failed keeps its previous state. Returns the series to write,
+/// by rule index.
 pub(super) fn accept(
     group: &Group,
     state: &mut GroupState,
@@ -121,7 +122,8 @@ pub(super) fn accept(
     series
 }
 
-/// After an outage targets have to be scraped first: until then alerts that fired fire on, and those that were pending go on if they are found.
+/// Applies the restored alerts. After an outage, targets must be scraped again before queries return the alerts. Until
+/// then, alerts that were firing keep firing, and alerts that were pending resume if they are returned.
 fn apply_restored(
     restored_alerts: &BTreeMap<LabelSet, RestoredAlert>,
     alerts: &mut Alerts,

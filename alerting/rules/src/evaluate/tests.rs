@@ -8,7 +8,8 @@ use super::super::order::sequential;
 use super::*;
 use crate::testing::Metrics;
 
-/// Evaluates a group each 10 ms, `before` each time doing what happens meanwhile. Returns the rules' errors of the last time.
+/// Evaluates a group `times` times, 10 ms apart, calling `before` ahead of each evaluation. Returns the rules' errors
+/// from the last one.
 fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampMs)) -> Vec<Option<String>> {
     let text = format!("groups:\n- name: g\n  {}\n", group.replace('\n', "\n  "));
     let group = read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups.remove(0);

@@ -1,4 +1,4 @@
-//! Writes what rules said, and ends what they say no more.
+//! Writing of rule results, and of staleness markers for series that a rule no longer returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use super::super::store::{NewSample, RejectedSample};
 use super::outcome::Series;
 use super::{EvaluationContext, EvaluationSlot, Iteration};
 
-/// Most samples of several rules that are written together.
+/// Maximum number of samples in a write that combines several rules.
 const TOGETHER_SAMPLES_MAX: usize = 2_000;
 
-/// What a rule writes.
+/// The pending write of one rule, and its result.
 struct RuleWrite {
-    /// The rule's place.
+    /// The index of the rule.
     at: usize,
-    /// By their places.
+    /// The samples. Rejections refer to them by index.
     samples: Vec<NewSample>,
     names: BTreeSet<LabelSet>,
-    /// Series that it had and has no more.
+    /// The series that the rule no longer returns, which must be marked stale.
     ended: Vec<LabelSet>,
     took: Duration,
     rejected: Result<Vec<RejectedSample>, RuleError>,
@@ -43,7 +43,7 @@ impl RuleWrite {
 }
 
 impl EvaluationContext<'_> {
-    /// Writes what rules said, in their order.
+    /// Writes the rules' results, combining consecutive rules into one write where possible.
     pub(super) async fn write_all(
         &self,
         now: EvaluationSlot<'_>,
@@ -73,13 +73,13 @@ impl EvaluationContext<'_> {
         }
     }
 
-    /// Writes what some rules said at once. If that fails, each by itself, so that only those fail of which something cannot be written; what
-    /// is there already stays as it is.
+    /// Writes the results of several rules together. If that fails, it writes each rule separately, so that only the
+    /// affected rules fail. Samples that were already written are not changed by this.
     async fn write_run(&self, run: &mut [RuleWrite], ts: TimestampMs) {
         if run.len() > 1 {
             let begun = self.clock.monotonic();
             let samples = run.iter().flat_map(|writing| writing.samples.iter().cloned()).collect();
-            // Another one of them may go on with a series.
+            // A series is not stale if another of these rules writes it.
             let goes_on = |series: &&LabelSet| run.iter().any(|writing| writing.names.contains(*series));
             let ended = run.iter().flat_map(|writing| &writing.ended).filter(|series| !goes_on(series)).cloned();
             let rejected = self.write(samples, ended.collect(), ts).await;
@@ -117,7 +117,8 @@ impl EvaluationContext<'_> {
         if series.is_empty() { Ok(()) } else { self.store.end(series, ts).await }
     }
 
-    /// Ends series of rules that are gone, unless another rule writes them now. One that failed may have them still.
+    /// Marks the series of removed rules as stale, unless another rule writes them. A series that a failed rule might
+    /// write is left for a later evaluation.
     pub(super) async fn end_stale_series(&self, now: EvaluationSlot<'_>, state: &mut GroupState) {
         let group = now.group;
         let goes_on = |series: &&LabelSet| state.rules.iter().any(|rule| rule.written.contains(*series));
@@ -126,12 +127,12 @@ impl EvaluationContext<'_> {
         let (unknown, ended): (Vec<LabelSet>, Vec<LabelSet>) = left.partition(is_unknown);
         match self.end_some(ended, now.samples()).await {
             Ok(()) => state.stale_series = unknown.into_iter().collect(),
-            Err(error) => warn!(group = group.name, err = error, "Series of former rules could not be ended yet"),
+            Err(error) => warn!(group = group.name, err = error, "Series of removed rules could not be marked stale yet"),
         }
     }
 }
 
-/// Rules in their order, as many together as may be written at once.
+/// Groups consecutive rules into runs that are small enough for one write.
 fn runs(writings: impl Iterator<Item = RuleWrite>) -> Vec<Vec<RuleWrite>> {
     let (mut runs, mut samples): (Vec<Vec<RuleWrite>>, usize) = (Vec::new(), 0);
     for writing in writings {
@@ -147,7 +148,7 @@ fn runs(writings: impl Iterator<Item = RuleWrite>) -> Vec<Vec<RuleWrite>> {
     runs
 }
 
-/// Tells each rule which of its samples were refused, of those that were written together.
+/// Assigns the rejected samples of a combined write to the rules that produced them.
 fn assign_rejected(rejected: Vec<RejectedSample>, run: &mut [RuleWrite]) {
     let starts: Vec<usize> = run
         .iter()
@@ -159,7 +160,7 @@ fn assign_rejected(rejected: Vec<RejectedSample>, run: &mut [RuleWrite]) {
         .collect();
     let mut of_rules: Vec<Vec<RejectedSample>> = vec![Vec::new(); run.len()];
     for RejectedSample { position, reason } in rejected {
-        // Rules without samples begin where the next one does.
+        // Take the last matching rule, because a rule without samples has the same start as the next one.
         let of = starts.partition_point(|start| *start <= position) - 1;
         of_rules[of].push(RejectedSample { position: position - starts[of], reason });
     }
@@ -167,12 +168,13 @@ fn assign_rejected(rejected: Vec<RejectedSample>, run: &mut [RuleWrite]) {
 }
 
 impl RuleState {
-    /// Remembers what was written.
+    /// Records the result of the rule's write.
     fn take_written(&mut self, RuleWrite { samples, mut names, rejected, .. }: RuleWrite) -> Result<(), RuleError> {
         let rejected = match rejected {
             Ok(rejected) => rejected,
             Err(error) => {
-                // Whatever may be there is ended once the rule has it no more.
+                // Any of these series may have been written, so all are tracked and later marked stale when the rule
+                // stops returning them.
                 names.extend(self.written.iter().cloned());
                 self.written = Arc::new(names);
                 return Err(error);

@@ -1,4 +1,4 @@
-//! One group at work: evaluated at each of its slots for as long as this node leads it.
+//! The task of one rule group, which evaluates it at each slot while this node is its leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +24,15 @@ use super::super::state_log::SLOT_WRITTEN_EACH_MS;
 use super::super::status::GroupStatus;
 use super::{EvaluatedGroup, Ports, Settings};
 
-/// Slots that a new leader evaluates afterwards.
+/// Maximum number of missed slots that a new leader evaluates.
 const CATCH_UP_MAX: usize = 10;
-/// How soon it is tried again to read what a group was like.
+/// The delay before retrying to restore a group's state.
 const RESTORE_PAUSE: Duration = Duration::from_secs(1);
-/// Longest sleep before the clock is looked at again: it may be set.
+/// Maximum sleep before the clock is read again, because the clock may be adjusted.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
 
-/// Clones are the same work: what one does is there for another that is started after its panic.
+/// Runs one group. Clones share their state, so a task that is restarted after a panic continues where the previous one
+/// stopped.
 #[derive(Clone, Debug)]
 pub(super) struct GroupRunner {
     pub(super) configured: Arc<ConfiguredGroup>,
@@ -39,24 +40,25 @@ pub(super) struct GroupRunner {
     ports: Ports,
     slots: Slots,
     batches: Arc<Batches>,
-    /// `None` while another node evaluates the group.
+    /// The group's state, or `None` while another node evaluates the group.
     known: Arc<Mutex<Option<KnownState>>>,
     stop: CancellationToken,
 }
 
-/// What this node knows of the group.
+/// This node's state of the group.
 #[derive(Clone, Debug)]
 struct KnownState {
     state: GroupState,
-    /// It can be evaluated. Before that its alerts are seen and sent, while series and slots may be missing.
+    /// Whether the state is complete enough to evaluate the group. Before that, its alerts are already shown and sent,
+    /// but series and slots may be missing.
     is_complete: bool,
 }
 
-/// The state whose alerts notifiers got last.
+/// The state whose alerts were last sent to the notifiers.
 #[derive(Clone, Debug)]
 struct NotifiedState {
     state: GroupState,
-    /// The evaluation that says so; `None` while a newer one is under way.
+    /// The slot of the evaluation that produced the state, or `None` while a newer evaluation is in progress.
     slot: Option<TimestampMs>,
 }
 
@@ -67,7 +69,7 @@ impl NotifiedState {
 }
 
 impl GroupRunner {
-    /// `state` is what there is from a configuration before.
+    /// Creates a runner. `state` is the state carried over from the previous configuration, if any.
     pub(super) fn new(
         ports: Ports,
         configured: ConfiguredGroup,
@@ -92,17 +94,17 @@ impl GroupRunner {
         }
     }
 
-    /// Ends it after the evaluation that is under way.
+    /// Stops the runner after the evaluation in progress.
     pub(super) fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// After the newest evaluation here; `None` while another node evaluates the group.
+    /// Returns the state after this node's newest evaluation, or `None` while another node evaluates the group.
     pub(super) fn state(&self) -> Option<GroupState> {
         self.known.lock().as_ref().map(|known| known.state.clone())
     }
 
-    /// The same, if the next evaluation can follow.
+    /// Like `state`, but only if the state is complete enough for the next evaluation.
     pub(super) fn complete_state(&self) -> Option<GroupState> {
         self.known.lock().as_ref().filter(|known| known.is_complete).map(|known| known.state.clone())
     }
@@ -133,7 +135,7 @@ impl GroupRunner {
         self.ports.leadership.is_leader(&self.configured.file_key, &self.configured.group.name)
     }
 
-    /// Evaluates the group until it is another node's.
+    /// Evaluates the group until this node loses its leadership or the state becomes stale.
     async fn run_as_leader(&self, changes: &mut watch::Receiver<u64>) {
         let ConfiguredGroup { group, interval_ms, .. } = &*self.configured;
         let metrics = self.ports.metrics.of(self.configured.shown_key(), *interval_ms, group.rules.len());
@@ -149,7 +151,7 @@ impl GroupRunner {
                 state
             }
         };
-        // Without an evaluation before, the first one is at the next slot.
+        // If the group has never been evaluated, its first evaluation is at the next slot.
         let mut last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
@@ -174,7 +176,7 @@ impl GroupRunner {
                 self.remember(&state, true);
                 warned_of_clock = false;
             } else if last - now > ahead_max {
-                warn!(group = group.name, "the clock was set back: the group goes on with what it was like");
+                warn!(group = group.name, "the clock was set back: restoring the group's state and continuing from the current time");
                 *self.known.lock() = None;
                 return;
             } else {
@@ -182,7 +184,7 @@ impl GroupRunner {
                     let seconds = (last - now) / 1000;
                     warn!(
                         group = group.name,
-                        seconds, "the clock was set back: the group waits until it has reached the last evaluation"
+                        seconds, "the clock was set back: the group waits until the clock reaches its last evaluation time"
                     );
                 }
                 self.wait(until(self.slots.next(now), now), changes).await;
@@ -190,7 +192,8 @@ impl GroupRunner {
         }
     }
 
-    /// What the group was like when another node evaluated it, or this one before it ended. `None` if the group is no longer this node's.
+    /// Restores the state that the group had on its previous leader, or on this node before a restart. Returns `None`
+    /// if this node is no longer the leader.
     async fn restored(&self, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
         let replicated = loop {
             let Some(log) = self.ports.log_of(&self.configured) else { break None };
@@ -204,7 +207,7 @@ impl GroupRunner {
             let state = self.series(changes).await?;
             return Some(GroupState { record_id: Some(replicated.record_id), ..state });
         };
-        // Who was notified by the node before is sent the same by this one, whenever the next evaluation is.
+        // Send the previous leader's alerts immediately, because the next evaluation may be far off.
         self.remember(&state, false);
         let before = NotifiedState::of(&state);
         self.notify(&before, true);
@@ -214,7 +217,7 @@ impl GroupRunner {
         Some(state)
     }
 
-    /// What the group's own series say.
+    /// Restores the group's state from its own series, retrying on errors.
     async fn series(&self, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
         loop {
             match restore(&self.configured, &*self.ports.store, self.now(), self.settings.outage).await {
@@ -224,23 +227,26 @@ impl GroupRunner {
         }
     }
 
-    /// Waits before something is read again; `None` if the group is no longer this node's.
+    /// Logs a read error and waits before the retry. Returns `None` if this node is no longer the leader or is
+    /// stopping.
     async fn pause(&self, error: &str, changes: &mut watch::Receiver<u64>) -> Option<()> {
-        warn!(group = self.configured.group.name, err = error, "What the group was like cannot be read yet");
+        warn!(group = self.configured.group.name, err = error, "The rule group's state cannot be restored yet");
         self.wait(RESTORE_PAUSE, changes).await;
         (self.is_leader() && !self.stop.is_cancelled()).then_some(())
     }
 
-    /// The group as the log has it, and whether series say more: which of them there are, or up to which slot. `None` if its first evaluation
-    /// did not get there as a whole.
+    /// Restores the group's state from the Raft log. Also returns whether the stored series must be read too, to find
+    /// unlisted series or the last evaluated slot. Returns `None` if the group's first evaluation was not committed
+    /// completely.
     async fn resumed(&self, replicated: &ReplicatedGroup) -> Option<(GroupState, bool)> {
         let mut state = resume(replicated, &self.configured, self.now(), self.settings.outage)?;
         let ConfiguredGroup { group, interval_ms, .. } = &*self.configured;
-        // The last evaluation may have come no further than to the log. Where these ended then, nothing happens.
+        // The last evaluation may have been committed without writing its staleness markers. Writing them again is
+        // harmless.
         let ended: Vec<LabelSet> = replicated.rules.iter().flat_map(|rule| rule.ended.iter().cloned()).collect();
         let unfinished = match self.ports.store.end(ended.clone(), group.samples_at(replicated.slot?)).await {
             Ok(()) => Vec::new(),
-            // The next evaluation does it.
+            // The next evaluation marks these series as stale.
             Err(_) => ended,
         };
         let has_recording_rules = group.rules.iter().any(|rule| matches!(rule, Rule::Recording(_)));
@@ -250,12 +256,12 @@ impl GroupRunner {
         Some((state, needs_series || is_unlisted))
     }
 
-    /// Evaluates the recording rules at the slots that nobody has evaluated, so that their series have no hole, and again at the last one,
-    /// which may not have been finished.
+    /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
+    /// repeated too, because its samples may not have been written.
     async fn catch_up(&self, state: &mut GroupState) {
         let Some(last) = state.slot else { return };
         let newest = self.slots.newest(self.now());
-        // A newer slot than the last one is evaluated as a whole.
+        // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
         for slot in self.slots.between(last - 1, end, CATCH_UP_MAX) {
             let before = state.rules.clone();
@@ -264,7 +270,8 @@ impl GroupRunner {
                 .record(&self.configured.group, state, slot)
                 .await;
             if slot == last {
-                // Samples that are there stay as they are. Where others would be written now, these are refused, and nothing is wrong.
+                // Existing samples stay unchanged. The repeated evaluation may produce different values, and their
+                // rejection is not an error.
                 for (rule, before) in state.rules.iter_mut().zip(before) {
                     Arc::make_mut(&mut rule.written).extend(before.written.iter().cloned());
                     rule.error = before.error;
@@ -274,7 +281,8 @@ impl GroupRunner {
         }
     }
 
-    /// Evaluates a slot, and notifies of the alerts once it is certain what they are. False if another node has evaluated the group since.
+    /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the
+    /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
         let newest = Mutex::new(NotifiedState { slot: None, ..NotifiedState::of(state) });
         let notify = |state: &GroupState, is_newest| {
@@ -291,7 +299,8 @@ impl GroupRunner {
         iteration.is_some()
     }
 
-    /// Does something, and notifies of the alerts again at each slot that goes by meanwhile: who is sent none takes them for over.
+    /// Runs `work`, and resends the alerts at each slot that passes meanwhile. Recipients treat alerts that are not
+    /// repeated as resolved.
     async fn while_notifying<T>(&self, newest: &Mutex<NotifiedState>, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
@@ -306,7 +315,8 @@ impl GroupRunner {
         }
     }
 
-    /// Notifies of alerts, unless some are missing. If the group is another node's since, that one knows better.
+    /// Sends the alerts, unless they are incomplete. Also sends nothing if this node has lost the leadership, because
+    /// the new leader has newer state.
     fn notify(&self, notified: &NotifiedState, is_newest: bool) {
         let is_evaluated = notified.slot.is_some();
         if (is_evaluated || !notified.state.lacks_alerts) && self.is_leader() {
@@ -319,10 +329,10 @@ impl GroupRunner {
         self.ports.clock.now_ms()
     }
 
-    /// Waits so long, or until something changes.
+    /// Waits for `time`, or until leadership may have changed or the runner is stopped.
     async fn wait(&self, time: Duration, changes: &mut watch::Receiver<u64>) {
         let changed = async {
-            // Nobody changes anything any more when the node ends.
+            // The sender is dropped at shutdown, after which there are no more changes.
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }

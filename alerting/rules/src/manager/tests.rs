@@ -16,11 +16,11 @@ use pharos_alerting::notifier::AlertBatch;
 
 const OUTAGE: OutageOptions = OutageOptions { tolerance_ms: 3600 * 1000, grace_ms: 600 * 1000 };
 
-/// Shows the time of the test's runtime, which passes while all tasks wait.
+/// A clock that follows the test runtime's time, which advances while all tasks wait.
 #[derive(Debug)]
 struct RuntimeClock {
     started: Instant,
-    /// How far the wall clock is ahead.
+    /// The offset of the wall clock.
     ahead_ms: AtomicI64,
 }
 
@@ -54,7 +54,7 @@ impl Leadership for TestLeadership {
 struct NotifiedState(Mutex<Vec<Arc<AlertBatch>>>);
 
 impl Notifier for NotifiedState {
-    /// Takes only what is newer, as all receivers do.
+    /// Accepts only newer batches, as all real recipients do.
     fn notify(&self, batch: Arc<AlertBatch>) {
         let mut notified = self.0.lock();
         if notified.last().is_none_or(|last| (last.record, last.slot) < (batch.record, batch.slot)) {
@@ -97,13 +97,14 @@ impl Bench {
         Self { manager: RuleManager::new(ports), store, leadership, notified, registry, clock }
     }
 
-    /// Has this node lead the group or not. One that leads again knows as much as any other.
+    /// Gives this node the leadership or takes it away. A node that regains it starts without local state, like any new
+    /// leader.
     fn set_leader(&self, is_leader: bool) {
         self.leadership.is_leader.store(is_leader, Ordering::SeqCst);
         self.leadership.changes.send_modify(|count| *count += 1);
     }
 
-    /// Puts one group into force, or none.
+    /// Configures one group with `rules`, or no group if they are empty.
     async fn apply(&self, rules: &str) {
         let text = format!("groups: [{{name: g, rules: [{rules}]}}]");
         let groups = read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups;
@@ -118,7 +119,7 @@ impl Bench {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
     }
 
-    /// How many samples that are no markers a series has.
+    /// Counts the samples of a metric, excluding staleness markers.
     fn samples(&self, name: &str) -> usize {
         let written = self.store.written(name);
         written.iter().map(|series| series.split(", ").filter(|sample| !sample.ends_with("stale")).count()).sum()
@@ -134,7 +135,7 @@ impl Bench {
         line.rsplit_once(' ').unwrap().1.parse().ok()
     }
 
-    /// The alerts that were sent last, each with whether it fires.
+    /// Returns the alerts that were sent last, each with whether it is firing.
     fn notified(&self) -> Vec<(String, bool)> {
         let notified = self.notified.0.lock();
         let alerts = notified.last().map(|batch| batch.alerts.clone()).unwrap_or_default();
@@ -168,7 +169,7 @@ async fn a_reload_keeps_what_did_not_change() {
     bench.apply("{alert: A, expr: up, for: 25s}").await;
     bench.pass(20).await;
     assert_eq!(bench.notified(), []);
-    // Another expression: `for` goes on.
+    // Changing the expression does not restart the `for` period.
     bench.apply("{alert: A, expr: 'up', for: 25s, annotations: {a: b}}").await;
     bench.pass(20).await;
     assert_eq!(bench.notified(), [(r#"{a="1", alertname="A"}"#.to_owned(), true)]);
@@ -278,7 +279,7 @@ async fn a_former_leader_sends_no_alerts_of_its_group() {
 #[tokio::test(start_paused = true)]
 async fn another_node_ends_no_series_while_its_rules_fail() {
     let bench = Bench::new();
-    // Which of the two rules has written the series is not known afterwards.
+    // A new leader cannot tell which of the two rules wrote the series.
     bench.apply("{record: r, expr: up}, {record: r, expr: missing}").await;
     bench.pass(20).await;
     for is_leader in [false, true] {
@@ -304,7 +305,7 @@ async fn rules_that_read_nothing_of_each_other_are_evaluated_side_by_side() {
     assert!(bench.samples("d") >= 1);
 }
 
-/// Until just after a slot.
+/// Advances the time to just after the next slot.
 async fn pass_slot(bench: &Bench) {
     let now = bench.clock.now_ms();
     let next = Slots::new("f.yml", "g", 10_000).next(now) + 5;
@@ -341,7 +342,7 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
     let alert = &rule.alerts.as_ref().unwrap()[0];
     assert!(rule.state == "firing" && alert.annotations["value"] == "1" && alert.keep_firing_since.is_some());
 
-    // An hour after the first evaluation without it, whoever made that.
+    // The alert is resolved an hour after the first evaluation that missed it, on whichever node that ran.
     bench.pass(3600 - 15).await;
     assert!(last(&bench).alerts[0].ends_at.is_none());
     bench.pass(20).await;
@@ -356,7 +357,7 @@ async fn leadership_that_went_and_came_back_within_a_slot_is_noticed() {
     pass_slot(&bench).await;
     let starts_at = |bench: &Bench| bench.notified.0.lock().last().unwrap().alerts[0].starts_at;
     let before = starts_at(&bench);
-    // Another node has found meanwhile that the alert is over.
+    // Another node has resolved the alert in the meantime.
     let replicated = log.known("f.yml", "g").unwrap();
     let forgotten =
         replicated.rules[0].alerts.keys().map(|labels| Change::Alert { rule: 0, labels: labels.clone(), alert: None });
@@ -380,7 +381,7 @@ async fn nothing_is_written_or_sent_that_is_not_in_the_log() {
     log.work();
     pass_slot(&bench).await;
     assert_eq!((bench.notified().len(), bench.samples("r")), (1, 1));
-    // Without a change nothing is written but the slot, once a minute.
+    // Without changes, only the slot is written, once a minute.
     let records = || log.known("f.yml", "g").unwrap().record_id.number;
     let before = records();
     bench.pass(120).await;

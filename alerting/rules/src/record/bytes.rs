@@ -1,4 +1,4 @@
-//! The bytes of records. Layout: `docs/format/alert-state.md`.
+//! The binary encoding of records. `docs/format/alert-state.md` describes the layout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_vari
 use super::super::alert::{Alert, AlertState, RestoredAlert};
 use super::{Change, GroupKey, Part, Record, RecordId, RuleIdentity};
 
-/// The first byte of a record. Those of samples are far below.
+/// The first byte of a record. Commands for samples use much smaller values.
 pub const RECORD_KIND: u8 = 128;
 
 const RULES: u8 = 1;
@@ -27,12 +27,12 @@ const ORPHAN: u8 = 13;
 const ORPHAN_FORGOTTEN: u8 = 14;
 const FORGOTTEN: u8 = 15;
 
-/// Which times an alert has, beside the one since when it is there.
+/// Flags for the optional times that follow an alert's `active_at`.
 const HAS_FIRED: u8 = 1;
 const KEEPS_FIRING: u8 = 2;
 const IS_RESOLVED: u8 = 4;
 
-/// A record on its way through the log.
+/// A record with the key of its group, as a command in the Raft log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
     pub group: GroupKey,
@@ -71,7 +71,7 @@ impl Command {
             0 => None,
             number => Some(RecordId { number, slot: reader.signed("slot before")? }),
         };
-        // Its successor has a number, too.
+        // The number of this record, which is one higher, must not overflow.
         if before.is_some_and(|before| before.number == u64::MAX) {
             return Err(Malformed("record before"));
         }
@@ -102,7 +102,7 @@ impl GroupKey {
 }
 
 impl Change {
-    /// What it takes in a record.
+    /// Returns the encoded size of the change.
     pub(in super::super) fn bytes(&self) -> usize {
         let mut out = Vec::new();
         self.put(&mut out);
@@ -156,7 +156,7 @@ impl Change {
         }
     }
 
-    /// Those up to the end.
+    /// Decodes changes until the end of the input.
     pub(in super::super) fn read_all(reader: &mut Reader<'_>) -> Result<Vec<Self>, Malformed> {
         let mut changes = Vec::new();
         while !reader.is_empty() {

@@ -25,7 +25,7 @@ fn alert() -> Arc<Alert> {
     })
 }
 
-/// One of each change, in an order in which they make sense.
+/// Returns one change of each kind, in a valid order.
 fn all_changes() -> Vec<Change> {
     let (rule, labels) = (0, LabelSet::from_pairs([("alertname", "A"), ("job", "x")]));
     vec![
@@ -62,7 +62,7 @@ fn only_a_record_that_follows_the_newest_is_applied() {
     }
     let second = apply(Some(&first), &record(Some(first.record_id), 20, Vec::new())).unwrap().unwrap();
     assert_eq!((second.record_id, second.rules[0].alerts.len()), (RecordId { slot: 20, number: 11 }, 1));
-    // Of two nodes that evaluate the slot at the same time, the second is too late.
+    // If two nodes evaluate the same slot, the second record is rejected.
     assert_eq!(apply(Some(&second), &record(Some(first.record_id), 20, Vec::new())), Err(RejectReason::Overtaken));
     let nobody = Change::Written { rule: 7, series: series("r") };
     assert_eq!(apply(Some(&second), &record(Some(second.record_id), 30, vec![nobody])), Err(RejectReason::NoRule(7)));
@@ -103,7 +103,7 @@ fn changes_count_once_their_last_record_is_there() {
     assert_eq!(write(10, Part::Middle, vec![rule("B")]), (None, String::new(), 2));
     assert_eq!(write(10, Part::Last, vec![rule("C")]), (Some(10), "A B C".to_owned(), 0));
     assert_eq!(write(20, Part::First, vec![Change::Rules]), (Some(10), "A B C".to_owned(), 1));
-    // Whoever wrote that has died. The next one says all of it again.
+    // The node that wrote that record has died. The next leader writes all changes again.
     assert_eq!(write(30, Part::First, vec![Change::Rules]), (Some(10), "A B C".to_owned(), 1));
     assert_eq!(write(30, Part::Last, vec![rule("D")]), (Some(30), "D".to_owned(), 0));
     write(40, Part::First, vec![Change::Rules]);

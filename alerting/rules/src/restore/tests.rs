@@ -12,7 +12,8 @@ fn configured(rules: &str) -> ConfiguredGroup {
     ConfiguredGroup { file: "f".into(), file_key: "f".into(), group, interval_ms: MINUTE }
 }
 
-/// What a group remembers `after` minutes of an evaluation that left these series. The one before had been an alert for 20 minutes.
+/// Restores a group `after` minutes after an evaluation that wrote `series`. At that evaluation, the alert had been
+/// active for 20 minutes.
 fn restored(configured: &ConfiguredGroup, series: &[&[(&str, &str)]], after: i64) -> (GroupState, TimestampMs) {
     let last = configured.slots().newest(1_700_000_000_000);
     let active_at = last - 20 * MINUTE;
@@ -64,7 +65,7 @@ fn what_several_rules_may_have_written_goes_on_where_it_is_found() {
 fn after_an_outage_pending_alerts_have_a_grace_period() {
     for (hold, after, active) in [
         ("15m", 30, Some(-20)),
-        // 2 minutes were missing: 10 from now on.
+        // Only 2 minutes of `for` were left, so the grace period of 10 minutes applies.
         ("22m", 30, Some(30 + 10 - 22)),
         ("45m", 30, Some(-20 + 30)),
         ("5m", 30, Some(-20)),

@@ -15,7 +15,7 @@ fn configured(rules: &str) -> ConfiguredGroup {
     ConfiguredGroup { file: "f".into(), file_key: "f".into(), group, interval_ms: MINUTE }
 }
 
-/// A group with one alert of each state, all since 20 minutes before the slot 0.
+/// Builds a group with one alert in each state, all active since 20 minutes before slot 0.
 fn replicated(configured: &ConfiguredGroup) -> ReplicatedGroup {
     let rules = RuleIdentity::of(&configured.group).into_iter().map(|identity| Change::Rule { identity, from: None });
     let alert = |state: AlertState| {

@@ -1,4 +1,4 @@
-//! Which alerts fire, beside those that are expected to.
+//! Comparison of the firing alerts with the expected ones.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::alert::AlertState;
 use crate::group::Rule;
 use crate::state::RuleState;
 
-/// Of all rules of a name, sorted.
+/// Returns the sorted firing alerts of all rules named `name`.
 pub(super) fn firing(rules: &[(&Rule, &RuleState)], name: &str) -> Vec<LabelsAndAnnotations> {
     let of_name = rules.iter().filter(|(rule, _)| matches!(rule, Rule::Alerting(rule) if rule.name == name));
     let alerts = of_name.flat_map(|(_, state)| &*state.alerts).filter(|(_, alert)| alert.state == AlertState::Firing);
@@ -25,7 +25,7 @@ pub(super) fn firing(rules: &[(&Rule, &RuleState)], name: &str) -> Vec<LabelsAnd
     firing
 }
 
-/// What is said where others fire than expected.
+/// Returns the failure message if the firing alerts differ from the expected ones.
 pub(super) fn failure(
     test: &str,
     expected: &ExpectedAlerts,
@@ -57,7 +57,7 @@ fn shown(alerts: &[LabelsAndAnnotations]) -> String {
     format!("[{}\n]", alerts.iter().enumerate().map(one).collect::<Vec<_>>().join(","))
 }
 
-/// As sets of labels print, but that empty values are there too.
+/// Formats labels like a label set, but includes empty values.
 fn shown_labels(labels: &BTreeMap<String, String>) -> String {
     let label = |(name, value): (&String, &String)| match is_legacy_label_name(name) {
         true => format!("{name}={}", quote(value)),

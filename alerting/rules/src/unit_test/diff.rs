@@ -1,4 +1,4 @@
-//! Two lists of alerts as one text, in which colours say what is missing, what is too much and what has another value.
+//! A colored diff of two lists of alerts, which marks missing, unexpected and changed entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ const CHANGED: &str = "\x1b[0;33m";
 const PLAIN: &str = "\x1b[0m";
 const INDENT: &str = "    ";
 
-/// As JSON has it.
+/// A JSON-like value.
 enum Tree {
     Text(String),
     List(Vec<Tree>),
@@ -24,7 +24,7 @@ pub(super) fn difference(expected: &[LabelsAndAnnotations], got: &[LabelsAndAnno
 }
 
 impl Tree {
-    /// No alert is shown as one that has nothing.
+    /// Builds the tree for a list of alerts. An empty list is shown as one empty alert.
     fn of_alerts(alerts: &[LabelsAndAnnotations]) -> Self {
         let nothing = LabelsAndAnnotations { labels: BTreeMap::new(), annotations: BTreeMap::new() };
         let alerts = if alerts.is_empty() { &[nothing][..] } else { alerts };
@@ -42,7 +42,8 @@ impl Tree {
         if matches!(self, Self::List(_)) { ["[", "]"] } else { ["{", "}"] }
     }
 
-    /// By place and by name, of which one counts.
+    /// Returns the children. List items are keyed by position and object members by name, and the other part of the key
+    /// is constant.
     fn entries(&self) -> BTreeMap<(usize, &str), &Self> {
         match self {
             Self::Text(_) => BTreeMap::new(),
@@ -51,7 +52,7 @@ impl Tree {
         }
     }
 
-    /// Writes it whole in one colour.
+    /// Writes the whole tree in one color.
     fn write(&self, out: &mut String, level: usize, colour: &str) {
         if let Self::Text(text) = self {
             out.push_str(&quote(text));
@@ -72,7 +73,8 @@ impl Tree {
     }
 }
 
-/// No line begins or ends in a colour that another one has set.
+/// Starts a new line. The color is reset before the line break and set again after it, so that each line is
+/// self-contained.
 fn push_line_end(out: &mut String, level: usize, colour: &str) {
     let end = if colour.is_empty() { "" } else { PLAIN };
     out.push_str(&format!("{end}\n{}{colour}", INDENT.repeat(level)));

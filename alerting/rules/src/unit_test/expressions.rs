@@ -1,4 +1,4 @@
-//! What expressions return, beside what they are expected to.
+//! Comparison of query results with the expected samples.
 
 use std::sync::Arc;
 
@@ -16,11 +16,11 @@ use super::{ExpectedResult, ExpectedSample};
 struct Sample {
     labels: LabelSet,
     value: f64,
-    /// As it is written in tests; empty for a float.
+    /// The histogram in test notation, or empty for a float sample.
     histogram: String,
 }
 
-/// What is said where the result is another than expected.
+/// Returns the failure message if the result differs from the expected one.
 pub(super) fn failure(
     expected: &ExpectedResult,
     result: Result<Vec<Element>, String>,
@@ -52,7 +52,7 @@ fn parsed(sample: &ExpectedSample) -> Result<Sample, String> {
             [SequenceValue::Histogram { histogram, .. }] => written(histogram),
             [SequenceValue::Omitted] => return Err(in_labels("expected histogram, got _".to_owned())),
             [SequenceValue::Float(value)] => {
-                // As `%f` prints it.
+                // Format the value as Go's `%f` does.
                 let value = if value.is_finite() { format!("{value:.6}") } else { format_g(*value) };
                 return Err(in_labels(format!("expected histogram, got {value}")));
             }
@@ -62,11 +62,11 @@ fn parsed(sample: &ExpectedSample) -> Result<Sample, String> {
     Ok(Sample { labels, value: sample.value, histogram })
 }
 
-/// Nothing may follow the labels.
+/// Parses a label set that is not followed by values.
 fn parsed_labels(text: &str) -> Result<LabelSet, ParseErrors> {
     let described = parse_series_description(text);
     if !described.as_ref().is_ok_and(|description| description.values.is_empty()) {
-        // A selector says what is wrong without a word on values.
+        // Use the selector parser's error, which does not mention sample values.
         parse_metric_selector(text, &ParserOptions::default())?;
     }
     described.map(|description| description.labels)
@@ -99,10 +99,10 @@ fn shown(samples: &[Sample]) -> String {
     samples.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// A histogram as tests write it: `{{schema:1 count:3 sum:4.5 buckets:[1 2]}}`, without what is zero.
+/// Formats a histogram in test notation, omitting zero fields: `{{schema:1 count:3 sum:4.5 buckets:[1 2]}}`.
 fn written(histogram: &Arc<FloatHistogram>) -> String {
     let mut whole = (**histogram).clone();
-    // One span on each side.
+    // Merge the buckets into one span on each side.
     whole.compact_keeping(u32::MAX);
     let mut parts = Vec::new();
     if whole.schema != 0 {

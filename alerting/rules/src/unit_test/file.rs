@@ -1,4 +1,4 @@
-//! The keys of a file of tests.
+//! The YAML schema of a test file.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Dialect, Milliseconds
 
 use super::{ExpectedAlerts, ExpectedResult, ExpectedSample, LabelsAndAnnotations, Test, TestFile};
 
-/// What files that do not say have for an interval.
+/// The default evaluation interval.
 const INTERVAL_MS: i64 = 60_000;
 
 section! {
@@ -76,7 +76,7 @@ section! {
     }
 }
 
-/// Seconds since 1970, or RFC 3339.
+/// A start time, written as Unix seconds or in RFC 3339.
 #[derive(Debug, Default)]
 pub(super) struct Start(TimestampMs);
 
@@ -97,7 +97,7 @@ impl Decode for Start {
     }
 }
 
-/// Reads a file's text. The error is the one message for all that is wrong.
+/// Parses a test file. All problems are reported in a single error message.
 pub fn read(text: &str) -> Result<TestFile, String> {
     let (file, _) = decode::<File>(text, Dialect::V2, UnknownKeys::Rejected)?;
     let evaluation_interval_ms = or_default(file.evaluation_interval, INTERVAL_MS);
@@ -128,7 +128,7 @@ fn test(group: Group, evaluation_interval_ms: i64) -> Test {
     }
 }
 
-/// They are written as a test script loads them, and errors count its lines.
+/// Parses the input series as the `load` command of a test script. Line numbers in errors refer to that script.
 fn series(step_ms: i64, series: &[Series]) -> Result<Vec<LoadedSeries>, String> {
     let mut script = format!("load {}\n", duration::format_ms(step_ms));
     series.iter().for_each(|Series { series, values }| script += &format!("  {series} {values}\n"));

@@ -1,4 +1,5 @@
-//! Runs one test: rules at each interval, alerts as they are at their times, expressions at the end.
+//! The test runner. It evaluates the rules at each interval, checks alerts at their expected times, and checks
+//! expressions at the end.
 
 use std::sync::Arc;
 
@@ -15,23 +16,23 @@ use crate::group::{Group, Rule};
 use crate::state::{GroupState, RuleState};
 use crate::store::{NewSample, Store};
 
-/// How tests of a file are run.
+/// The settings with which the tests of a file are run.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
-    /// In the order of their evaluation.
+    /// The groups, in evaluation order.
     pub groups: &'a [Group],
     pub interval_ms: i64,
     pub is_fuzzy: bool,
-    /// Whether alerts that differ are shown as one coloured text.
+    /// Whether differing alerts are shown as a colored diff.
     pub shows_difference: bool,
 }
 
-/// What came of a test.
+/// The result of a test.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// In `promtool`'s words.
+    /// The failure messages, in `promtool`'s wording.
     pub failures: Vec<String>,
-    /// A test ends where a rule cannot be evaluated.
+    /// Whether the test ran to its end. It stops early if a rule cannot be evaluated.
     pub is_complete: bool,
 }
 
@@ -54,11 +55,11 @@ impl Run<'_> {
         outcome
     }
 
-    /// Whether all rules could be evaluated.
+    /// Evaluates the rules and checks the alerts. Returns whether all rules could be evaluated.
     async fn evaluate(&self, test: &Test, mut input: Input<'_>, store: &dyn Store, failures: &mut Vec<String>) -> bool {
         let external_labels = LabelSet::from_pairs(&test.external_labels);
         let external_url = Arc::from(&*test.external_url);
-        // Nobody asks how long a test's evaluations take.
+        // Tests do not report evaluation durations, so the clock need not advance.
         let clock = ManualClock::default();
         let context = EvaluationContext {
             store,
@@ -97,7 +98,7 @@ impl Run<'_> {
                 failures.extend(errors);
                 return false;
             }
-            // What is expected between two evaluations is expected of the one before.
+            // An expectation between two evaluations is checked against the earlier one.
             while let Some(expected) = expected.next_if(|expected| expected.at_ms < passed + self.interval_ms) {
                 let firing = alerts::firing(&self.rules(&states), &expected.name);
                 failures.extend(alerts::failure(&test.name, expected, firing, self.shows_difference));
@@ -125,16 +126,16 @@ fn missing_name(test: &Test, expected: &ExpectedAlerts) -> String {
     format!("an item under alert_rule_test misses required attribute alertname at eval_time {time}{test}")
 }
 
-/// The series of a test, written as time goes on, so that no rule sees what comes after it.
+/// The input series of a test. They are written as time advances, so that no rule sees future samples.
 struct Input<'a> {
     series: &'a [LoadedSeries],
-    /// How many values of each have been taken.
+    /// The number of values of each series that have been written.
     written: Vec<usize>,
     test: &'a Test,
 }
 
 impl Input<'_> {
-    /// What is not written yet of the samples up to a time.
+    /// Returns the samples up to `at` that have not been written yet.
     fn until(&mut self, at: TimestampMs) -> Vec<NewSample> {
         let due = usize::try_from((at - self.test.start) / self.test.step_ms + 1).unwrap_or(usize::MAX);
         let mut samples = Vec::new();

@@ -8,7 +8,8 @@ use crate::testing::Metrics;
 const RULES: &str = "groups:\n- name: g\n  rules:\n  - {record: copy, expr: up}\n  \
                      - {alert: Up, expr: copy, for: 1m, labels: {severity: page}, annotations: {text: 'is {{ $value }}'}}\n";
 
-/// What fails of a test with these expectations. The series `up{a="1"}` is 1, 2, 3 and so on, minute by minute.
+/// Runs a test with these expectations and returns its failures. The series `up{a="1"}` has the values 1, 2, 3 and so
+/// on, one each minute.
 fn failures(expected: &str, shows_difference: bool) -> Vec<String> {
     let groups = read_groups(RULES, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups;
     let series = "input_series: [{series: 'up{a=\"1\"}', values: 1+1x9}]";

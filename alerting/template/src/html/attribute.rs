@@ -1,4 +1,4 @@
-//! What the values of attributes are, by their names.
+//! Classification of HTML attributes by name, which determines the content type of their values.
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Attribute {
@@ -8,7 +8,7 @@ pub(super) enum Attribute {
     Srcset,
     Style,
     Script,
-    /// Says what is in a `<script>`.
+    /// The `type` attribute, which determines the content of a `<script>`.
     ScriptType,
 }
 
@@ -32,7 +32,7 @@ const URLS: [&str; 18] = [
     "xmlns",
     "url",
 ];
-/// They change how a page works, so no template may name them by a value.
+/// Attributes that change how a page behaves, so their names must not come from a template value.
 const POWERFUL: [&str; 22] = [
     "accept-charset",
     "async",
@@ -73,14 +73,14 @@ impl Attribute {
             "srclang" | "srcdoc" => Self::Plain,
             name if URLS.contains(&name) => Self::Url,
             name if name.starts_with("on") => Self::Script,
-            // Names that people make up.
+            // A heuristic for custom attribute names.
             name if ["src", "uri", "url"].iter().any(|part| name.contains(part)) => Self::Url,
             _ => Self::Plain,
         }
     }
 }
 
-/// Whether a value may be the name of an attribute.
+/// Returns whether a template value may be used as an attribute name.
 pub(super) fn may_be_printed(name: &str) -> bool {
     Attribute::named(name) == Attribute::Plain
         && !POWERFUL.contains(&name)

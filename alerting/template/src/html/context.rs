@@ -1,4 +1,4 @@
-//! Where in a page something stands, and how its text moves on from there.
+//! The context at a position in an HTML page, and its transitions as text is read.
 
 use super::attribute::Attribute;
 use super::state::{Element, SPACES, State, UrlPart};
@@ -7,7 +7,7 @@ use super::{css, entities, script, tag};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct HtmlContext {
     pub(super) state: State,
-    /// What ends the attribute that this is in.
+    /// The delimiter that ends the current attribute value.
     pub(super) end: End,
     pub(super) url: UrlPart,
     attribute: Attribute,
@@ -19,17 +19,18 @@ pub(super) enum End {
     #[default]
     None,
     Quote(char),
-    /// Or the end of the tag: the value has no quotes.
+    /// A space or the end of the tag, because the value is unquoted.
     Space,
 }
 
 impl HtmlContext {
-    /// In a comment that nobody is to see. In an attribute it stays.
+    /// Returns whether this is inside a comment that is removed from the output. Comments in attributes are kept.
     pub(super) fn is_removed(&self) -> bool {
         self.state.is_comment() && self.end == End::None
     }
 
-    /// Where a value would stand: it begins what the text only allows for.
+    /// Returns the context in which a value would appear. For example, a value after `=` starts an unquoted attribute
+    /// value.
     pub(super) fn nudged(mut self) -> Self {
         match self.state {
             State::BeforeValue => (self.state, self.end) = (self.value_state(), End::Space),
@@ -49,7 +50,7 @@ impl HtmlContext {
         }
     }
 
-    /// The place behind the first piece of a text, and how long that is.
+    /// Reads `text` up to the next context change. Returns the new context and the number of bytes read.
     pub(super) fn after(mut self, text: &str) -> (Self, usize) {
         let end = match self.end {
             End::None => return self.after_contents(text),
@@ -71,7 +72,7 @@ impl HtmlContext {
         (next, end + usize::from(self.end != End::Space))
     }
 
-    /// Outside attributes: contents that are no HTML go up to the tag that ends their element.
+    /// Like `after`, outside attribute values. Content that is not HTML extends to the end tag of its element.
     fn after_contents(self, text: &str) -> (Self, usize) {
         let is_tag = matches!(self.state, State::Tag | State::Name | State::AfterName | State::BeforeValue);
         let end = self.element.name().filter(|_| !is_tag).and_then(|name| tag::end_of(text, name));
@@ -82,7 +83,7 @@ impl HtmlContext {
         }
     }
 
-    /// A text of which nothing is outside this place's attribute or element.
+    /// Like `after`, for text that lies entirely within the current attribute or element.
     fn moved(mut self, text: &str) -> (Self, usize) {
         match self.state {
             State::Text => {
@@ -115,7 +116,7 @@ impl HtmlContext {
         let rest = text.trim_start_matches(SPACES);
         let spaces = text.len() - rest.len();
         let Some(first) = rest.chars().next().filter(|_| self.state != State::Name) else {
-            // A name goes on up to its end, however many pieces it has.
+            // A name continues until its delimiter, even across several pieces of text.
             let end = text.find(tag::ends_name).filter(|_| self.state == State::Name);
             self.state = if end.is_some() { State::AfterName } else { self.state };
             return (self, end.unwrap_or(text.len()));

@@ -1,8 +1,8 @@
-//! Styles: where their quoted texts, addresses and comments are, and what they escape.
+//! Context tracking in CSS: strings, URLs, comments and escape sequences.
 
 use super::state::{SPACES, State, UrlPart};
 
-/// What follows on the first piece of a style, and how long that is.
+/// Reads CSS up to the next state change. Returns the new state, the URL part, and the number of bytes read.
 pub(super) fn moved(state: State, url: UrlPart, text: &str) -> (State, UrlPart, usize) {
     let end = match state {
         State::CssText(quote) | State::CssUrl(Some(quote)) => end_of_quoted(text, quote),
@@ -51,7 +51,7 @@ pub(super) fn is_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '-' | '_') || !c.is_ascii()
 }
 
-/// Where the quote is that ends a text. Behind a backslash it does not.
+/// Returns the position of the closing quote, skipping quotes that are escaped with a backslash.
 pub(super) fn end_of_quoted(text: &str, quote: char) -> Option<usize> {
     let mut is_escaped = false;
     text.char_indices().find_map(|(at, c)| {
@@ -61,8 +61,8 @@ pub(super) fn end_of_quoted(text: &str, quote: char) -> Option<usize> {
     })
 }
 
-/// `\` and up to six digits stand for a character, and take a space behind them with them; before any other character it says that this
-/// one is meant.
+/// Decodes CSS escapes. A backslash with up to six hex digits is a code point, and consumes one following space. A
+/// backslash before any other character yields that character.
 pub(super) fn decode(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some(at) = rest.find('\\') {

@@ -1,4 +1,4 @@
-//! Characters that HTML has escaped.
+//! Decoding of HTML character references.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! What is done to a value for each place.
+//! The escapers for each HTML context.
 
 use super::context::{End, HtmlContext};
 use super::state::{State, UrlPart};
@@ -7,16 +7,16 @@ use crate::value::collection::ListKind;
 use crate::value::{Safe, Value};
 use crate::{builtin_functions as go, json};
 
-/// Stands for what could do harm at its place. Go has the same word: it is there to be searched for.
+/// Replaces a value that would be unsafe in its context. Go uses the same word, which is meant to be searched for.
 const UNSAFE: &str = "ZgotmplZ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Escaper {
     Text,
     Rcdata,
-    /// In quotes.
+    /// A quoted attribute value.
     Value,
-    /// Without quotes.
+    /// An unquoted attribute value.
     BareValue,
     Name,
     Nothing,
@@ -31,7 +31,7 @@ pub(super) enum Escaper {
     Predefined(Predefined),
 }
 
-/// Functions of templates that escape, too: what they do is not done again.
+/// Template functions that escape their input themselves. Their escaping is not applied a second time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum Predefined {
     Html,
@@ -47,7 +47,7 @@ impl Predefined {
         }
     }
 
-    /// Takes the place of the one that does the same, or comes before all.
+    /// Replaces the equivalent escaper in the list, or is inserted first if there is none.
     pub(super) fn put_among(self, escapers: &mut Vec<Escaper>) {
         let is_alike = |escaper: &Escaper| match self {
             Self::Html => matches!(escaper, Escaper::Text | Escaper::Rcdata | Escaper::Value),
@@ -61,7 +61,7 @@ impl Predefined {
 }
 
 impl Escaper {
-    /// Those of a place, in their order.
+    /// Returns the escapers for a context, in the order in which they apply.
     pub(super) fn at(context: &HtmlContext) -> Vec<Self> {
         let mut escapers = match context.state {
             State::Url | State::CssText(_) | State::CssUrl(_) => {
@@ -125,7 +125,7 @@ impl Escaper {
         }
     }
 
-    /// What is HTML already keeps its entities.
+    /// Escapes special characters as entities. Text that is already HTML keeps its existing entities.
     fn entities(self, text: &str, is_html: bool) -> String {
         let is_bare = self == Self::BareValue;
         let mut out = String::with_capacity(text.len());
@@ -148,7 +148,7 @@ impl Escaper {
     }
 }
 
-/// Whether an address only leads somewhere, and does nothing.
+/// Returns whether a URL is relative or has a scheme that cannot execute code.
 fn has_safe_scheme(url: &str) -> bool {
     match url.split_once(':') {
         Some((scheme, _)) if !scheme.contains('/') => {
@@ -158,7 +158,7 @@ fn has_safe_scheme(url: &str) -> bool {
     }
 }
 
-/// A whole address keeps what has a meaning in it, a part of one does not.
+/// Percent-encodes `text`. A whole URL keeps its reserved characters, whereas a URL component has them encoded too.
 fn url(text: &str, is_whole: bool) -> String {
     let mut out = String::with_capacity(text.len());
     for (at, byte) in text.bytes().enumerate() {
@@ -174,7 +174,7 @@ fn url(text: &str, is_whole: bool) -> String {
     out
 }
 
-/// One of several images: an address, and for which screens it is.
+/// Escapes one candidate of a `srcset`: a URL and its size descriptor.
 fn source(text: &str) -> String {
     let spaces = text.len() - text.trim_start().len();
     let (address, rest) =
@@ -186,7 +186,7 @@ fn source(text: &str) -> String {
     format!("{}{}{rest}", &text[..spaces], url(address, true))
 }
 
-/// Sizes, colours and words alone.
+/// Filters a CSS value, allowing only harmless ones such as sizes, colors and keywords.
 fn css_value(text: &str) -> String {
     let decoded = css::decode(text);
     let name: String = decoded.chars().filter(|c| c.is_ascii() && css::is_name(*c)).collect::<String>().to_lowercase();
@@ -219,7 +219,7 @@ fn css_text(text: &str) -> String {
 }
 
 fn script_value(value: &Value, text: &str) -> String {
-    // What has a text of its own is that.
+    // Types that have a `String` method in Go are encoded as that string.
     let json = match value {
         Value::Set(_) | Value::Duration(_) | Value::Month(_) | Value::Weekday(_) => Ok(text.into()),
         Value::List(list) if list.kind == ListKind::Pairs => Ok(text.into()),

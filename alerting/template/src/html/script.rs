@@ -1,9 +1,9 @@
-//! Scripts: where their quoted texts and comments are.
+//! Context tracking in JavaScript: strings and comments.
 
 use super::css::end_of_quoted;
 use super::state::State;
 
-/// What follows on the first piece of a script, and how long that is.
+/// Reads a script up to the next state change. Returns the new state and the number of bytes read.
 pub(super) fn moved(state: State, text: &str) -> (State, usize) {
     let end = match state {
         State::ScriptText(quote) => end_of_quoted(text, quote).map(|at| at + 1),

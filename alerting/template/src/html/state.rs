@@ -1,4 +1,4 @@
-//! The states that the reader of a page can be in: in its markup, its styles, its scripts and its addresses.
+//! The parser states of an HTML page, covering markup, CSS, scripts and URLs.
 
 pub(super) const SPACES: [char; 5] = [' ', '\t', '\n', '\u{c}', '\r'];
 
@@ -6,7 +6,7 @@ pub(super) const SPACES: [char; 5] = [' ', '\t', '\n', '\u{c}', '\r'];
 pub(super) enum State {
     #[default]
     Text,
-    /// Text in which no tags are, as in `<title>`.
+    /// Text that cannot contain tags, as in `<title>`.
     Rcdata,
     Comment,
     Tag,
@@ -17,9 +17,9 @@ pub(super) enum State {
     Url,
     Srcset,
     Css,
-    /// In quotes, which may be an address.
+    /// Inside a quoted CSS string, which may be a URL.
     CssText(char),
-    /// In `url(`, with quotes or without.
+    /// Inside `url(`, with its quote character if there is one.
     CssUrl(Option<char>),
     CssComment,
     CssLineComment,
@@ -34,11 +34,11 @@ pub(super) enum UrlPart {
     #[default]
     Start,
     Path,
-    /// Or fragment.
+    /// The query or the fragment.
     Query,
 }
 
-/// Those whose contents are no HTML.
+/// The elements whose content is not HTML.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Element {
     #[default]

@@ -1,8 +1,9 @@
-//! Where tags begin and end.
+//! Scanning for HTML start and end tags.
 
 use super::state::{Element, SPACES};
 
-/// The first tag or comment of a text, and what has been read behind its name: `None` for a comment.
+/// Finds the first tag or comment in `text`. Returns its element, or `None` for a comment, and the offset after the tag
+/// name or comment opener.
 pub(super) fn open(text: &str) -> Option<(Option<Element>, usize)> {
     let mut from = 0;
     while let Some(open) = text[from..].find('<').map(|at| from + at) {
@@ -25,7 +26,7 @@ pub(super) fn ends_name(c: char) -> bool {
     SPACES.contains(&c) || matches!(c, '=' | '>')
 }
 
-/// Letters and digits, between which single colons and hyphens may be.
+/// Returns the length of a tag name: letters and digits, optionally separated by single colons or hyphens.
 fn tag_name_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let is_part = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_alphanumeric);
@@ -42,7 +43,7 @@ fn tag_name_length(text: &str) -> usize {
     }
 }
 
-/// Where the tag is that ends an element.
+/// Returns the position of the end tag of the element `name`.
 pub(super) fn end_of(text: &str, name: &str) -> Option<usize> {
     text.match_indices("</").map(|(at, _)| at).find(|at| {
         let behind = &text[at + 2..];
@@ -51,7 +52,7 @@ pub(super) fn end_of(text: &str, name: &str) -> Option<usize> {
     })
 }
 
-/// Whether a `<script>` of this type is one; others hold text.
+/// Returns whether a `<script>` of this type holds a script. Other types hold plain text.
 pub(super) fn is_script(kind: &str) -> bool {
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     kind.is_empty()

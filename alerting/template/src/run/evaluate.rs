@@ -1,4 +1,4 @@
-//! What pipelines and their parts are worth.
+//! Evaluation of pipelines, commands and operands.
 
 use super::{Runner, Stop};
 use crate::functions::{Function, Run, Type};
@@ -8,7 +8,7 @@ use crate::tree::{Command, Operand, Pipeline, Position, Term};
 use crate::value::Value;
 use crate::value::collection::check_bytes;
 
-/// A function with what is written behind it.
+/// A function call with its explicit arguments.
 struct Call<'a> {
     function: &'static Function,
     arguments: &'a [Operand],
@@ -34,7 +34,7 @@ impl<'a> Runner<'a> {
         Ok(last)
     }
 
-    /// `piped` is the value of the command before.
+    /// Evaluates a command. `piped` is the value of the previous command in the pipeline.
     fn command(&mut self, command: &'a Command, dot: &Value, piped: Option<Value>) -> Result<Value, Stop> {
         let (first, arguments) = command.operands.split_first().expect("the parser wants an operand");
         self.at = Some(&first.position);
@@ -156,7 +156,7 @@ impl<'a> Runner<'a> {
 }
 
 impl Command {
-    /// The escaper that this calls, and with what.
+    /// Returns the predefined escaper that this command calls, if any, and its arguments.
     pub(super) fn escaper(&self) -> Option<(Predefined, &[Operand])> {
         let (first, arguments) = self.operands.split_first()?;
         match &first.term {

@@ -1,4 +1,4 @@
-//! Values that are made of others: lists, maps, label sets with methods, and Go's structs.
+//! Composite values: lists, maps, label sets with methods, and Go structs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,15 +6,15 @@ use std::sync::Arc;
 use super::Value;
 use crate::Stop;
 
-/// Most collections within each other that a template may make.
+/// Maximum nesting depth of the collections that a template builds.
 const DEPTH_MAX: usize = 50;
-/// Longest text that a template may make, or the texts of a collection together.
+/// Maximum size of a string that a template builds, or of all strings in a collection.
 pub const TEXT_BYTES_MAX: usize = 16 << 20;
-/// What a value counts for besides its text.
+/// The size that is charged for each value in addition to its text.
 const ITEM_BYTES: usize = 16;
 
-/// How deep collections are within each other and how much they print. Both are known without looking, or values that hold themselves
-/// many times would take for ever.
+/// The nesting depth and printed size of a value. Lists and maps cache it, because traversing a value that contains
+/// another many times over could take exponential time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Extent {
     depth: usize,
@@ -28,18 +28,18 @@ pub struct List {
     extent: Extent,
 }
 
-/// Go's type of a list, by which functions take it.
+/// The Go type of a list, which determines the functions that accept it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListKind {
     Any,
     Texts,
-    /// Texts with the method `Join`.
+    /// Strings with the method `Join`.
     Strings,
-    /// Labels with their values, in order.
+    /// Sorted pairs of label names and values.
     Pairs,
     /// Alerts with the methods `Firing` and `Resolved`.
     Alerts,
-    /// What these return.
+    /// The result of `Firing` and `Resolved`.
     SomeAlerts,
 }
 
@@ -49,22 +49,22 @@ pub struct Map {
     extent: Extent,
 }
 
-/// A label set of a message, whose methods its labels cannot hide.
+/// A label set of a notification. Its methods take precedence over labels with the same name.
 pub type Set = BTreeMap<String, String>;
 
 #[derive(Debug)]
 pub struct Struct {
     pub shape: &'static Shape,
-    /// As many as the shape has fields.
+    /// One value for each field of the shape.
     pub values: Vec<Value>,
 }
 
 #[derive(Debug)]
 pub struct Shape {
     pub type_name: &'static str,
-    /// Names in templates and in JSON.
+    /// The name of each field in templates and in JSON.
     pub fields: &'static [(&'static str, &'static str)],
-    /// What Go prints behind them, of a field that no template can name.
+    /// The text that Go prints after the fields, for an unexported field that templates cannot access.
     pub hidden: &'static str,
 }
 
@@ -87,21 +87,21 @@ impl Extent {
         self.bytes
     }
 
-    /// That of a collection of these.
+    /// Returns the extent of a collection that contains values with this extent.
     fn around(self) -> Self {
         Self { depth: self.depth + 1, bytes: self.bytes }
     }
 
-    /// Fails where a template makes more than it may.
+    /// Fails if the extent exceeds the limits for values that a template builds.
     pub fn check(self) -> Result<Self, Stop> {
         if self.depth > DEPTH_MAX {
-            return Err(Stop::failed(format!("exceeded the limit of {DEPTH_MAX} collections within each other")));
+            return Err(Stop::failed(format!("exceeded the limit of {DEPTH_MAX} nested collections")));
         }
         check_bytes(self.bytes).map(|()| self)
     }
 }
 
-/// Fails where a text is going to be longer than a template may make it.
+/// Fails if a string of `bytes` would exceed the limit for values that a template builds.
 pub fn check_bytes(bytes: usize) -> Result<(), Stop> {
     if bytes > TEXT_BYTES_MAX {
         return Err(Stop::failed(format!("exceeded the limit of {TEXT_BYTES_MAX} bytes in a value")));
@@ -123,14 +123,14 @@ impl ListKind {
 }
 
 impl List {
-    /// One of what a message has.
+    /// Creates a list without checking limits, for a notification's own data.
     pub fn new(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Self {
         let items: Arc<[Value]> = items.into_iter().collect();
         let extent = Extent::of(&*items).around();
         Self { kind, items, extent }
     }
 
-    /// One that a template makes.
+    /// Creates a list on behalf of a template, and checks the limits.
     pub fn checked(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Result<Value, Stop> {
         let list = Self::new(kind, items);
         list.extent.check()?;
@@ -191,13 +191,13 @@ impl Struct {
         self.shape.fields.iter().position(|(known, _)| *known == name).map(|at| &self.values[at])
     }
 
-    /// Whether this is an alert that fires or is resolved.
+    /// Returns whether this is an alert with the given status.
     fn is(&self, status: &str) -> bool {
         matches!(self.field("Status"), Some(Value::Text(text)) if **text == *status)
     }
 }
 
-/// The labels with the alert's name first.
+/// Returns the labels sorted by name, with `alertname` first.
 pub fn sorted_pairs(set: &Set) -> Vec<(&str, &str)> {
     let mut pairs: Vec<_> = set.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     pairs.sort_by_key(|(name, _)| *name != "alertname");
@@ -233,7 +233,7 @@ fn wrong_number(name: &str, wanted: usize, arguments: &[Value]) -> String {
     format!("wrong number of args for {name}: want {wanted} got {}", arguments.len())
 }
 
-/// What a method of a collection returns; `None` where it has no such method.
+/// Calls a method of a collection. Returns `None` if it has no such method.
 pub(super) fn method(value: &Value, name: &str, arguments: &[Value]) -> Option<Result<Value, String>> {
     match value {
         Value::List(list) => list.method(name, arguments),

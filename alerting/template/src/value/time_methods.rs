@@ -7,7 +7,7 @@ use crate::time::{Time, has_text};
 use crate::time_layout::{self, SECOND_NS};
 
 impl Time {
-    /// `None` where there is no such method.
+    /// Calls a method. Returns `None` if there is no such method.
     pub(super) fn method(&self, name: &str, arguments: &[Value]) -> Option<Result<Value, String>> {
         let wall_time = self.wall_time().clock;
         let number = |number: u32| Value::Int(i64::from(number));
@@ -18,7 +18,7 @@ impl Time {
             ("UnixMilli", []) => Value::Int(self.at.timestamp_millis()),
             ("UnixMicro", []) => Value::Int(self.at.timestamp_micros()),
             ("UnixNano", []) => Value::Int(self.at.timestamp_nanos_opt().unwrap_or(0)),
-            // A node has no zone of its own.
+            // Nodes have no local time zone and use UTC.
             ("UTC" | "Local", []) => Value::Time(Self::utc(self.at)),
             ("Year", []) => Value::Int(i64::from(wall_time.year())),
             ("Month", []) => Value::Month(wall_time.month()),
@@ -62,7 +62,7 @@ impl Time {
         Self { at: moved.unwrap_or(self.at), zone: self.zone.clone() }
     }
 
-    /// The largest multiple of a duration since the year 1 that is not later.
+    /// Returns the amount that `Truncate` subtracts: the time since Go's zero time, modulo `to` nanoseconds.
     fn truncated(&self, to: i64) -> TimeDelta {
         let since_zero = self.at - Self::zero().at;
         let nanoseconds =
@@ -84,7 +84,7 @@ impl Time {
     }
 }
 
-/// What is wrong with a call by the number of its arguments.
+/// Returns the error for a call with the wrong number of arguments, or `None` if there is no such method.
 fn wants(name: &str, given: usize) -> Option<Result<Value, String>> {
     let wanted = match name {
         "String" | "Unix" | "UnixMilli" | "UnixMicro" | "UnixNano" | "UTC" | "Local" | "Year" | "Month" | "Day"

@@ -1,4 +1,4 @@
-//! What Go's `yaml.v2` makes of the same texts.
+//! Tests that the results match those of Go's `yaml.v2` for the same input.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! What the log of a partition keeps of a group through faults, reloads and changes of leaders.
+//! Tests that a group's state in the Raft log survives faults, reloads and leader changes.
 
 use pharos_model::sample::stale_nan;
 
 use super::*;
 use crate::status::RuleStatus;
 
-/// Another node leads the group for a moment.
+/// Moves the leadership to another node for a moment.
 async fn change_leader(bench: &Bench) {
     bench.set_leader(false);
     bench.pass(1).await;
@@ -26,7 +26,7 @@ async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
     change_leader(&bench).await;
     let fires = r#"{a="1", alertname="A"}"#.to_owned();
     assert_eq!(bench.notified(), [(fires.clone(), true)], "its target was not scraped yet");
-    // The other one is pending for a grace period of 10 minutes, not for 15 minutes again.
+    // The other alert is pending for the grace period of 10 minutes, not for the full 15 minutes again.
     bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
     bench.pass(9 * 60).await;
     assert_eq!(bench.notified().len(), 1);
@@ -133,7 +133,7 @@ async fn samples_of_a_slot_that_came_no_further_than_the_log_are_written_by_the_
     pass_slot(&bench).await;
     bench.set_leader(false);
     pass_slot(&bench).await;
-    // The node that has evaluated it died before it wrote samples.
+    // The node that evaluated this slot died before it wrote the samples.
     let before = log.known("f.yml", "g").unwrap().record_id;
     let record = Record { before: Some(before), slot: before.slot + 10_000, part: Part::Whole, changes: Vec::new() };
     log.write("f.yml", "g", record).await.unwrap();
@@ -168,7 +168,7 @@ async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
     pass_slot(&bench).await;
     bench.set_leader(false);
     bench.pass(1).await;
-    // It belongs to the time before the slot.
+    // The sample has a timestamp before the slot.
     bench.store.put("up", "1", bench.clock.now_ms() - 1500, 2.0);
     bench.set_leader(true);
     bench.pass(1).await;
@@ -187,7 +187,7 @@ async fn an_alert_that_fires_as_its_group_changes_leader_is_sent_at_once() {
     pass_slot(&bench).await;
     bench.set_leader(false);
     bench.store.put("down", "1", bench.clock.now_ms(), 1.0);
-    // The slot has begun when the next leader is there, and it says first what the last one said.
+    // The next leader starts after the slot has begun, and first sends the previous leader's alerts.
     bench.pass(10).await;
     bench.set_leader(true);
     bench.pass(1).await;

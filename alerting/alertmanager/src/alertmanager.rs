@@ -47,7 +47,7 @@ use outbox::Outbox;
 use sending::{FailedNotification, Receiver, receivers};
 
 /// Maximum time that a request which posts alerts waits for another node to receive them.
-const COPY_MAX: Duration = Duration::from_secs(2);
+const REPLICATION_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often a request polls whether a starting node has received its peers' state. The settle timeout bounds the total
 /// wait.
 const SETTLED_POLL: Duration = Duration::from_millis(50);
@@ -216,7 +216,7 @@ impl Alertmanager {
         let message = PeerMessage::Posted(posted.accepted.clone());
         let copies: Vec<_> = ctx.alive_peers.iter().map(|to| self.0.enqueue(*to, message.clone(), true)).collect();
         let copied = async {
-            let is_elsewhere = copies.is_empty() || matches!(timeout(COPY_MAX, select_ok(copies)).await, Ok(Ok(_)));
+            let is_elsewhere = copies.is_empty() || matches!(timeout(REPLICATION_WAIT_MAX, select_ok(copies)).await, Ok(Ok(_)));
             if !is_elsewhere {
                 debug!("no other node has the posted alerts yet");
             }

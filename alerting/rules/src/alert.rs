@@ -121,7 +121,7 @@ impl Alert {
 
     /// Returns whether both alerts have the same state and times. The annotations and value, which each evaluation
     /// recomputes, are ignored.
-    pub(crate) fn is_as_far_as(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_state_and_times(&self, other: &Self) -> bool {
         let course = |alert: &Self| {
             let times = [Some(alert.active_at), alert.fired_at, alert.keep_firing_since, alert.resolved_at];
             (alert.state, times)

@@ -151,7 +151,7 @@ fn alert_changes<'a, K: Ord>(
     old: &'a BTreeMap<K, Arc<Alert>>,
     new: &'a BTreeMap<K, Alert>,
 ) -> impl Iterator<Item = (&'a K, Option<Arc<Alert>>)> {
-    let is_known = |key: &K, alert: &Alert| old.get(key).is_some_and(|old| old.is_as_far_as(alert));
+    let is_known = |key: &K, alert: &Alert| old.get(key).is_some_and(|old| old.has_same_state_and_times(alert));
     let changed = new.iter().filter(move |(key, alert)| !is_known(key, alert));
     let changed = changed.map(|(key, alert)| (key, Some(Arc::new(alert.clone()))));
     changed.chain(old.keys().filter(|key| !new.contains_key(key)).map(|key| (key, None)))

@@ -22,7 +22,7 @@ use pharos_model::vector::Point;
 const PAUSE_MAX_MS: i64 = 5 * 60 * 1000;
 /// The number of intervals after an outage within which an evaluation must return an alert for it to be resumed.
 /// Targets need this time to be scraped again.
-pub(crate) const FIND_AGAIN_INTERVALS: i64 = 3;
+pub(crate) const RESUME_INTERVALS: i64 = 3;
 /// Maximum number of rule names in one selector, because the size of a regular expression is limited.
 const NAMES_MAX: usize = 256;
 
@@ -147,7 +147,7 @@ impl Restorer<'_> {
                     after_outage(rule, active_at, down_at, self.now, self.outage)
                 };
                 if let Some(active_at) = active_at {
-                    let until = self.now + FIND_AGAIN_INTERVALS * self.configured.interval_ms;
+                    let until = self.now + RESUME_INTERVALS * self.configured.interval_ms;
                     state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
                 }
             }

@@ -13,7 +13,7 @@ use super::changes::alerts;
 use super::configured_group::ConfiguredGroup;
 use super::group::Rule;
 use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
-use super::restore::{FIND_AGAIN_INTERVALS, OutageOptions, after_outage, pause_max};
+use super::restore::{RESUME_INTERVALS, OutageOptions, after_outage, pause_max};
 use super::state::{GroupState, RuleState};
 
 /// A slot that is further in the future than this was evaluated before the clock was set back. The group does not wait
@@ -30,7 +30,7 @@ pub(crate) fn resume(
 ) -> Option<GroupState> {
     let old: Vec<RuleIdentity> = replicated.rules.iter().map(|rule| rule.identity.clone()).collect();
     let slot = replicated.slot?;
-    let until = now + FIND_AGAIN_INTERVALS * configured.interval_ms;
+    let until = now + RESUME_INTERVALS * configured.interval_ms;
     let state = GroupState {
         rules: replicated.rules.iter().map(|rule| rule_state(rule, now, until)).collect(),
         slot: (slot - now <= AHEAD_MAX_MS.max(configured.interval_ms)).then_some(slot),

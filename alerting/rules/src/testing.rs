@@ -124,7 +124,7 @@ impl Store for Metrics {
 
 /// An in-memory state log, which stands for the state that all nodes have agreed on.
 #[derive(Debug, Default)]
-pub(crate) struct Agreed {
+pub(crate) struct InMemoryLog {
     groups: ReplicatedGroups,
     /// The number of writes that still succeed, and the error for those after them.
     failure: Mutex<Option<(usize, WriteError)>>,
@@ -132,7 +132,7 @@ pub(crate) struct Agreed {
     is_disabled: AtomicBool,
 }
 
-impl Agreed {
+impl InMemoryLog {
     pub(crate) fn fail_after(&self, records: usize, error: WriteError) {
         *self.failure.lock().unwrap() = Some((records, error));
     }
@@ -151,7 +151,7 @@ fn key(file: &str, name: &str) -> GroupKey {
 }
 
 #[async_trait]
-impl StateLog for Agreed {
+impl StateLog for InMemoryLog {
     fn is_enabled(&self) -> bool {
         !self.is_disabled.load(Ordering::SeqCst)
     }

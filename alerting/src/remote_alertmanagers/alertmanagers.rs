@@ -78,7 +78,7 @@ impl Alertmanagers {
         let go_on = configured.as_ref().map_or_else(Vec::new, |old| new.discovery_since(old));
         self.discovery.look_for(go_on).await;
         self.discovery.look_for(new.discovery()).await;
-        self.shared.put_into_force(configured.insert(new));
+        self.shared.update_recipients(configured.insert(new));
         Ok(())
     }
 
@@ -101,12 +101,12 @@ impl Shared {
         let mut targets = self.targets.clone();
         while targets.changed().await.is_ok() {
             if let Some(configured) = &*self.configured.lock().await {
-                self.put_into_force(configured);
+                self.update_recipients(configured);
             }
         }
     }
 
-    fn put_into_force(&self, configured: &AlertingSection) {
+    fn update_recipients(&self, configured: &AlertingSection) {
         let targets = self.targets.borrow().clone();
         let (recipients, dropped) = configured.recipients(&targets);
         let Recipients { sets, .. } = &recipients;

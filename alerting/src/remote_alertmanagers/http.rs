@@ -11,7 +11,7 @@ use url::Url;
 use super::send_loop::Post;
 
 /// Maximum number of bytes of a response body that are drained so that the connection can be reused.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct HttpPost {
@@ -30,7 +30,7 @@ impl Post for HttpPost {
         let read = async {
             let mut bytes = 0;
             while let Ok(Some(chunk)) = answer.chunk().await
-                && bytes <= ANSWER_BYTES_MAX
+                && bytes <= RESPONSE_BYTES_MAX
             {
                 bytes += chunk.len();
             }

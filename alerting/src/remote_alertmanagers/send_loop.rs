@@ -82,7 +82,7 @@ enum PostError {
 
 impl PostError {
     /// Returns whether a retry may succeed.
-    fn may_pass(&self) -> bool {
+    fn is_retryable(&self) -> bool {
         matches!(self, Self::Transport(_) | Self::Status(500..))
     }
 }
@@ -209,7 +209,7 @@ impl SendLoop {
     async fn send(&self, mut batch: Vec<Arc<PostableAlert>>) {
         let mut outcome = self.attempt(&batch).await;
         if let Err(error) = &outcome
-            && error.may_pass()
+            && error.is_retryable()
         {
             debug!(alertmanager = self.url, %error, "sending alerts once more");
             tokio::time::sleep(RETRY_PAUSE).await;

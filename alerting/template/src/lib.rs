@@ -64,7 +64,7 @@ enum Body {
     Plain,
     Actions(Arc<Actions>),
     /// The template has a syntax error.
-    Mistaken(Arc<SyntaxError>),
+    Invalid(Arc<SyntaxError>),
 }
 
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl Template {
             let source = Source { name: name.clone(), text: format!("{VARIABLES}{text}") };
             match library.read(source, functions::of_rules) {
                 Ok(template) => Body::Actions(Arc::new(Actions { template, library })),
-                Err(message) => Body::Mistaken(Arc::new(SyntaxError { name, message })),
+                Err(message) => Body::Invalid(Arc::new(SyntaxError { name, message })),
             }
         } else {
             Body::Plain
@@ -148,7 +148,7 @@ impl Template {
 
     /// Returns the template's syntax error, if any.
     pub fn syntax_error(&self) -> Option<&str> {
-        if let Body::Mistaken(syntax_error) = &self.body { Some(&syntax_error.message) } else { None }
+        if let Body::Invalid(syntax_error) = &self.body { Some(&syntax_error.message) } else { None }
     }
 
     /// Expands the template for one alert.
@@ -156,7 +156,7 @@ impl Template {
         let Actions { template, library } = match &self.body {
             Body::Plain => return Ok(self.text.to_string()),
             Body::Actions(actions) => &**actions,
-            Body::Mistaken(syntax_error) => {
+            Body::Invalid(syntax_error) => {
                 let SyntaxError { name, message } = &**syntax_error;
                 return Err(Stop::Failed(format!("error parsing template {name}: {message}")));
             }

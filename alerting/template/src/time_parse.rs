@@ -27,11 +27,11 @@ struct Reader<'t> {
 
 /// The reason why a layout element could not be parsed.
 enum TimeParseError {
-    Unlike,
+    Mismatch,
     OutOfRange(&'static str),
 }
 
-use TimeParseError::{OutOfRange, Unlike};
+use TimeParseError::{OutOfRange, Mismatch};
 
 pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
     let mut reader = Reader {
@@ -57,7 +57,7 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
             Piece::Fraction(fraction) => (fraction, reader.fraction(fraction)),
         };
         read.map_err(|rejection| match rejection {
-            Unlike => {
+            Mismatch => {
                 let [text, layout, rest, part] = [text, layout, before, written].map(quote);
                 format!("parsing time {text} as {layout}: cannot parse {rest} as {part}")
             }
@@ -73,14 +73,14 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
 
 impl Reader<'_> {
     fn literal(&mut self, literal: &str) -> Result<(), TimeParseError> {
-        self.rest = self.rest.strip_prefix(literal).ok_or(Unlike)?;
+        self.rest = self.rest.strip_prefix(literal).ok_or(Mismatch)?;
         Ok(())
     }
 
     /// Matches a space in the layout against any number of spaces in the input.
     fn space(&mut self, is_behind_space: bool) -> Result<(), TimeParseError> {
         if !is_behind_space && !self.rest.is_empty() && !self.rest.starts_with(' ') {
-            return Err(Unlike);
+            return Err(Mismatch);
         }
         self.rest = self.rest.trim_start_matches(' ');
         Ok(())
@@ -90,11 +90,11 @@ impl Reader<'_> {
     fn digits(&mut self, least: usize, most: usize) -> Result<u32, TimeParseError> {
         let found = self.rest.bytes().take(most).take_while(u8::is_ascii_digit).count();
         if found < least {
-            return Err(Unlike);
+            return Err(Mismatch);
         }
         let (digits, rest) = self.rest.split_at(found);
         self.rest = rest;
-        digits.parse().map_err(|_| Unlike)
+        digits.parse().map_err(|_| Mismatch)
     }
 
     /// Parses one of `names`, ignoring case, and returns its index.
@@ -106,7 +106,7 @@ impl Reader<'_> {
                 return Ok(at as u32);
             }
         }
-        Err(Unlike)
+        Err(Mismatch)
     }
 
     fn part(&mut self, part: &str, layout_behind: &str) -> Result<(), TimeParseError> {
@@ -163,10 +163,10 @@ impl Reader<'_> {
         let count = match layout.ends_with('9') {
             true if found == 0 => return Ok(()),
             true => found,
-            false => Some(layout.len() - 1).filter(|count| *count <= found).ok_or(Unlike)?,
+            false => Some(layout.len() - 1).filter(|count| *count <= found).ok_or(Mismatch)?,
         };
         let nanoseconds: String = digits[..count].chars().chain("000000000".chars()).take(9).collect();
-        self.nanosecond = nanoseconds.parse().map_err(|_| Unlike)?;
+        self.nanosecond = nanoseconds.parse().map_err(|_| Mismatch)?;
         self.rest = &digits[count..];
         Ok(())
     }
@@ -176,7 +176,7 @@ impl Reader<'_> {
     fn zone_name(&mut self) -> Result<(), TimeParseError> {
         let letters = self.rest.bytes().take_while(u8::is_ascii_uppercase).count();
         if !(3..=5).contains(&letters) {
-            return Err(Unlike);
+            return Err(Mismatch);
         }
         let (name, rest) = self.rest.split_at(letters);
         self.rest = rest;
@@ -195,7 +195,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let sign = if self.rest.starts_with('-') { -1 } else { 1 };
-        self.rest = self.rest.strip_prefix(['+', '-']).ok_or(Unlike)?;
+        self.rest = self.rest.strip_prefix(['+', '-']).ok_or(Mismatch)?;
         let mut seconds = self.digits(2, 2)? * 3600;
         let numbers = part.bytes().filter(u8::is_ascii_digit).count() / 2;
         for unit in [60, 1].into_iter().take(numbers - 1) {

@@ -45,7 +45,7 @@ pub(super) struct Journal {
 struct Written {
     file: File,
     bytes: u64,
-    is_anew: bool,
+    is_rewrite: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -109,20 +109,20 @@ impl Journal {
             (Some(file), None) => {
                 let (file, bytes) = write_rows(file, &fresh)?;
                 file.sync_data()?;
-                Ok(Written { file, bytes, is_anew: false })
+                Ok(Written { file, bytes, is_rewrite: false })
             }
             (_, all) => {
                 let (file, bytes) = replace(&dir, &all.unwrap_or(fresh))?;
-                Ok(Written { file, bytes, is_anew: true })
+                Ok(Written { file, bytes, is_rewrite: true })
             }
         };
         let written = self.in_flight.insert(spawn_blocking(work)).await;
         self.in_flight = None;
-        let Written { file, bytes, is_anew } = written.map_err(io::Error::other)??;
+        let Written { file, bytes, is_rewrite } = written.map_err(io::Error::other)??;
         self.file = Some(file);
-        self.bytes = if is_anew { bytes } else { self.bytes + bytes };
-        self.alerts = if is_anew { count } else { self.alerts + count };
-        self.first_bytes = if is_anew { bytes } else { self.first_bytes };
+        self.bytes = if is_rewrite { bytes } else { self.bytes + bytes };
+        self.alerts = if is_rewrite { count } else { self.alerts + count };
+        self.first_bytes = if is_rewrite { bytes } else { self.first_bytes };
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::dispatch::PeerMessage;
 /// either fetched with the notification log or sent again.
 const WAITING_MAX: usize = 10_000;
 /// Maximum number of messages in one request.
-const TOGETHER_MAX: usize = 256;
+const BATCH_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
@@ -61,7 +61,7 @@ impl Outbox {
         let together: Vec<_> = {
             let mut queues = self.queues.lock();
             let queue = queues.get_mut(&to)?;
-            let together = queue.drain(..queue.len().min(TOGETHER_MAX)).collect();
+            let together = queue.drain(..queue.len().min(BATCH_MAX)).collect();
             if Vec::is_empty(&together) {
                 queues.remove(&to);
                 return None;

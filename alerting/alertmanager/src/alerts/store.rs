@@ -15,7 +15,7 @@ use super::{Alert, AsOf, End};
 pub(crate) const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
 /// How long a resolved posted alert is remembered while any node is down. That node may return with the alert still
 /// firing on its disk.
-pub(crate) const RESOLVED_RETENTION_AWAY_MS: i64 = 24 * 3600 * 1000;
+pub(crate) const RESOLVED_RETENTION_NODE_DOWN_MS: i64 = 24 * 3600 * 1000;
 const ALERT_NAME: &str = "alertname";
 
 /// All known alerts. Several sources may report the same labels, and the alert then fires as long as any of them
@@ -149,7 +149,7 @@ impl Store {
         let is_news = match &known {
             Some(known) if !versioned.replaces(known) => return None,
             Some(known) => !is_renewal(&known.alert, &versioned.alert, as_of),
-            None if is_outdated(&versioned.alert, as_of, RESOLVED_RETENTION_AWAY_MS) => return None,
+            None if is_outdated(&versioned.alert, as_of, RESOLVED_RETENTION_NODE_DOWN_MS) => return None,
             None => true,
         };
         Some(self.put(versioned, is_news).alert)
@@ -286,7 +286,7 @@ impl Store {
     /// Removes resolved posted alerts that are past their retention, except those for which a resolved notification is
     /// still due. Runs every `--alerts.gc-interval`.
     pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool, is_owed: impl Fn(&LabelSet) -> bool) {
-        let retention_ms = if is_node_away { RESOLVED_RETENTION_AWAY_MS } else { RESOLVED_RETENTION_MS };
+        let retention_ms = if is_node_away { RESOLVED_RETENTION_NODE_DOWN_MS } else { RESOLVED_RETENTION_MS };
         let changes = &mut self.changes;
         self.alerts.retain(|_, named| {
             named.retain(|labels, sources| {

@@ -97,7 +97,7 @@ impl Dispatcher {
         alerts: Arc<[Arc<Alert>]>,
         ctx: &Context,
     ) -> Vec<Command> {
-        self.detect_standstill(ctx);
+        self.detect_stall(ctx);
         if self.settling.missing_rule_groups.contains(group) {
             Vec::new()
         } else {

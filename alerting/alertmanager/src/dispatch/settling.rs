@@ -11,11 +11,11 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::peer_message::Read;
 use super::{Command, Context, Dispatcher, GOSSIP_INTERVAL, PeerMessage, RuleGroupHealth};
 use crate::alerts::Validity;
-use crate::alerts::store::{RESOLVED_RETENTION_AWAY_MS, RESOLVED_RETENTION_MS};
+use crate::alerts::store::{RESOLVED_RETENTION_NODE_DOWN_MS, RESOLVED_RETENTION_MS};
 use crate::deliver::NodeId;
 
 /// A node that has not ticked for this long has stalled. Its peers considered it dead, and messages to it were lost.
-const STANDSTILL_MIN: Duration = Duration::from_secs(10);
+const STALL_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Settling {
@@ -97,11 +97,11 @@ impl Dispatcher {
 
     /// Restarts settling if the node has stalled or has regained a quorum since its last tick, because its state is
     /// then stale. A single node that has stalled extends the ends of its posted alerts instead.
-    pub(super) fn detect_standstill(&mut self, ctx: &Context) {
+    pub(super) fn detect_stall(&mut self, ctx: &Context) {
         let has_quorum = ctx.as_of().has_quorum();
         let rest = ctx.monotonic.saturating_sub(self.settling.last_tick_at);
-        let stood_still = ctx.members > 1 && rest >= STANDSTILL_MIN;
-        if ctx.members == 1 && rest >= STANDSTILL_MIN {
+        let stood_still = ctx.members > 1 && rest >= STALL_MIN;
+        if ctx.members == 1 && rest >= STALL_MIN {
             self.alerts.extend_ends(rest.as_millis() as i64);
         }
         self.settling.last_tick_at = ctx.monotonic;
@@ -133,7 +133,7 @@ impl Dispatcher {
     }
 
     pub(super) fn gossip(&mut self, ctx: &Context, commands: &mut Vec<Command>) {
-        self.detect_standstill(ctx);
+        self.detect_stall(ctx);
         if self.has_settled(ctx) {
             self.forget_unconfirmed(false, ctx);
         }
@@ -155,5 +155,5 @@ impl Dispatcher {
 fn has_ended_meanwhile(validity: Validity, up_since: TimestampMs, now: TimestampMs) -> bool {
     let age_ms = now.saturating_sub(validity.from);
     let end_would_be_known = age_ms < RESOLVED_RETENTION_MS && now < validity.until;
-    age_ms >= RESOLVED_RETENTION_AWAY_MS || !end_would_be_known && validity.is_overdue(up_since, now)
+    age_ms >= RESOLVED_RETENTION_NODE_DOWN_MS || !end_would_be_known && validity.is_overdue(up_since, now)
 }

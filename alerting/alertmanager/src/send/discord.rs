@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::SendResult;
 use super::renderer::Renderer;
-use super::request::{Request, filled};
+use super::request::{Request, without_empty};
 use super::service::Service;
 use super::truncate::truncate_chars;
 use crate::config::Discord;
@@ -23,7 +23,7 @@ impl Service for Discord {
         let address = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let address = renderer.secret("webhook_url", address, &self.webhook_url_file)?;
         let text = |template: &str, default: &str, max| truncate_chars(&renderer.text(template, default), max);
-        let mut body = filled(json!({ "username": self.username, "avatar_url": self.avatar_url }));
+        let mut body = without_empty(json!({ "username": self.username, "avatar_url": self.avatar_url }));
         body["content"] = text(&self.content, &default.content, CONTENT_CHARS_MAX).into();
         body["embeds"] = json!([{
             "title": text(&self.title, &default.title, TITLE_CHARS_MAX),

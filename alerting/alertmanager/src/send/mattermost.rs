@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::SendResult;
 use super::renderer::Renderer;
-use super::request::{Request, filled};
+use super::request::{Request, without_empty};
 use super::service::Service;
 use super::truncate::truncate_chars;
 use crate::config::{Mattermost, MattermostAttachment, MattermostField, MattermostPriority};
@@ -26,7 +26,7 @@ impl Service for Mattermost {
             (truncate_chars(&renderer.text(&self.text, &default.text), TEXT_CHARS_MAX), attachments)
         };
         let card = self.props.as_ref().map_or("", |props| &props.card);
-        let body = filled(json!({
+        let body = without_empty(json!({
             "text": text,
             "channel": renderer.name(&self.channel, ""),
             "username": renderer.name(&self.username, &default.username),
@@ -34,7 +34,7 @@ impl Service for Mattermost {
             "icon_emoji": renderer.name(&self.icon_emoji, ""),
             "type": renderer.name(&self.kind, ""),
             "attachments": attachments,
-            "props": filled(json!({ "card": renderer.text(card, "") })),
+            "props": without_empty(json!({ "card": renderer.text(card, "") })),
             "priority": self.priority.as_ref().map(|it| priority(it, renderer)),
         }));
         Ok(vec![Request::post(url, &body)])
@@ -67,9 +67,9 @@ fn attachment(attachment: &MattermostAttachment, default: &MattermostAttachment,
     let name = |template: &str, default: &str| renderer.name(template, default);
     let field = |field: &MattermostField| {
         let (title, value) = (renderer.text(&field.title, ""), renderer.text(&field.value, ""));
-        filled(json!({ "title": title, "value": value, "short": field.short }))
+        without_empty(json!({ "title": title, "value": value, "short": field.short }))
     };
-    filled(json!({
+    without_empty(json!({
         "fallback": renderer.text(&attachment.fallback, &default.fallback),
         "color": name(&attachment.color, &default.color),
         "pretext": renderer.text(&attachment.pretext, ""),

@@ -9,7 +9,7 @@ use url::Url;
 use super::SendResult;
 use super::address::below;
 use super::renderer::Renderer;
-use super::request::{Request, filled};
+use super::request::{Request, without_empty};
 use super::service::Service;
 use super::truncate::truncate_chars;
 use crate::config::{Opsgenie, OpsgenieResponder};
@@ -28,7 +28,7 @@ impl Service for Opsgenie {
         } else {
             let message = truncate_chars(&renderer.text(&self.message, &default.message), MESSAGE_CHARS_MAX);
             let description = renderer.text(&self.description, &default.description);
-            let mut body = filled(json!({
+            let mut body = without_empty(json!({
                 "description": description,
                 "responders": self.responders.iter().flat_map(|it| responders(it, renderer)).collect::<Vec<_>>(),
                 "tags": list(&renderer.name(&self.tags, "")),
@@ -46,7 +46,7 @@ impl Service for Opsgenie {
                 // Without these requests, an alert that is already open keeps its old message and description.
                 for (step, text) in [("message", message), ("description", description)] {
                     let request = Request::new(Method::PUT, self.part(&alias, step)?);
-                    requests.push(request.json(&filled(json!({ step: text }))).step(step));
+                    requests.push(request.json(&without_empty(json!({ step: text }))).step(step));
                 }
             }
             requests
@@ -87,7 +87,7 @@ fn responders(responder: &OpsgenieResponder, renderer: &Renderer<'_>) -> Vec<Val
     if kind == "teams" {
         return list(&name).into_iter().map(|name| json!({ "name": name, "type": "team" })).collect();
     }
-    let responder = filled(json!({ "id": id, "name": name, "username": username, "type": kind }));
+    let responder = without_empty(json!({ "id": id, "name": name, "username": username, "type": kind }));
     if responder == json!({}) { Vec::new() } else { vec![responder] }
 }
 

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::renderer::Renderer;
-use super::request::{Request, Response, filled};
+use super::request::{Request, Response, without_empty};
 use super::service::Service;
 use super::truncate::truncate_chars;
 use super::{Failure, FailureReason, SendResult};
@@ -82,7 +82,7 @@ impl Pagerduty {
         let print = |template: &str| renderer.name(template, "");
         let severity = print(&self.severity).to_lowercase();
         let severity = SEVERITIES.into_iter().find(|known| *known == severity).unwrap_or("error");
-        let mut payload = filled(json!({
+        let mut payload = without_empty(json!({
             "class": print(&self.class), "component": print(&self.component), "group": print(&self.group),
         }));
         payload["summary"] = summary.into();
@@ -95,7 +95,7 @@ impl Pagerduty {
             .map(|image| json!({ "src": print(&image.src), "alt": print(&image.alt), "href": print(&image.href) }));
         let links =
             self.links.iter().map(|link| json!({ "href": print(&link.href), "text": renderer.text(&link.text, "") }));
-        let mut event = filled(json!({
+        let mut event = without_empty(json!({
             "images": images.filter(|image| image["src"] != "").collect::<Vec<_>>(),
             "links": links.filter(|link| link["href"] != "").collect::<Vec<_>>(),
         }));

@@ -72,7 +72,7 @@ impl fmt::Debug for Request {
 }
 
 /// Removes the members of an object or array that are null or are empty strings, arrays or objects.
-pub(super) fn filled(value: Value) -> Value {
+pub(super) fn without_empty(value: Value) -> Value {
     let is_filled = |value: &Value| match value {
         Value::Null => false,
         Value::String(text) => !text.is_empty(),

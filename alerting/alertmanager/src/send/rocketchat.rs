@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::address::below;
 use super::renderer::Renderer;
-use super::request::{DETAILS_BYTES_MAX, Request, Response, filled};
+use super::request::{DETAILS_BYTES_MAX, Request, Response, without_empty};
 use super::service::Service;
 use super::truncate::{truncate_bytes, truncate_chars};
 use super::{FailureReason, SendResult};
@@ -22,7 +22,7 @@ impl Service for Rocketchat {
         let token = renderer.secret("token", inline(&self.token).expose(), &self.token_file)?;
         let user = renderer.secret("token_id", inline(&self.token_id).expose(), &self.token_id_file)?;
         let name = |template: &str, default: &str| renderer.name(template, default);
-        let attachment = filled(json!({
+        let attachment = without_empty(json!({
             "title": truncate_chars(&renderer.text(&self.title, &default.title), TITLE_CHARS_MAX),
             "title_link": name(&self.title_link, &default.title_link),
             "text": renderer.text(&self.text, &default.text),
@@ -32,7 +32,7 @@ impl Service for Rocketchat {
             "fields": self.fields.iter().map(|field| self.field(field, renderer)).collect::<Vec<_>>(),
             "actions": self.actions.iter().map(|action| self::action(action, renderer)).collect::<Vec<_>>(),
         }));
-        let body = filled(json!({
+        let body = without_empty(json!({
             "channel": name(&self.channel, ""),
             "emoji": name(&self.emoji, &default.emoji),
             "avatar": name(&self.icon_url, &default.icon_url),
@@ -63,7 +63,7 @@ impl Rocketchat {
     fn field(&self, field: &RocketchatField, renderer: &Renderer<'_>) -> Value {
         let RocketchatField { short, title, value } = field;
         let short = short.unwrap_or(self.short_fields);
-        filled(json!({ "title": renderer.text(title, ""), "value": renderer.text(value, ""), "short": short }))
+        without_empty(json!({ "title": renderer.text(title, ""), "value": renderer.text(value, ""), "short": short }))
     }
 }
 
@@ -71,7 +71,7 @@ impl Rocketchat {
 fn action(action: &RocketchatAction, renderer: &Renderer<'_>) -> Value {
     let RocketchatAction { text, url, msg, .. } = action;
     let (text, url, msg) = (renderer.text(text, ""), renderer.name(url, ""), renderer.text(msg, ""));
-    filled(json!({ "type": "button", "text": text, "url": url, "msg": msg }))
+    without_empty(json!({ "type": "button", "text": text, "url": url, "msg": msg }))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::renderer::Renderer;
-use super::request::{DETAILS_BYTES_MAX, Request, Response, filled};
+use super::request::{DETAILS_BYTES_MAX, Request, Response, without_empty};
 use super::service::Service;
 use super::truncate::{truncate_bytes, truncate_chars};
 use super::{Failure, FailureReason, SendResult};
@@ -24,7 +24,7 @@ const CHANNEL: &str = "channelId";
 const LOST: [&str; 5] =
     ["message_not_found", "cant_update_message", "edit_window_closed", "channel_not_found", "is_inactive"];
 /// Transient errors on Slack's side, which are retried.
-const PASSING: [&str; 5] = ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
+const TRANSIENT_ERRORS: [&str; 5] = ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
 
 impl Service for Slack {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
@@ -52,7 +52,7 @@ impl Service for Slack {
         };
         if body["ok"] != true {
             let error = body["error"].as_str().unwrap_or_default();
-            return if PASSING.contains(&error) { later(response, error) } else { rejected(error) };
+            return if TRANSIENT_ERRORS.contains(&error) { later(response, error) } else { rejected(error) };
         }
         let stored = [(MESSAGE, "ts"), (CHANNEL, "channel")].map(|(key, name)| Some((key, body[name].as_str()?)));
         let receiver_data = match stored {
@@ -122,7 +122,7 @@ impl Slack {
         } else {
             self.mrkdwn_in.clone()
         };
-        let mut attachment = filled(json!({
+        let mut attachment = without_empty(json!({
             "title": truncate_chars(&text(&self.title, &default.title), TITLE_CHARS_MAX),
             "title_link": name(&self.title_link, &default.title_link),
             "pretext": text(&self.pretext, &default.pretext),
@@ -137,7 +137,7 @@ impl Slack {
         attachment["fallback"] = text(&self.fallback, &default.fallback).into();
         attachment["callback_id"] = name(&self.callback_id, &default.callback_id).into();
         attachment["footer"] = text(&self.footer, &default.footer).into();
-        let mut body = filled(json!({
+        let mut body = without_empty(json!({
             "channel": name(&self.channel, ""),
             "username": name(&self.username, &default.username),
             "icon_emoji": name(&self.icon_emoji, &default.icon_emoji),
@@ -162,14 +162,14 @@ fn action(action: &SlackAction, renderer: &Renderer<'_>) -> Value {
     let SlackAction { kind, text, url, style, name, value, confirm } = action;
     let print = |template: &str| renderer.name(template, "");
     let confirm = confirm.as_ref().map(|confirm| {
-        filled(json!({
+        without_empty(json!({
             "text": renderer.text(&confirm.text, ""),
             "title": renderer.text(&confirm.title, ""),
             "ok_text": print(&confirm.ok_text),
             "dismiss_text": print(&confirm.dismiss_text),
         }))
     });
-    let mut shown = filled(json!({
+    let mut shown = without_empty(json!({
         "url": print(url), "style": print(style), "name": print(name), "value": print(value), "confirm": confirm,
     }));
     (shown["type"], shown["text"]) = (print(kind).into(), renderer.text(text, "").into());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::renderer::Renderer;
-use super::request::{Request, Response, filled};
+use super::request::{Request, Response, without_empty};
 use super::service::Service;
 use super::truncate::truncate_chars;
 use super::{FailureReason, SendResult};
@@ -31,7 +31,7 @@ impl Service for Telegram {
         let token = renderer.secret("bot_token", self.bot_token.expose(), &self.bot_token_file)?;
         let chat = renderer.current("chat_id", &self.chat_id.to_string(), &self.chat_id_file)?;
         let chat: i64 = chat.parse().map_err(|_| SendResult::later(FailureReason::Other, "chat_id is not a number"))?;
-        let mut body = filled(json!({
+        let mut body = without_empty(json!({
             "chat_id": chat,
             "text": text,
             "parse_mode": self.parse_mode,

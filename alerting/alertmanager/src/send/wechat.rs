@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::address::below;
 use super::renderer::Renderer;
-use super::request::{Request, Response, filled};
+use super::request::{Request, Response, without_empty};
 use super::service::Service;
 use super::{Failure, FailureReason, SendResult};
 use crate::config::Wechat;
@@ -18,9 +18,9 @@ use crate::config::Wechat;
 const TOKEN_SECONDS: i64 = 7200;
 /// Error codes that mean that a token has become invalid before its expiry. See
 /// <https://developer.work.weixin.qq.com/document/path/90313>.
-const TOKEN_IS_OVER: [i64; 2] = [40_014, 42_001];
+const TOKEN_INVALID: [i64; 2] = [40_014, 42_001];
 /// Transient error codes: the service is busy, or its rate limit was exceeded.
-const PASSING: [i64; 2] = [-1, 45_009];
+const TRANSIENT_ERRORS: [i64; 2] = [-1, 45_009];
 
 #[derive(Debug)]
 pub(super) struct WechatClient {
@@ -49,7 +49,7 @@ impl WechatClient {
         let mut url = below(config.api_url.as_ref(), "message/send")?;
         url.query_pairs_mut().append_pair("access_token", token.expose());
         let kind = &config.message_type;
-        let body = filled(json!({
+        let body = without_empty(json!({
             "touser": renderer.name(&config.to_user, &default.to_user),
             "toparty": renderer.name(&config.to_party, &default.to_party),
             "totag": renderer.name(&config.to_tag, &default.to_tag),
@@ -88,7 +88,7 @@ impl Service for WechatClient {
             return SendResult::accepted();
         }
         let message = format!("error {code} from WeChat: {}", body["errmsg"].as_str().unwrap_or_default());
-        if PASSING.contains(&code) || TOKEN_IS_OVER.contains(&code) {
+        if TRANSIENT_ERRORS.contains(&code) || TOKEN_INVALID.contains(&code) {
             let failure = Failure { reason: FailureReason::ServerError, message };
             return SendResult::Later { retry_after: response.retry_after, failure };
         }
@@ -104,7 +104,7 @@ impl Service for WechatClient {
             *self.token.lock() = Some((token.clone(), renderer.message.now + seconds * 1000));
             return self.message(renderer, &token);
         }
-        if TOKEN_IS_OVER.contains(&code(&body)) {
+        if TOKEN_INVALID.contains(&code(&body)) {
             let was_kept = self.token.lock().take().is_some() && responses.len() == 1;
             if was_kept {
                 return self.token_request(renderer);

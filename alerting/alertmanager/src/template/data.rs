@@ -95,7 +95,7 @@ fn with_reason(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Se
     Value::Struct(Arc::new(Struct {
         shape: &DATA,
         values: vec![
-            Value::text(without_meaning(&message.receiver)),
+            Value::text(escape_regex(&message.receiver)),
             Value::text(status(is_firing)),
             Value::List(List::new(ListKind::Alerts, alerts.iter().map(alert))),
             Value::text(reason),
@@ -125,7 +125,7 @@ fn alert((alert, ended): &TemplateAlert<'_>) -> Value {
 
 /// Escapes the regular expression metacharacters in `text`. Links to the Alertmanager's web UI need the receiver name
 /// in this form.
-pub(super) fn without_meaning(text: &str) -> String {
+pub(super) fn escape_regex(text: &str) -> String {
     let escaped = |c: char| if r"\.+*?()|[]{}^$".contains(c) { vec!['\\', c] } else { vec![c] };
     text.chars().flat_map(escaped).collect()
 }

@@ -14,7 +14,7 @@ pub(super) fn printed(value: &Value, print: &impl Fn(&str) -> Result<String, Str
         Value::Int(value) => (*value).into(),
         Value::Uint(value) => (*value).into(),
         Value::Float(value) => (*value).into(),
-        Value::Text(template) => meant(print(template)?),
+        Value::Text(template) => parse_rendered(print(template)?),
         Value::List(items) => items.iter().map(|item| printed(item, print)).collect::<Result<_, _>>()?,
         Value::Map(entries) => {
             let mut map = Map::new();
@@ -30,7 +30,7 @@ pub(super) fn printed(value: &Value, print: &impl Fn(&str) -> Result<String, Str
 
 /// Converts rendered text to a value. Text that parses as a YAML value other than a string becomes that value, and is
 /// not rendered again.
-fn meant(text: String) -> Json {
+fn parse_rendered(text: String) -> Json {
     let read = first_document(&text).ok().and_then(|(root, _)| match root {
         Some(root) => of_yaml(&root, false, &Work::default()),
         None => Some(Json::Null),

@@ -6,7 +6,7 @@ use pharos_template::time::Time;
 use pharos_template::value::collection::Set;
 use serde::{Serialize, Serializer};
 
-use super::data::{TemplateAlert, common_annotations, common_labels, fingerprint, reason, status, without_meaning};
+use super::data::{TemplateAlert, common_annotations, common_labels, fingerprint, reason, status, escape_regex};
 use crate::alerts::{Annotations, wire};
 use crate::message::Message;
 
@@ -53,7 +53,7 @@ impl<'a> WebhookData<'a> {
     /// Builds the payload for `message`, including only `alerts`. `route_labels` must already be rendered.
     pub(super) fn new(message: &'a Message, alerts: &[TemplateAlert<'a>], route_labels: &'a Set) -> Self {
         Self {
-            receiver: without_meaning(&message.receiver),
+            receiver: escape_regex(&message.receiver),
             status: status(alerts.iter().any(|(_, ended)| ended.is_none())),
             alerts: alerts.iter().map(Alert::new).collect(),
             notification_reason: reason(message.reason),

@@ -19,7 +19,7 @@ use super::outcome::Series;
 use super::{EvaluationContext, EvaluationSlot, Iteration};
 
 /// Maximum number of samples in a write that combines several rules.
-const TOGETHER_SAMPLES_MAX: usize = 2_000;
+const COMBINED_SAMPLES_MAX: usize = 2_000;
 
 /// The pending write of one rule, and its result.
 struct RuleWrite {
@@ -137,7 +137,7 @@ fn runs(writings: impl Iterator<Item = RuleWrite>) -> Vec<Vec<RuleWrite>> {
     let (mut runs, mut samples): (Vec<Vec<RuleWrite>>, usize) = (Vec::new(), 0);
     for writing in writings {
         samples += writing.samples.len();
-        match runs.last_mut().filter(|_| samples <= TOGETHER_SAMPLES_MAX) {
+        match runs.last_mut().filter(|_| samples <= COMBINED_SAMPLES_MAX) {
             Some(run) => run.push(writing),
             None => {
                 samples = writing.samples.len();

@@ -11,7 +11,7 @@ use super::super::record::{Change, Part, Record};
 use super::super::slot::Slots;
 use super::super::state_log::WriteError;
 use super::*;
-use crate::testing::{Agreed, Metrics};
+use crate::testing::{InMemoryLog, Metrics};
 use pharos_alerting::notifier::AlertBatch;
 
 const OUTAGE: OutageOptions = OutageOptions { tolerance_ms: 3600 * 1000, grace_ms: 600 * 1000 };
@@ -314,7 +314,7 @@ async fn pass_slot(bench: &Bench) {
 
 #[tokio::test(start_paused = true)]
 async fn another_node_knows_all_alerts_before_it_evaluates() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     let annotations = "annotations: {value: '{{ $value }}'}";
     bench
@@ -351,7 +351,7 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_that_went_and_came_back_within_a_slot_is_noticed() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
@@ -370,7 +370,7 @@ async fn leadership_that_went_and_came_back_within_a_slot_is_noticed() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_written_or_sent_that_is_not_in_the_log() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     log.fail_after(0, WriteError::Unanswered("no majority".to_owned()));
     bench.apply("{alert: A, expr: up}, {record: r, expr: up}").await;
@@ -390,7 +390,7 @@ async fn nothing_is_written_or_sent_that_is_not_in_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn the_log_forgets_a_group_that_is_gone() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up}").await;
     bench.pass(15).await;
@@ -402,7 +402,7 @@ async fn the_log_forgets_a_group_that_is_gone() {
 
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_alerts_fire_until_their_targets_were_scraped() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;

@@ -21,7 +21,7 @@ use crate::send::{FailureReason, Message, SendResult, idempotency};
 const DEFAULT_SUBJECT: &str = r#"{{ template "email.default.subject" . }}"#;
 const ALERTS_PAGE: &str = r#"{{ template "__alertmanagerURL" . }}"#;
 /// Headers that describe the encoding of the body, which users cannot override.
-const OF_THE_TEXT: [&str; 3] = ["Content-Type", "Content-Transfer-Encoding", "Mime-Version"];
+const ENCODING_HEADERS: [&str; 3] = ["Content-Type", "Content-Transfer-Encoding", "Mime-Version"];
 const WITH_ADDRESSES: [&str; 6] = ["From", "Sender", "Reply-To", "To", "Cc", "Bcc"];
 const WITH_IDS: [&str; 3] = ["Message-Id", "References", "In-Reply-To"];
 
@@ -114,7 +114,7 @@ fn text(headers: BTreeMap<String, String>, message: &Message, parts: Vec<(&'stat
     for (name, value) in headers {
         let is_name = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':');
         let value = value.replace(char::is_control, " ").trim().to_owned();
-        if is_name && !value.is_empty() && !OF_THE_TEXT.contains(&&*name) {
+        if is_name && !value.is_empty() && !ENCODING_HEADERS.contains(&&*name) {
             let header = header(&name, value);
             // The `mail_builder` crate looks for this exact spelling.
             mail = mail.header(if name == "Message-Id" { "Message-ID".to_owned() } else { name }, header);

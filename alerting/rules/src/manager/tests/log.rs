@@ -15,7 +15,7 @@ async fn change_leader(bench: &Bench) {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: up}, {alert: B, expr: up, for: 15m}").await;
     bench.pass(14 * 60).await;
     bench.set_leader(false);
@@ -36,7 +36,7 @@ async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_whose_first_state_was_cut_off_goes_on_with_its_series() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     log.enable(false);
     let text = "x".repeat(60_000);
@@ -55,7 +55,7 @@ async fn a_group_whose_first_state_was_cut_off_goes_on_with_its_series() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_may_have_more_rules_than_a_record_can_carry() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     let text = "x".repeat(60_000);
     let mut rules: Vec<String> =
@@ -75,7 +75,7 @@ async fn a_group_may_have_more_rules_than_a_record_can_carry() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_while_a_group_is_restored_leaves_no_hole_in_its_series() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{record: r, expr: up}").await;
     bench.pass(20).await;
     bench.set_leader(false);
@@ -96,7 +96,7 @@ async fn a_reload_while_a_group_is_restored_leaves_no_hole_in_its_series() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_is_added_again_at_once_is_not_forgotten() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
@@ -110,7 +110,7 @@ async fn a_group_that_is_added_again_at_once_is_not_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_fire_while_the_disk_is_full() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up, for: 15s}").await;
     pass_slot(&bench).await;
@@ -127,7 +127,7 @@ async fn alerts_fire_while_the_disk_is_full() {
 
 #[tokio::test(start_paused = true)]
 async fn samples_of_a_slot_that_came_no_further_than_the_log_are_written_by_the_next_leader() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
@@ -146,7 +146,7 @@ async fn samples_of_a_slot_that_came_no_further_than_the_log_are_written_by_the_
 
 #[tokio::test(start_paused = true)]
 async fn a_second_restart_soon_after_an_outage_ends_no_alert() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
@@ -163,7 +163,7 @@ async fn a_second_restart_soon_after_an_outage_ends_no_alert() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
     bench.set_leader(false);
@@ -182,7 +182,7 @@ async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn an_alert_that_fires_as_its_group_changes_leader_is_sent_at_once() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: down}").await;
     pass_slot(&bench).await;
     bench.set_leader(false);
@@ -196,7 +196,7 @@ async fn an_alert_that_fires_as_its_group_changes_leader_is_sent_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn no_alert_is_resolved_before_the_first_evaluation_after_a_long_outage() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
     bench.set_leader(false);
@@ -212,7 +212,7 @@ async fn no_alert_is_resolved_before_the_first_evaluation_after_a_long_outage() 
 
 #[tokio::test(start_paused = true)]
 async fn notifiers_get_alerts_while_series_cannot_be_read() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: up}, {record: r, expr: up}").await;
     pass_slot(&bench).await;
     bench.set_leader(false);
@@ -227,7 +227,7 @@ async fn notifiers_get_alerts_while_series_cannot_be_read() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slot_of_a_clock_that_was_ahead_does_not_stay_in_the_log() {
-    let log = Arc::new(Agreed::default());
+    let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
@@ -244,7 +244,7 @@ async fn a_slot_of_a_clock_that_was_ahead_does_not_stay_in_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_is_evaluated_after_the_clock_was_set_back() {
-    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
     bench.apply("{alert: A, expr: up}, {alert: B, expr: down, for: 15s}").await;
     bench.clock.ahead_ms.store(7_200_000, Ordering::SeqCst);
     bench.store.put("up", "1", bench.clock.now_ms(), 1.0);

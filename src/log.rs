@@ -1,5 +1,6 @@
-//! Log output as Prometheus' (Go's slog): one line an event on standard error, logfmt or JSON, keys `time`, `level`, `msg`,
-//! then the event's own fields, then those of the spans around it. Spans are made at level `debug` only.
+//! The process log, in the format of Prometheus (Go's slog). Each event is one line on standard error, in logfmt or
+//! JSON. A line has the keys `time`, `level` and `msg`, then the event's fields, then the fields of the enclosing
+//! spans. Spans are created only at level `debug`.
 
 use std::fmt::{self, Write as _};
 use std::io;
@@ -19,32 +20,32 @@ use tracing_subscriber::registry::{LookupSpan, Registry, Scope};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
-/// Shape of a log line.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Logfmt,
     Json,
 }
 
-/// Where the level is changed while the process runs.
+/// The handle for changing the log level at run time.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
-/// Starts logging at a level of `debug`, `info`, `warn` or `error`. `RUST_LOG`, where set, refines it.
+/// Starts logging at level `debug`, `info`, `warn` or `error`. `RUST_LOG` refines the filter if it is set.
 pub fn init(level: &str, format: Format) {
     let (filter, handle) = reload::Layer::new(filter(level));
     subscriber(filter, format, io::stderr).init();
     let _ = FILTER.set(handle);
 }
 
-/// Goes on logging at another level.
+/// Changes the log level.
 pub fn set_level(level: &str) {
     if let Some(handle) = FILTER.get() {
-        // It fails only once nothing logs any more.
+        // This fails only if the subscriber has been dropped.
         let _ = handle.reload(filter(level));
     }
 }
 
-/// Modules that are crates of their own now, so that filters with their old names go on working.
+/// The old and new names of modules that have moved, so that filters with the old names keep working.
 const MOVED_MODULES: [(&str, &str); 6] = [
     ("pharos_ingest::discovery", "pharos_discovery"),
     ("pharos_ingest::http_client", "pharos_http_client"),
@@ -60,26 +61,28 @@ fn filter(level: &str) -> EnvFilter {
     EnvFilter::builder()
         .with_default_directive(level.into())
         .parse_lossy(with_moved_modules(&refined))
-        // openraft logs every election of every group, and each node that does not answer; the node itself says what matters of it.
+        // openraft logs every election of every group and every unreachable node. Pharos logs the relevant events
+        // itself.
         .add_directive("openraft=off".parse().expect("a fixed directive"))
-        // So with chitchat, about every delta that comes late.
+        // Likewise, chitchat logs every delta that arrives late.
         .add_directive("chitchat=off".parse().expect("a fixed directive"))
 }
 
-/// Says of [`MOVED_MODULES`] what directives say of their old names. What is said of the new names comes after it, and holds.
+/// Copies directives for the old names in [`MOVED_MODULES`] to the new names. The original directives come last, so
+/// explicit ones for the new names win.
 fn with_moved_modules(directives: &str) -> String {
     let mut moved = Vec::new();
     for directive in directives.split(',') {
         let (target, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
         for (old, new) in MOVED_MODULES {
-            // A filter is for all modules whose names begin with it.
+            // A directive applies to all modules whose name starts with its target.
             let inner = if old.starts_with(target) { Some("") } else { target.strip_prefix(old) };
             if let Some(inner) = inner.filter(|_| !new.starts_with(target)) {
                 moved.push((target.len(), format!("{new}{inner}{rest},")));
             }
         }
     }
-    // The longest name is the closest one.
+    // Put the longest target last, because the most specific directive must win.
     moved.sort_by_key(|(length, _)| *length);
     moved.into_iter().map(|(_, directive)| directive).collect::<String>() + directives
 }
@@ -92,7 +95,7 @@ where
     tracing_subscriber::registry().with(filter).with(SpanFields).with(lines)
 }
 
-/// Keeps the fields of a span with it, for the lines of events within.
+/// A layer that stores the fields of each span, so that events inside the span can include them.
 struct SpanFields;
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for SpanFields {
@@ -113,7 +116,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for SpanFields {
     }
 }
 
-/// Writes one event as one line.
+/// A formatter that writes each event as one line.
 struct Lines {
     format: Format,
 }
@@ -137,7 +140,7 @@ where
     }
 }
 
-/// An event's message and its other fields in the order they were given.
+/// The message of an event, and its other fields in their original order.
 #[derive(Default)]
 struct Fields {
     message: String,
@@ -149,7 +152,7 @@ impl Fields {
         self.rest.push((field.name(), value));
     }
 
-    /// Adds what says something new; of two fields of one name the first stays.
+    /// Adds the fields of `others`, except those whose name is already present.
     fn add(&mut self, others: &Self) {
         for (name, value) in &others.rest {
             if !self.rest.iter().any(|(known, _)| known == name) {
@@ -220,7 +223,7 @@ fn line(format: Format, now: DateTime<Utc>, level: Level, fields: &Fields) -> St
     }
 }
 
-/// Quotes a value where a logfmt reader needs it.
+/// Quotes a value if logfmt requires it.
 fn logfmt(text: &str) -> String {
     let plain =
         !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control() || c == '"' || c == '=');
@@ -246,7 +249,7 @@ mod tests {
         );
     }
 
-    /// Takes what is written.
+    /// A writer that captures log output.
     #[derive(Clone, Default)]
     struct Captured(std::sync::Arc<parking_lot::Mutex<Vec<u8>>>);
 

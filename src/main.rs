@@ -1,4 +1,4 @@
-//! Pharos: Prometheus, its long-term store and its Alertmanager as one cluster of equal nodes.
+//! Pharos: Prometheus, its long-term storage and its Alertmanager as one cluster of identical nodes.
 
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 

@@ -91,7 +91,7 @@ pub use write::scraping::{client_context, discovery_options};
 #[derive(Debug)]
 pub struct Node {
     cluster: Arc<cluster::RaftNode>,
-    /// Missing on a node that is alone.
+    /// `None` on a standalone node.
     member: Option<Member>,
     local: Arc<LocalPartitions>,
     peer_api: Arc<PeerApi>,
@@ -117,12 +117,12 @@ impl Node {
         &self.source
     }
 
-    /// A number that stays the node's own over restarts.
+    /// Returns the node's id, which is stable across restarts.
     pub fn id(&self) -> NodeId {
         self.cluster.node_id()
     }
 
-    /// Damaged places that were found in the log when it was opened.
+    /// Returns the number of corrupt regions that were found when the WAL was opened.
     pub fn corruptions(&self) -> usize {
         self.cluster.recovery().quarantined.len()
     }
@@ -131,19 +131,20 @@ impl Node {
         &self.retention
     }
 
-    /// Where queries of this node read what it has not itself; nothing on a node that is alone.
+    /// Returns the placement and channels that queries use to reach other nodes, or `None` on a standalone node.
     pub fn workers(&self) -> Option<(Arc<dyn Placement>, Arc<dyn Channels>)> {
         self.member.as_ref()?;
         let channels = peers::partition_locator::channels(self.id(), self.worker.clone(), self.locator.peers().clone());
         Some((Arc::new(self.locator.clone()), channels))
     }
 
-    /// What of a tenant's work is this node's: its rule groups to evaluate, and its targets to scrape.
+    /// Returns a view of the partitions that this node leads. They determine which of the tenant's rule groups it
+    /// evaluates and which targets it scrapes.
     pub fn led(&self, tenant: TenantId) -> Arc<OwnedPartitions> {
         Arc::new(OwnedPartitions::watch(&self.cluster, tenant, &self.supervisor))
     }
 
-    /// Which targets this node scrapes. One that is alone asks nobody.
+    /// Returns the filter for the targets that this node scrapes. A standalone node scrapes all of them.
     pub fn ownership(&self, led: &Arc<OwnedPartitions>) -> Arc<dyn Ownership> {
         match &self.member {
             Some(_) => led.clone(),
@@ -151,27 +152,27 @@ impl Node {
         }
     }
 
-    /// The one that the cluster agrees on.
+    /// Returns the clock that follows the cluster's agreed time.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
 
-    /// The supervisor of this process's tasks: it knows which keep failing.
+    /// Returns the supervisor of this process's tasks, which tracks the tasks that keep failing.
     pub fn supervisor(&self) -> &Supervisor {
         &self.supervisor
     }
 
-    /// What all nodes of the cluster call it, for ever.
+    /// Returns the cluster's id, which is the same on all nodes and never changes.
     pub fn cluster_id(&self) -> &str {
         &self.cluster.cluster().id
     }
 
-    /// A number that all nodes of the cluster share, and keep.
+    /// Returns a seed that is the same on all nodes and never changes.
     pub fn cluster_seed(&self) -> u64 {
         u128::from_str_radix(&self.cluster.cluster().id, 16).unwrap_or_default() as u64
     }
 
-    /// Returns once the cluster has declared this node gone for ever.
+    /// Waits until the cluster has permanently removed this node.
     pub async fn removed(&self) {
         match &self.member {
             Some(member) => member.removed().await,
@@ -179,19 +180,19 @@ impl Node {
         }
     }
 
-    /// Returns the reason once the log or a group can no longer be written.
+    /// Waits until the WAL or a Raft group can no longer be written, and returns the reason.
     pub async fn log_failed(&self) -> String {
         self.cluster.failed().await
     }
 
-    /// Hands over what this node leads, while it still answers.
+    /// Transfers this node's leaderships while it still serves requests.
     pub async fn leave(&self) {
         if let Some(member) = &self.member {
             member.resign().await;
         }
     }
 
-    /// Finishes what was accepted and closes the log.
+    /// Finishes the work that was accepted and closes the WAL.
     pub async fn close(&self) {
         self.tasks.stop().await;
         match &self.member {
@@ -201,14 +202,14 @@ impl Node {
     }
 }
 
-/// Random bytes from the system.
+/// Returns random bytes from the operating system.
 pub fn random_bytes<const N: usize>() -> Result<[u8; N], OpenError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(OpenError::Entropy)?;
     Ok(bytes)
 }
 
-/// Everything a request may need. Made once the node is open; lives as long as the process.
+/// All state that a request may need. It is created once the node is open and lives as long as the process.
 #[derive(Debug)]
 pub struct App {
     pub flags: ServerFlags,
@@ -217,26 +218,26 @@ pub struct App {
     pub parser_options: ParserOptions,
     pub node: Arc<Node>,
     pub engine: Arc<Engine>,
-    /// Pays for what is held for users.
+    /// The memory budget that queries, lookups and their responses are charged to.
     pub memory: MemoryBudget,
     lookups: LookupGate,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,
     pub rules: Rules,
-    /// Elsewhere.
+    /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,
     pub alertmanager: Arc<OwnAlertmanager>,
-    /// Other stores that queries read too.
+    /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,
-    /// Other stores that get what this one takes.
+    /// The senders that forward ingested samples to remote write endpoints.
     pub remote_write: RemoteWrite,
     pub started_ms: TimestampMs,
-    /// Cancelled when the node is to end. It answers a while longer.
+    /// Cancelled when shutdown begins. The node keeps serving requests for a while afterwards.
     pub stop: CancellationToken,
-    /// `None` once the node ends.
+    /// `None` once the node is shutting down.
     scraping: tokio::sync::Mutex<Option<Scraping>>,
     config: RwLock<Arc<Config>>,
-    /// Of the configuration in force.
+    /// The OTLP settings of the current configuration.
     otlp: RwLock<Arc<OtlpSettings>>,
     config_metrics: config::Metrics,
     query_logs: QueryLogs,
@@ -245,27 +246,27 @@ pub struct App {
 }
 
 impl App {
-    /// The configuration in force.
+    /// Returns the configuration in effect.
     pub fn config(&self) -> Arc<Config> {
         self.config.read().clone()
     }
 
-    /// How OpenTelemetry's metrics become series, by the configuration in force.
+    /// Returns the current settings for converting OTLP metrics to series.
     pub fn otlp_settings(&self) -> Arc<OtlpSettings> {
         self.otlp.read().clone()
     }
 
-    /// Labels that are added to what leaves this node.
+    /// Returns the external labels, which are added to data that leaves this node.
     pub fn external_labels(&self) -> LabelSet {
         LabelSet::from_pairs(self.config().loaded.config.global.external_labels.iter())
     }
 }
 
-/// Which parts of PromQL there are, by the names of features.
+/// Returns the PromQL parser options for the enabled features.
 pub fn parser_options(has_feature: impl Fn(&str) -> bool) -> ParserOptions {
     ParserOptions {
         experimental_functions: has_feature("promql-experimental-functions"),
-        // Part of the language since 3.14.
+        // Always enabled since Prometheus 3.14.
         duration_expressions: true,
         extended_range_selectors: true,
         binop_fill_modifiers: has_feature("promql-binop-fill-modifiers"),

@@ -1,4 +1,4 @@
-//! The life of a server: it listens, opens [`crate::app`], serves it by [`crate::http`], and ends.
+//! The lifecycle of a server: it listens, opens the [`crate::node`], serves it through [`crate::http`], and shuts down.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::http::web_config::access::{Access, AccessOptions, ProtectedService};
 use crate::http::{self, HttpState, listen, server};
 use crate::node::{self, ConfigFiles, ProcessContext, Signals, StartError};
 
-/// Why a server did not start, or ended early.
+/// The reason why a server failed to start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     #[error("Unable to validate web configuration file (--web.config.file={}): {problem}", path.display())]
@@ -36,7 +36,7 @@ pub enum ServerError {
     App(#[from] StartError),
 }
 
-/// Runs a node until it is told to end.
+/// Runs a node until it is shut down.
 pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
@@ -66,9 +66,9 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         let uses_tls = access.is_some_and(|access| access.uses_tls());
         let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
         let app = tokio::select! {
-            // Boxed: large, and gone once the node is open.
+            // The future is boxed because it is large and is needed only until the node is open.
             opened = Box::pin(node::open(flags, clock, files, process)) => opened?,
-            // What was half open is left as a crash leaves it: the next start goes on from there.
+            // A half-open node is left in the same state as after a crash, and the next start recovers from there.
             () = signals.end() => return Ok(()),
         };
         node = Some(app.node.clone());
@@ -77,14 +77,14 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         let ended = node::run_until_stopped(&app, &mut signals).await;
         let signalled = Instant::now();
         node::stop_accepting(&app).await;
-        // A node that was told to end is waited for; one that has to end is not.
+        // The shutdown delay applies to a requested shutdown, but not to one caused by an error.
         if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
             serve_until(signalled + delay, &mut signals).await;
         }
         Ok(ended?)
     }
     .await;
-    // What is under way is answered before the node closes.
+    // Complete the requests in flight before the node closes.
     stop_serving.cancel();
     if let Err(error) = serving.await {
         warn!(%error, "the HTTP server failed");
@@ -96,7 +96,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     outcome
 }
 
-/// Who may use the web endpoint, if that is restricted.
+/// Returns the access control for the HTTP server, if `--web.config.file` is set.
 fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Access>>, ServerError> {
     let Some(file) = flags.web_config_file.clone() else { return Ok(None) };
     let open_health_checks = flags.web_open_health_checks.then(|| flags.web_route_prefix.clone());
@@ -115,7 +115,8 @@ fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Acce
     Ok(Some(Arc::new(access)))
 }
 
-/// Answers on without being ready, so that load balancers send clients elsewhere before nobody listens here any more.
+/// Keeps serving while the node reports that it is not ready, so that load balancers redirect clients before the
+/// listener closes.
 async fn serve_until(until: Instant, signals: &mut Signals) {
     tokio::select! {
         () = tokio::time::sleep_until(until) => {}

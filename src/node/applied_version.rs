@@ -1,14 +1,14 @@
-//! Which version of a document was looked at last: each is tried once.
+//! Tracks the last seen version of a document, so that each version is tried only once.
 
 use parking_lot::Mutex;
 use pharos_cluster::meta::{DocumentVersion, Documents};
 
-/// 0 for none.
+/// The version that was seen last, or 0 if there is none.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedVersion(Mutex<u64>);
 
 impl AppliedVersion {
-    /// The newest version of a document, unless it was looked at already.
+    /// Returns the newest version of a document, unless it has already been seen.
     pub(crate) fn take_new<'a>(&self, documents: &'a Documents, name: &str) -> Option<&'a DocumentVersion> {
         let current = documents.get(name)?.current();
         let seen = std::mem::replace(&mut *self.0.lock(), current.version);

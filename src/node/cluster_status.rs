@@ -1,4 +1,4 @@
-//! The node among the others of its cluster.
+//! The node's view of its cluster: the status, and the configurations that its peers use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,18 +20,18 @@ use crate::node::peers::client::method;
 use crate::node::peers::{client, membership};
 use crate::node::{Node, OpenError};
 
-/// A node that does not say within this what it goes by is left out.
+/// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
 const CONFIG_ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Nodes that are asked for that at once.
+/// Number of peers that are queried concurrently for their reports.
 const ASKED_AT_ONCE: usize = 64;
 
 impl Node {
-    /// What all nodes agree on.
+    /// Returns the client of the metadata group.
     pub fn meta(&self) -> &MetaClient {
         self.cluster.meta()
     }
 
-    /// The cluster as it is now, a node alone as one that leads everything.
+    /// Returns the current cluster status. A standalone node is reported as the leader of all partitions.
     pub async fn cluster_status(&self) -> ClusterStatus {
         if let Some(member) = &self.member {
             return member.status().await;
@@ -49,12 +49,12 @@ impl Node {
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
     }
 
-    /// Whether all nodes know downsampled data files.
+    /// Returns whether all nodes support downsampled files.
     pub fn has_downsampled(&self) -> bool {
         tasks::has_downsampled(self.cluster.protocol())
     }
 
-    /// From now on others are told this of the configuration that the node goes by; in gossip, in short.
+    /// Publishes the report of this node's configuration to its peers, and its `short` form through gossip.
     pub fn publish_config(&self, report: &impl Serialize, short: String) {
         self.peer_api.report_config(report);
         if let Some(gossip) = self.gossip() {
@@ -62,7 +62,7 @@ impl Node {
         }
     }
 
-    /// Reads the secret of gossip again.
+    /// Reloads the gossip secret.
     pub fn reread_gossip_secret(&self, config: &NodeConfig) -> Result<(), OpenError> {
         if let (Some(gossip), Some(of_cluster)) = (self.gossip(), &config.cluster) {
             gossip.replace_secrets(&membership::gossip_secrets(of_cluster)?);
@@ -74,7 +74,7 @@ impl Node {
         self.member.as_ref().and_then(Member::gossip).map(|gossip| &**gossip)
     }
 
-    /// What the other members that can be heard say of theirs.
+    /// Returns the configuration reports of the other live members.
     pub async fn peer_configs<T: DeserializeOwned>(&self) -> Vec<(NodeId, T)> {
         let peers = self.locator.peers();
         let topology = self.meta().topology().borrow().clone();

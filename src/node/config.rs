@@ -1,5 +1,5 @@
-//! The configuration in force: loaded at start, replaced by a reload or a new version of the document that succeeds, kept by one that
-//! fails.
+//! The configuration in effect. It is loaded at startup and replaced by a successful reload or a new version of the
+//! document. A failed reload keeps the old configuration.
 
 mod report;
 mod source;
@@ -33,29 +33,29 @@ use source::Source;
 pub use report::{ConfigReport, Difference, config_report, differences};
 pub use source::{CONFIG_DOCUMENT, Origin};
 
-/// Reads the file of the flags, as a node does when it starts.
+/// Reads `--config.file`, as a node does at startup.
 pub(crate) fn read_file(flags: &ServerFlags) -> Result<Loaded, ConfigError> {
     Source::of(&Documents::default()).load(flags)
 }
 
-/// Bits of a hash that its metric goes without: a float has 53.
+/// Number of low bits that are dropped from the hash, so that it fits the 53-bit mantissa of a float.
 const HASH_BITS_CUT: u32 = 16;
-/// How late a sample may be where the configuration does not say.
+/// The default out-of-order window.
 const OUT_OF_ORDER_WINDOW_DEFAULT: Duration = Duration::from_secs(3600);
 
-/// A configuration with what became of loading it.
+/// A configuration and the status of the last attempt to load one.
 #[derive(Debug)]
 pub struct Config {
     pub loaded: Loaded,
     pub origin: Origin,
-    /// Where the newest one is from that there was; another than `origin` if it could not be taken.
+    /// The origin of the most recent load attempt. It can differ from `origin` if that attempt failed.
     last_attempt: Origin,
     pub last_attempt_ms: TimestampMs,
     pub loaded_ms: TimestampMs,
     pub last_reload_successful: bool,
 }
 
-/// Why a new configuration did not come into force. The old one still is.
+/// The reason why a new configuration was not applied. The old one remains in effect.
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     #[error(transparent)]
@@ -70,7 +70,7 @@ pub enum ReloadError {
     Secret(#[from] crate::node::OpenError),
 }
 
-/// `prometheus_config_*`.
+/// The `prometheus_config_*` metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     successful: Gauge,
@@ -99,13 +99,13 @@ impl Metrics {
             registry,
             Gauge::with_opts(Opts::new(
                 "pharos_config_hash",
-                "Hash of the configuration in force: where nodes differ in it, they go by different ones.",
+                "Hash of the configuration in effect. Nodes with different values use different configurations.",
             ))?,
         )?;
         let document_version = metrics::gauge(
             registry,
             "pharos_config_document_version",
-            "Version of the document that the configuration in force is from, 0 if it is from a file.",
+            "Version of the document that provides the configuration in effect, or 0 if a file provides it.",
         )?;
         Ok(Self { successful, success_timestamp, hash, document_version })
     }
@@ -113,7 +113,7 @@ impl Metrics {
     pub(crate) fn show(&self, config: &Config) {
         self.successful.set(f64::from(u8::from(config.last_reload_successful)));
         self.success_timestamp.set(config.loaded_ms as f64 / 1000.0);
-        // A float holds no more digits without rounding.
+        // A float cannot represent more bits exactly.
         self.hash.set((config.loaded.hash >> HASH_BITS_CUT) as f64);
         self.document_version.set(match config.origin {
             Origin::File => 0,
@@ -122,7 +122,7 @@ impl Metrics {
     }
 }
 
-/// The configuration that a node starts with, with its rule files, and what it goes by besides.
+/// Selects the configuration and rule files that a node starts with, and applies their retention settings.
 pub(crate) fn first(
     flags: &ServerFlags,
     file: Loaded,
@@ -161,19 +161,20 @@ pub(crate) fn first(
         }
         Err(error) => {
             error!(filename = %wanted.name(flags).display(), err = %error, "the cluster's document prometheus.yml is invalid on this node: using --config.file, and deleting no data until the document is corrected");
-            // No limit is applied: the file may say to keep less than the document does, and what is deleted does not come back.
+            // Apply no retention limit: the file may retain less than the document, and deleted data cannot be
+            // recovered.
             (from_file(wanted.origin, file), rule_files)
         }
     }
 }
 
-/// Tells other nodes which configuration is in force.
+/// Reports the configuration in effect to the other nodes.
 pub(crate) fn publish(config: &Config, node: &Node) {
     let report = config_report(config);
     node.publish_config(&report, report.short());
 }
 
-/// How late a sample may be.
+/// Returns the out-of-order window of a configuration.
 pub(crate) fn out_of_order_window(loaded: &Loaded) -> Duration {
     loaded
         .config
@@ -185,10 +186,10 @@ pub(crate) fn out_of_order_window(loaded: &Loaded) -> Duration {
 }
 
 impl App {
-    /// Reads the configuration again, wherever it is from, and puts it into force, or keeps the old one and says why. So with the secret of
-    /// gossip.
+    /// Reloads the gossip secret, and the configuration from the document or the file. Whichever fails to load keeps
+    /// its old value, and the error is returned.
     pub async fn reload(&self) -> Result<(), ReloadError> {
-        // Held to the end: one reload at a time.
+        // The lock is held until the end, so that only one reload runs at a time.
         let scraping = self.scraping.lock().await;
         let secret = self.node.reread_gossip_secret(&self.flags.node);
         if let Err(error) = &secret {
@@ -198,8 +199,8 @@ impl App {
         Ok(secret?)
     }
 
-    /// Reloads if there is something else to read than what is in force, rule files included. What cannot be read is tried each time, and
-    /// logged.
+    /// Reloads if the configuration or its rule files differ from those in effect. An unreadable configuration is
+    /// retried and logged on every call.
     pub async fn reload_if_changed(&self) {
         let documents = self.node.meta().documents().borrow().clone();
         let found = Source::of(&documents).read(&self.flags);
@@ -215,12 +216,12 @@ impl App {
         let _ = self.reload().await;
     }
 
-    /// Puts another version of the document into force, if there is one that was not tried yet.
+    /// Applies the newest version of the document, unless it has already been tried.
     pub async fn apply_document_change(&self) {
         let scraping = self.scraping.lock().await;
         let wanted = Source::of(&self.node.meta().documents().borrow()).origin;
         if self.config().last_attempt != wanted {
-            // A failure was logged; the old configuration stays.
+            // `load` logs a failure and keeps the old configuration.
             let _ = self.load(scraping.as_ref()).await;
         }
     }
@@ -262,7 +263,7 @@ impl App {
             .open(&loaded.config)
             .map_err(|error| ReloadError::Apply(error.to_string()))?;
         if let Some(scraping) = scraping {
-            // Takes all or nothing, so it comes first.
+            // This is applied first, because it is all-or-nothing.
             self.remote_write.apply(&loaded.config).map_err(|error| ReloadError::Apply(error.to_string()))?;
             scraping.apply(&loaded).await.map_err(ReloadError::Apply)?;
             self.alertmanagers.apply(&loaded.config).await.map_err(|error| ReloadError::Apply(error.to_string()))?;
@@ -293,12 +294,12 @@ impl App {
         self.config_metrics.show(&config);
         *self.otlp.write() = otlp::settings(&self.flags, &config.loaded.config.otlp);
         *self.config.write() = Arc::clone(&config);
-        // Last, for whoever hears of it may ask at once.
+        // Publish last, because a client that sees the report may query this node immediately.
         publish(&config, &self.node);
     }
 
-    /// What `pharos check config` finds wrong with the text of a document; else what should be said about it. Documents other than the
-    /// configurations and the limits mean nothing here.
+    /// Validates the text of a document as `pharos check config` would. Returns its warnings, or the error. Documents
+    /// other than the configurations, the limits and the retention rules are not validated.
     pub fn check_document(&self, name: &str, text: &str) -> Result<Vec<String>, String> {
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
@@ -311,7 +312,7 @@ impl App {
         }
     }
 
-    /// What nodes say of their configurations: this one, and those that can be heard.
+    /// Returns the configuration reports of this node and of all reachable peers.
     pub async fn config_reports(&self) -> Vec<(NodeName, ConfigReport)> {
         let own = (NodeName::from(self.node.id()), config_report(&self.config()));
         let others = self.node.peer_configs().await;

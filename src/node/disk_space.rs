@@ -1,4 +1,4 @@
-//! How full a disk is.
+//! Measures free disk space.
 
 use std::path::{Path, PathBuf};
 
@@ -6,16 +6,17 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, Registry};
 
-/// Of a file system.
+/// The free space and the size of a file system.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
-    /// For a process that is not root's.
+    /// The bytes that are available to unprivileged processes.
     pub free_bytes: u64,
     pub size_bytes: u64,
 }
 
 impl DiskSpace {
-    /// Of the one that a folder is on, or will be once it exists; `None` where it does not tell.
+    /// Measures the file system that contains `folder`, or will contain it once it exists. Returns `None` if the file
+    /// system does not report its size.
     pub(crate) fn of(folder: &Path) -> Option<Self> {
         let existing = folder.ancestors().find(|path| path.exists());
         let disk = rustix::fs::statvfs(existing.unwrap_or(Path::new("."))).ok().filter(|disk| disk.f_blocks > 0)?;
@@ -23,13 +24,13 @@ impl DiskSpace {
         Some(Self { free_bytes: bytes(disk.f_bavail), size_bytes: bytes(disk.f_blocks) })
     }
 
-    /// Free bytes, but for a tenth of the disk, which is left for what comes in.
+    /// Returns the free bytes minus a tenth of the disk, which is reserved for incoming data.
     pub(crate) fn available_bytes(self) -> u64 {
         self.free_bytes.saturating_sub(self.size_bytes / 10)
     }
 }
 
-/// Looks when somebody asks.
+/// A collector that measures the disk at collection time.
 struct DiskMetrics {
     folder: PathBuf,
     free: IntGauge,

@@ -1,4 +1,4 @@
-//! What an open server follows until it ends, and in which order its parts stop.
+//! The main loop of a running server, and the order in which its components shut down.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tracing::{info, warn};
 use crate::node::signals::{Request, Signals};
 use crate::node::{App, StartError};
 
-/// Serves signals until one of them, a request or a broken log ends the node.
+/// Handles signals and document changes until a signal, an HTTP request, a WAL failure or the node's removal stops the
+/// node.
 pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), StartError> {
     let mut documents = app.node.meta().documents();
     let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
@@ -33,10 +34,11 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     }
 }
 
-/// Stops scraping and hands over what this node leads; it is not ready any more, and still answers.
+/// Stops scraping and transfers this node's leaderships. The node reports that it is not ready, but still serves
+/// requests.
 pub async fn stop_accepting(app: &App) {
     app.stop.cancel();
-    // Before scraping: rules would find that its series are missing.
+    // Stop rules before scraping, or they would see the scraped series as missing.
     info!("Stopping rule manager...");
     app.rules.manager().stop().await;
     let leaving = async {
@@ -48,6 +50,6 @@ pub async fn stop_accepting(app: &App) {
         app.remote_write.finish().await;
         app.node.leave().await;
     };
-    // An Alertmanager that does not answer keeps nobody from taking over.
+    // These run concurrently, so that an unresponsive Alertmanager does not delay the leadership transfer.
     tokio::join!(leaving, app.alertmanagers.finish(), app.alertmanager.finish());
 }

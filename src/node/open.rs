@@ -1,4 +1,5 @@
-//! A node's start: its groups and their stores, the object store, what reads them, what writes to them, and the tasks that keep them in shape.
+//! Opens a node: its Raft groups and their stores, the object store, the read and write paths, and the maintenance
+//! tasks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,33 +42,33 @@ use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
 use crate::node::{Node, OpenError, disk_space, random_bytes};
 
-/// Folders below the storage path.
+/// The directories in the storage path.
 const CLUSTER_DIR: &str = "cluster";
 const HEAD_DIR: &str = "head";
 const OBJECTS_DIR: &str = "objects";
 const SNAPSHOTS_DIR: &str = "snapshots";
 
-/// What a node shares with the rest of the process.
+/// The resources that a node shares with the rest of the process.
 #[derive(Clone, Debug)]
 pub struct NodeContext {
-    /// What the process goes by; the node compares it with others.
+    /// The clock of the process. The node compares it with the clocks of its peers.
     pub clock: Arc<AgreedClock>,
     pub registry: Registry,
-    /// Starts tasks of the node again that fail.
+    /// Restarts the node's tasks when they fail.
     pub supervisor: Supervisor,
-    /// Where parts of queries that other nodes ask for work.
+    /// The runtime for the query fragments that other nodes request.
     pub query_threads: Handle,
-    /// Pays for what is held for users and for other nodes' users.
+    /// The memory budget for the requests of this node's clients and of other nodes' clients.
     pub memory: MemoryBudget,
-    /// Told how far a start among others is.
+    /// Receives the progress of bootstrapping or joining a cluster.
     pub phase: watch::Sender<Phase>,
-    /// Where the web interface listens.
+    /// The address on which the HTTP server listens.
     pub web: SocketAddr,
 }
 
 impl Node {
-    /// Opens the storage path, or begins one, and takes part in the cluster if there is one. When this returns, everything that
-    /// was ever acknowledged can be queried.
+    /// Opens or initializes the storage path, and joins the cluster if one is configured. When this returns, every
+    /// write that was ever acknowledged can be queried.
     pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
         let clock: Arc<dyn Clock> = context.clock.clone();
         let peer_api = Arc::new(PeerApi::default());
@@ -125,7 +126,7 @@ impl Node {
     }
 }
 
-/// The Raft groups, and the stores that they apply their logs to.
+/// Opens the Raft groups and the stores to which they apply their logs.
 async fn open_groups(
     config: &NodeConfig,
     context: &NodeContext,
@@ -155,12 +156,12 @@ async fn open_groups(
     Ok((stores, opened))
 }
 
-/// The object store, once it is known to be this cluster's.
+/// Opens the object store and verifies that it belongs to this cluster.
 async fn open_bucket(config: &NodeConfig, cluster: &RaftNode, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
     let bucket = Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?;
     let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
     let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
-    // One that takes no samples has no data files to share.
+    // A node that accepts no samples has no data files to share.
     if !config.is_only_alertmanager {
         check_object_store(cluster, mark).await?;
     }
@@ -189,7 +190,7 @@ fn local_partitions(
     }))
 }
 
-/// What runs parts of queries, of other nodes and of this one.
+/// Creates the worker that runs query fragments for this node and for others.
 fn worker(source: &Arc<dyn SeriesSource>, cluster: &Arc<RaftNode>, context: &NodeContext) -> Result<Worker, OpenError> {
     let cluster = cluster.clone();
     let worker_context = WorkerContext {
@@ -207,7 +208,8 @@ fn locator(cluster: &RaftNode, member: Option<&Member>) -> PartitionLocator {
     PartitionLocator { own, topology, liveness }
 }
 
-/// Makes sure that this node's object store is that of the others: a folder that is not shared has data files that nobody else can read.
+/// Checks that this node uses the same object store as its peers. Other nodes could not read the data files in a
+/// directory that is not shared.
 async fn check_object_store(cluster: &RaftNode, mark: String) -> Result<(), OpenError> {
     let meta = cluster.meta();
     let in_force = match meta.store() {
@@ -215,7 +217,7 @@ async fn check_object_store(cluster: &RaftNode, mark: String) -> Result<(), Open
         None => match meta.mark_store(mark.clone()).await {
             Ok(in_force) => in_force,
             Err(error) => {
-                // Nobody knows yet: it is said with the next start.
+                // No mark is recorded yet, so the check is repeated at the next start.
                 warn!(
                     error = &error as &dyn std::error::Error,
                     "could not check that all nodes use the same --object-store, the next start checks again"
@@ -227,7 +229,7 @@ async fn check_object_store(cluster: &RaftNode, mark: String) -> Result<(), Open
     if in_force == mark { Ok(()) } else { Err(OpenError::OtherStore) }
 }
 
-/// The URL of the flag, or of a folder below the storage path.
+/// Returns the URL from `--object-store`, or else the URL of a directory in the storage path.
 fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
     if let Some(url) = &config.object_store {
         return Ok(url.clone());

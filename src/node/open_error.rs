@@ -5,7 +5,7 @@ use pharos_cluster::node::{DirError, NodeError};
 use pharos_gossip::SecretError;
 use pharos_storage::object::{ClaimError, UrlError};
 
-/// Why the node's stores could not be opened.
+/// The reason why the node could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]
@@ -19,8 +19,7 @@ pub enum OpenError {
     #[error(transparent)]
     Claim(#[from] ClaimError),
     #[error(
-        "the object store of this node is not the one of the other nodes: give all of them the same --object-store, a bucket or a folder \
-         on a shared file system"
+        "this node uses a different object store than the other nodes: set the same --object-store on all nodes, either a bucket or a directory on a shared file system"
     )]
     OtherStore,
     #[error("cannot read {path}")]

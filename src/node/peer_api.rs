@@ -1,5 +1,5 @@
-//! What nodes of one cluster do for each other beside replicating: parts of queries, what indexes know, deletions. Methods and layout of the
-//! messages: `docs/format/wire.md`.
+//! The server side of the requests between nodes other than replication, such as query fragments, index lookups and
+//! deletions. The methods and message layouts are in `docs/format/wire.md`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -32,10 +32,10 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
 use crate::node::write::{import, pushgateway};
 
-/// Pieces of an answer that are ready before they are asked for.
+/// Number of response pieces that are produced ahead of the reader.
 const PIECES_AHEAD: usize = 2;
 
-/// Answers other nodes. There before the node is open, and refuses until then.
+/// The handler of requests from peers. It exists before the node is open, and rejects requests until then.
 #[derive(Debug, Default)]
 pub(crate) struct PeerApi {
     open: OnceLock<PeerApiState>,
@@ -43,50 +43,60 @@ pub(crate) struct PeerApi {
     rules: OnceLock<Arc<RuleManager>>,
     engine: OnceLock<Arc<Engine>>,
     alertmanager: OnceLock<Alertmanager>,
-    /// Letters that came while there was none.
+    /// Counts the Alertmanager messages that were rejected because this node has no Alertmanager.
     rejections: RejectionCounts,
-    /// What this node says of its configuration; the node does not know what that means.
+    /// The encoded report of this node's configuration, which is opaque here.
     config: RwLock<Option<Bytes>>,
 }
 
-/// What answers are made of.
+/// The state that the handlers need.
 #[derive(Debug)]
 pub(crate) struct PeerApiState {
     pub local: Arc<LocalPartitions>,
     pub worker: Worker,
-    /// Pays for what is found for other nodes.
+    /// The memory budget that lookups for other nodes are charged to.
     pub memory: MemoryBudget,
-    /// Where parts of queries work, as whole ones do.
+    /// The runtime for query fragments, which also runs whole queries.
     pub threads: Handle,
 }
 
 impl PeerApi {
+    /// Starts serving requests.
+    ///
     /// # Panics
-    /// When it is open.
+    /// If it is called twice.
     pub(crate) fn open(&self, serving: PeerApiState) {
         assert!(self.open.set(serving).is_ok(), "it is set once");
     }
 
+    /// Starts serving the status of this node's scrape targets.
+    ///
     /// # Panics
-    /// When it tells already.
+    /// If it is called twice.
     pub(crate) fn set_scrapes(&self, scrapes: LocalScrapes) {
         assert!(self.scrapes.set(scrapes).is_ok(), "it is set once");
     }
 
+    /// Starts serving the status of this node's rule groups.
+    ///
     /// # Panics
-    /// When it tells already.
+    /// If it is called twice.
     pub(crate) fn serve_rules(&self, rules: Arc<RuleManager>) {
         assert!(self.rules.set(rules).is_ok(), "it is set once");
     }
 
+    /// Starts serving the list of this node's queries.
+    ///
     /// # Panics
-    /// When it tells already.
+    /// If it is called twice.
     pub(crate) fn set_engine(&self, engine: Arc<Engine>) {
         assert!(self.engine.set(engine).is_ok(), "it is set once");
     }
 
+    /// Starts delivering messages from peers to the Alertmanager.
+    ///
     /// # Panics
-    /// When it takes them already.
+    /// If it is called twice.
     pub(crate) fn receive_alert_messages(&self, alertmanager: Alertmanager) {
         assert!(self.alertmanager.set(alertmanager).is_ok(), "a node has one Alertmanager");
     }
@@ -95,8 +105,7 @@ impl PeerApi {
         let Some(alertmanager) = self.alertmanager.get() else {
             if self.rejections.should_warn(from) {
                 warn!(
-                    "this node has no alertmanager.yml, and others of the cluster have: nobody is told of the alerts of rules that are evaluated here. \
-                     Give it --alertmanager.config.file, or all nodes the same with `pharos cluster config push alertmanager.yml FILE`"
+                    "this node has no alertmanager.yml, but other nodes do: no notifications are sent for rules that are evaluated here. Set --alertmanager.config.file on this node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`"
                 );
             }
             return Err(rejected("it has no alertmanager.yml"));
@@ -105,18 +114,18 @@ impl PeerApi {
         Ok(Bytes::new())
     }
 
-    /// The rule groups that this node evaluates.
+    /// Returns the rule groups that this node evaluates.
     pub(crate) fn rules(&self) -> Vec<EvaluatedGroup> {
         self.rules.get().map_or_else(Vec::new, |rules| rules.evaluated_here())
     }
 
-    /// Lists the queries that clients have sent to this node, or ends one.
+    /// Lists the queries that clients have sent to this node, or cancels one.
     pub(crate) fn active_queries(&self, request: ActiveQueriesRequest) -> Result<ActiveQueriesResponse, CallError> {
-        let engine = self.engine.get().ok_or_else(|| rejected("it takes no queries yet"))?;
+        let engine = self.engine.get().ok_or_else(|| rejected("it does not accept queries yet"))?;
         Ok(active_queries::respond(engine, request))
     }
 
-    /// What this node knows of the targets that it scrapes.
+    /// Handles a request about the targets that this node scrapes.
     pub(crate) fn targets(&self, question: TargetQuestion) -> TargetAnswer {
         match self.scrapes.get() {
             Some(scrapes) => scrapes.answer(question),
@@ -124,13 +133,13 @@ impl PeerApi {
         }
     }
 
-    /// From now on others are told this of the configuration that the node goes by.
+    /// Sets the configuration report that is served to peers.
     pub(crate) fn report_config(&self, report: &impl Serialize) {
         *self.config.write() = Some(encode(report));
     }
 
     fn config(&self) -> Result<Bytes, CallError> {
-        self.config.read().clone().ok_or_else(|| rejected("this node has no configuration in force yet"))
+        self.config.read().clone().ok_or_else(|| rejected("this node has not loaded a configuration yet"))
     }
 
     fn serving(&self) -> Result<&PeerApiState, CallError> {
@@ -186,7 +195,7 @@ impl Service for PeerApi {
                 let question: WireRequest = decode(&header)?;
                 let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
                 let answer = index_query::answer(&serving.local, question, Arc::clone(&memory)).await;
-                // What has paid for the answer pays for its text, until the last piece was taken.
+                // Keep the response charged to `memory` until its last piece has been sent.
                 let paid = move |piece| (piece, &memory).0;
                 Ok(to_stream(encode(&answer)).map(paid).boxed())
             }
@@ -203,7 +212,7 @@ impl Service for PeerApi {
 }
 
 impl PeerApiState {
-    /// Does a part of a query on the threads of queries. Dropping the pieces gives up.
+    /// Runs a query fragment on the query runtime. Dropping the stream cancels it.
     fn part(&self, request: Bytes) -> ByteStream {
         let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
         let worker = self.worker.clone();

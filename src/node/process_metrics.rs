@@ -5,7 +5,7 @@ use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
 use crate::build_info;
 
-/// Labels of Prometheus' own build metric. Go's version and build tags are empty.
+/// The labels of Prometheus' build metric. The Go version and the build tags are empty.
 const BUILD_LABELS: [&str; 7] = ["branch", "goarch", "goos", "goversion", "revision", "tags", "version"];
 
 /// Registers `process_*`, `prometheus_ready`, `prometheus_build_info` and `pharos_build_info`.
@@ -15,13 +15,13 @@ pub(crate) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
         "prometheus_ready",
         "Whether startup was fully completed and the server is ready for normal operation.",
     )?;
-    // Metrics can be read only from then on.
+    // The metrics endpoint is served only once the node is ready.
     ready.set(1);
     registry.register(Box::new(ready))?;
     for (name, version) in
         [("prometheus_build_info", build_info::PROMETHEUS_VERSION), ("pharos_build_info", build_info::VERSION)]
     {
-        let help = "A metric with a constant '1' value labeled by what the node was built from.";
+        let help = "A metric with a constant '1' value labeled by the version, revision, branch and platform of the build.";
         let info = IntGaugeVec::new(Opts::new(name, help), &BUILD_LABELS)?;
         let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
         info.with_label_values(&[build_info::BRANCH, arch, os, "", build_info::REVISION, "", version]).set(1);

@@ -1,12 +1,12 @@
-//! What the operating system asks of the process. Taken over before anything that takes time, so that a signal during the
-//! start neither kills the process nor gets lost.
+//! Signal handling. The handlers are installed before any slow work, so that a signal during startup neither kills the
+//! process nor gets lost.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::warn;
 
-/// The signals a server answers. One that came before it is awaited is kept.
+/// The signals that a server handles. A signal that arrives before it is awaited is not lost.
 #[derive(Debug)]
 pub struct Signals {
     terminate: Signal,
@@ -14,7 +14,7 @@ pub struct Signals {
     hangup: Signal,
 }
 
-/// What a signal asks for.
+/// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
     Shutdown,
@@ -30,7 +30,7 @@ impl Signals {
         })
     }
 
-    /// The next request. Dropping the future loses none.
+    /// Waits for the next signal. This is cancel safe.
     pub async fn next(&mut self) -> Request {
         tokio::select! {
             () = end(&mut self.terminate, &mut self.interrupt) => Request::Shutdown,
@@ -38,7 +38,7 @@ impl Signals {
         }
     }
 
-    /// Returns when the process is to end; a reload that is asked for meanwhile stays asked for.
+    /// Waits for a shutdown signal. A reload signal that arrives in the meantime stays pending.
     pub async fn end(&mut self) {
         end(&mut self.terminate, &mut self.interrupt).await;
     }

@@ -42,10 +42,10 @@ use crate::node::{
     App, LocalScrapes, Node, NodeContext, RemoteReadClients, Retention, config, parser_options, process_metrics,
 };
 
-/// Metrics of which one tenant's senders may leave type and help.
+/// Maximum number of metrics per tenant for which senders may store metadata such as type and help.
 const METADATA_METRICS_MAX: usize = 20_000;
 
-/// What there is of a process before its node is open.
+/// The process state that exists before the node is open.
 pub struct ProcessContext {
     pub started_ms: i64,
     pub registry: Registry,
@@ -55,7 +55,7 @@ pub struct ProcessContext {
     pub stop: CancellationToken,
 }
 
-/// `--config.file` and the rule files that it names.
+/// The contents of `--config.file` and of the rule files that it references.
 pub struct ConfigFiles {
     loaded: Loaded,
     rules: RuleFiles,
@@ -207,7 +207,8 @@ pub async fn open(
     }))
 }
 
-/// Where users reach this node: the external URL, else its name and first port.
+/// Returns the address at which users reach this node: the external URL, or else the host name and the first listen
+/// port.
 fn external_address(flags: &ServerFlags, uses_tls: bool) -> ExternalAddress {
     let first = flags.listen_addresses.first().map_or("", String::as_str);
     let listen_port = first.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The error with which `pharos server` ends.
+//! The error with which `pharos server` exits.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use pharos_remote_write::DestinationError;
 use crate::node::alerting::alertmanager::AlertmanagerConfigError;
 use crate::node::alerting::rules::RuleFileError;
 
-/// Why a node did not start, or ended early.
+/// The reason why a node failed to start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("Error loading config (--config.file={}): {source}", path.display())]
@@ -41,9 +41,9 @@ pub enum StartError {
     #[error("cannot open the notification log")]
     NotificationLog(#[source] io::Error),
     #[error(
-        "this node was removed from the cluster. To use the machine again, start it with another, empty --storage.path: it joins as a new node"
+        "this node was removed from the cluster. To use the machine again, start it with a new, empty --storage.path, and it joins as a new node"
     )]
     Removed,
-    #[error("shutting down, this node can store nothing any more: {0}. Check the disk, then start it again")]
+    #[error("shutting down because this node can no longer store data: {0}. Check the disk, then restart the node")]
     Log(String),
 }

@@ -363,7 +363,7 @@ fn nodes_that_do_not_belong_together_are_told_so() {
             format!("--cluster.join={}", list(&cluster.peers)),
         ]);
     });
-    assert!(log.contains("is not the one of the other nodes"), "{log}");
+    assert!(log.contains("uses a different object store than the other nodes"), "{log}");
     let log = other("unasked", &|_| {});
     assert!(log.contains("the object store has the data of cluster"), "{log}");
 }

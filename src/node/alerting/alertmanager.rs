@@ -1,5 +1,5 @@
-//! The Alertmanager of this cluster: its configuration, from document `alertmanager.yml` or this node's file, and its life beside the
-//! node's. Without a configuration there is none.
+//! The built-in Alertmanager. This module loads its configuration, from the document `alertmanager.yml` or from this
+//! node's file, and manages its lifecycle. It runs only once there is a configuration.
 
 mod metrics;
 mod takeover;
@@ -33,26 +33,26 @@ use crate::flags::{AlertmanagerFlags, ServerFlags};
 use crate::node::write::scraping::client_context;
 use metrics::Metrics;
 
-/// The document that holds the configuration, for all nodes.
+/// The name of the document that holds the configuration for all nodes.
 pub const ALERTMANAGER_DOCUMENT: &str = "alertmanager.yml";
-/// Its folder below the storage path.
+/// The Alertmanager's directory in the storage path.
 const DIR: &str = "alertmanager";
-/// Tells nobody: the document was taken back, and there is no file.
+/// A configuration that notifies no receiver. It is used when the document was removed and there is no file.
 const NOBODY: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
 
-/// What is to be in force.
+/// The text of a configuration and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Source {
-    /// As errors and the log call it.
+    /// The name used in errors and log messages.
     name: String,
-    /// That of the document; 0 for a file.
+    /// The version of the document, or 0 for a file.
     version: u64,
     text: String,
-    /// Where templates and files with secrets are.
+    /// The base directory for templates and secret files.
     dir: PathBuf,
 }
 
-/// A configuration that was read and checked, with those who tell its receivers.
+/// A parsed and validated configuration, with the senders for its receivers.
 pub struct Checked {
     source: Source,
     config: Config,
@@ -60,7 +60,7 @@ pub struct Checked {
     templates: Arc<Templates>,
 }
 
-/// Why there is no such configuration.
+/// The reason why a configuration cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("{name}: {reason}")]
 pub struct AlertmanagerConfigError {
@@ -79,7 +79,7 @@ pub struct OwnAlertmanager {
     metrics: Metrics,
     active_config: Mutex<Option<Source>>,
     templates: Mutex<Arc<Templates>>,
-    /// The version of the document that was looked at last, 0 for none.
+    /// The version of the document that was tried last, or 0 if there is none.
     seen: Mutex<u64>,
     alert_labels: Mutex<AlertLabels>,
     silences: ClusterSilences,
@@ -94,7 +94,8 @@ struct Running {
 }
 
 impl OwnAlertmanager {
-    /// Starts without one. `external_url` is where users reach this node, without a slash at its end.
+    /// Creates the Alertmanager without a configuration. `external_url` is the URL at which users reach this node,
+    /// without a trailing slash.
     pub(crate) fn new(
         node: Arc<Node>,
         flags: &ServerFlags,
@@ -125,13 +126,13 @@ impl OwnAlertmanager {
         })
     }
 
-    /// Those of the cluster, to be read and changed.
+    /// Returns the cluster's silences, for reading and changing them.
     pub fn silences(&self) -> &ClusterSilences {
         &self.silences
     }
 
-    /// What is to be seen of alerts now; nothing while there is no configuration. Silences are those that requests to this node see: one
-    /// that was just made mutes at once.
+    /// Returns a snapshot of the current alerts, or `None` if there is no configuration. It uses the silences that API
+    /// requests on this node see, so a new silence shows its effect immediately.
     pub fn snapshot(&self, matchers: &[Matcher]) -> Option<Snapshot> {
         let (alertmanager, templates) = (self.get()?, self.templates.lock().clone());
         Some(self.silences.read(|silences| {
@@ -150,12 +151,12 @@ impl OwnAlertmanager {
         }))
     }
 
-    /// `None` while there is no configuration.
+    /// Returns the running Alertmanager, or `None` if there is no configuration.
     pub fn get(&self) -> Option<&Alertmanager> {
         self.running.get().map(|running| &running.alertmanager)
     }
 
-    /// Reads the configuration that is to be in force, if there is one.
+    /// Reads and validates the configuration that should be in effect, if there is one.
     pub(crate) fn read(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
         self.source(documents)?.map(|source| self.check(source)).transpose()
     }
@@ -168,7 +169,7 @@ impl OwnAlertmanager {
             return Ok(Some(Source { name, version, text, dir: self.dir() }));
         }
         let Some(file) = &self.flags.config_file else {
-            // It was taken back.
+            // If the Alertmanager is already running, its document was removed.
             let (name, dir) = ("no configuration".to_owned(), PathBuf::new());
             return Ok(self.running.get().map(|_| Source { name, version: u64::MAX, text: NOBODY.to_owned(), dir }));
         };
@@ -197,7 +198,7 @@ impl OwnAlertmanager {
         Ok(Checked { source, config, senders, templates })
     }
 
-    /// What is wrong with the text of a document; else what should be said about it.
+    /// Validates the text of a document. Returns its warnings, or the error.
     pub(crate) fn check_text(&self, text: &str) -> Result<Vec<String>, String> {
         if text.trim().is_empty() {
             return Ok(Vec::new());
@@ -209,12 +210,12 @@ impl OwnAlertmanager {
         Ok(checked.config.warnings.into_iter().chain(of_what_fires.into_iter().flatten()).collect())
     }
 
-    /// Where files are that a document names.
+    /// Returns the base directory for files that a document references.
     fn dir(&self) -> PathBuf {
         self.flags.config_file.as_deref().and_then(Path::parent).unwrap_or(&self.config_dir).to_owned()
     }
 
-    /// The configuration that a node starts with. A wrong document is none: this node's own file is used.
+    /// Reads the configuration at startup. If the document is invalid, this node's own file is used instead.
     pub(crate) fn read_first(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
         *self.seen.lock() = version_of(documents);
         match self.read(documents) {
@@ -226,7 +227,7 @@ impl OwnAlertmanager {
         }
     }
 
-    /// Puts a configuration into force. `None` leaves all as it is: there never was one.
+    /// Applies a configuration. `None` means that there never was one, and changes nothing.
     pub(crate) fn apply(&self, checked: Option<Checked>) -> std::io::Result<()> {
         let Some(Checked { source, config, senders, templates }) = checked else { return Ok(()) };
         let version = source.version;
@@ -240,7 +241,7 @@ impl OwnAlertmanager {
         Ok(())
     }
 
-    /// Puts another version of the document into force, if there is one that was not tried yet.
+    /// Applies the newest version of the document, unless it has already been tried.
     pub(crate) fn follow(&self, documents: &Documents) {
         let version = version_of(documents);
         if std::mem::replace(&mut *self.seen.lock(), version) != version {
@@ -248,7 +249,7 @@ impl OwnAlertmanager {
         }
     }
 
-    /// Keeps the old configuration, and says why, if the new one cannot be used.
+    /// Reloads the configuration. If the new one is invalid, logs the error and keeps the old one.
     fn reload(&self, documents: &Documents) {
         let outcome = self.read(documents).map_err(|error| error.to_string());
         let outcome = outcome.and_then(|checked| self.apply(checked).map_err(|error| error.to_string()));
@@ -279,7 +280,7 @@ impl OwnAlertmanager {
         self.take_over_log(&alertmanager);
         let supervisor = self.node.supervisor();
         let (running, following, node) = (alertmanager.clone(), alertmanager.clone(), self.node.clone());
-        // Before the first flush, which would tell of what is silenced.
+        // Load the silences before the first flush, which would otherwise send notifications for silenced alerts.
         let (follower, texts) = (Arc::new(Mutex::new(Follower::default())), node.meta().silences().borrow().clone());
         alertmanager.change_silences(|silences| follower.lock().update(silences, &texts));
         let tasks = [
@@ -295,7 +296,7 @@ impl OwnAlertmanager {
         Ok(())
     }
 
-    /// What `prometheus.yml` says of the cluster's own alerts.
+    /// Passes the settings of `prometheus.yml` that concern the cluster's own alerts to the Alertmanager.
     pub(crate) fn set_rules(&self, config: &pharos_config::Config, groups: &[ConfiguredGroup]) {
         let interval = |group: &ConfiguredGroup| Duration::from_millis(group.interval_ms as u64);
         let groups: BTreeMap<_, _> = groups.iter().map(|group| (group.key(), interval(group))).collect();
@@ -307,7 +308,7 @@ impl OwnAlertmanager {
         (*self.alert_labels.lock(), *self.rule_groups.lock()) = (alert_labels, groups);
     }
 
-    /// Rules have stopped; what is being sent is finished.
+    /// Completes the notifications in flight. This is called after rule evaluation has stopped.
     pub(crate) async fn finish(&self) {
         if let Some(alertmanager) = self.get() {
             alertmanager.finish().await;
@@ -315,7 +316,7 @@ impl OwnAlertmanager {
     }
 }
 
-/// 0 if there is none.
+/// Returns the version of the configuration document, or 0 if there is none.
 fn version_of(documents: &Documents) -> u64 {
     documents.get(ALERTMANAGER_DOCUMENT).map_or(0, |document| document.current().version)
 }

@@ -1,4 +1,5 @@
-//! The logs of partitions as rule groups use them: what a group is like is known on every node that may evaluate it next.
+//! Stores the state of rule groups in the Raft logs of their partitions, so that every node that may evaluate a group
+//! next knows its state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +18,14 @@ use tokio::time::{Instant, sleep};
 use crate::node::Node;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// The protocol between nodes since which logs of partitions have records of rule groups.
+/// The first peer protocol version in which partition logs carry rule group records.
 const RULE_RECORDS_SINCE: u32 = 5;
-/// Longest wait for a record to be acknowledged. An election takes 1 to 3 s.
+/// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
 const WRITE_MAX: Duration = Duration::from_secs(10);
-/// Before a record is offered again to a queue that was full.
+/// Delay before a record is proposed again after the queue was full.
 const QUEUE_PAUSE: Duration = Duration::from_millis(50);
 
-/// The rule groups of one tenant.
+/// The replicated state of one tenant's rule groups.
 #[derive(Debug)]
 pub struct RuleLog {
     local: Arc<LocalPartitions>,
@@ -32,7 +33,7 @@ pub struct RuleLog {
 }
 
 impl Node {
-    /// Where rule groups of a tenant are kept.
+    /// Returns the log that stores the state of a tenant's rule groups.
     pub fn rule_log(&self, tenant: TenantId) -> RuleLog {
         RuleLog { local: Arc::clone(&self.local), tenant }
     }
@@ -56,7 +57,7 @@ impl StateLog for RuleLog {
 
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
         let partition = usize::from(self.partition(file_key, group).0);
-        // Returns once the replica here has everything that was acknowledged.
+        // This returns once the local replica has applied everything that was acknowledged.
         self.local.readers(&[partition]).await.map_err(|error| error.to_string())?;
         Ok(self.known(file_key, group))
     }
@@ -68,7 +69,7 @@ impl StateLog for RuleLog {
     async fn write(&self, file_key: &str, group: &str, record: Record) -> Result<ApplyResult, WriteError> {
         let command = Bytes::from(Command { group: self.key(file_key, group), record }.encode());
         let propose = |timeout| {
-            // A second time it would not follow the newest record.
+            // Do not resend: a duplicate would no longer follow the newest record and would be rejected.
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Report };
             self.local.cluster.propose(self.partition(file_key, group), command.clone(), sending)
         };
@@ -76,7 +77,7 @@ impl StateLog for RuleLog {
             ProposeError::DiskFull { .. } => WriteError::DiskFull(error.to_string()),
             _ => WriteError::Unanswered(error.to_string()),
         })?;
-        let unreadable = || WriteError::Unanswered("the answer to a record cannot be read".to_owned());
+        let unreadable = || WriteError::Unanswered("cannot decode the result of a rule state record".to_owned());
         ApplyResult::decode(&answer).ok_or_else(unreadable)
     }
 }
@@ -85,7 +86,8 @@ fn has_rule_records(protocol: u32) -> bool {
     protocol >= RULE_RECORDS_SINCE
 }
 
-/// Proposes again while queues are full: they empty within a moment, and a group would lose all samples of its slot.
+/// Retries a proposal while the queues are full. They drain quickly, and without a retry the group would lose all
+/// samples of this evaluation.
 async fn retry_while_overloaded<F>(time_left: Duration, propose: impl Fn(Duration) -> F) -> Result<Bytes, ProposeError>
 where
     F: Future<Output = Result<Bytes, ProposeError>>,
@@ -108,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    /// Proposes to a queue that is full for a time. Returns what came of it, and after how long.
+    /// Proposes to a queue that stays full for `full_for`. Returns the result and the elapsed time.
     async fn propose(full_for: Duration, error: ProposeError) -> (Result<Bytes, ProposeError>, Duration) {
         let (begun, last_timeout) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
         let answer = retry_while_overloaded(WRITE_MAX, |time_left| {
@@ -133,7 +135,7 @@ mod tests {
             let (answer, after) = propose(Duration::from_secs(60), error.clone()).await;
             assert!(answer == Err(error) && after <= WRITE_MAX, "{answer:?} after {after:?}");
         }
-        // This one may be there: a second one would be refused.
+        // The first record may have been committed, in which case a retry would be rejected.
         let unknown = ProposeError::OutcomeUnknown { reason: String::new() };
         assert_eq!(propose(Duration::from_secs(2), unknown.clone()).await, (Err(unknown), Duration::ZERO));
     }

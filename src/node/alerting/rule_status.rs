@@ -1,4 +1,4 @@
-//! What all nodes tell of the rule groups that they evaluate.
+//! Gathers the status of rule groups from the nodes that evaluate them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::node::Node;
 use crate::node::peers::client::method;
 use crate::node::peers::partition_locator::worker_of;
 
-/// Longest wait for a node to evaluate a group that nobody does: an election takes 1 to 3 s.
+/// Maximum time to wait for some node to evaluate a group that has no leader. An election takes 1 to 3 s.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Pause before all nodes are asked again.
+/// Delay before all nodes are queried again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// A group of which no node tells, and the nodes that did not answer.
+/// The error for a group that no node reports. It also lists the nodes that did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("no node evaluates rule group {group} of {file} at the moment{silent}")]
 pub struct UnreportedGroup {
@@ -29,16 +29,16 @@ pub struct UnreportedGroup {
 }
 
 impl Node {
-    /// Lets this node tell others of the rules that it evaluates, from now on.
+    /// Starts serving the status of this node's rules to its peers.
     ///
     /// # Panics
-    /// When it does already.
+    /// If it is called twice.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
         self.peer_api.serve_rules(rules);
     }
 
-    /// The groups of `rules` as the nodes see them that evaluate them, by file and name. All of them, or an error: alerts that are missing would
-    /// be taken for over.
+    /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
+    /// group is missing, because clients would take its alerts to be resolved.
     pub async fn rule_groups(
         &self,
         rules: &RuleManager,
@@ -62,20 +62,20 @@ impl Node {
         }
     }
 
-    /// What all nodes tell, and who does not.
+    /// Returns the groups that all nodes report, and an error message for each node that did not respond.
     async fn ask_for_rules(&self, memory: &Account) -> (Vec<EvaluatedGroup>, Vec<String>) {
         let (mut evaluated, mut silent) = (self.peer_api.rules(), Vec::new());
         for (node, answer) in self.ask_others::<Vec<EvaluatedGroup>>(method::RULES, &(), memory).await {
             match answer {
                 Ok(groups) => evaluated.extend(groups),
-                Err(reason) => silent.push(format!("node {} does not: {reason}", worker_of(node))),
+                Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),
             }
         }
         (evaluated, silent)
     }
 }
 
-/// Each group as it was evaluated last, or one that nobody evaluates.
+/// Returns the latest evaluation of each configured group, or a group that no node evaluates as the error.
 fn merge(
     configured: &[Arc<ConfiguredGroup>],
     evaluated: Vec<EvaluatedGroup>,
@@ -83,14 +83,14 @@ fn merge(
     let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
     for EvaluatedGroup { file_key, status } in evaluated {
         let known = newest.entry((file_key, status.name.clone())).or_insert_with(|| status.clone());
-        // Times of one form: their texts are in their order.
+        // The timestamps have the same format, so they compare correctly as strings.
         if known.last_evaluation < status.last_evaluation {
             *known = status;
         }
     }
     let status_of = |group: &Arc<ConfiguredGroup>| {
         let status = newest.remove(&(group.file_key.clone(), group.group.name.clone()));
-        // Nodes may have the same file in different folders.
+        // Nodes may have the same file in different directories.
         status.map(|status| GroupStatus { file: group.file.clone(), ..status }).ok_or_else(|| Arc::clone(group))
     };
     let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect::<Result<_, _>>()?;

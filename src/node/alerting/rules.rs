@@ -1,4 +1,4 @@
-//! Rules as one part of the server: their files, and their evaluation over the cluster's data.
+//! Loads the server's rule files and evaluates the rules over the cluster's data.
 
 mod store;
 
@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use crate::flags::ServerFlags;
 pub use store::{ClusterStore, elements};
 
-/// A rule file that cannot be used, with all that is wrong with it.
+/// An invalid rule file, with all of its errors.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {}", path.display(), errors.join("; "))]
 pub struct RuleFileError {
@@ -33,20 +33,20 @@ pub struct RuleFileError {
     errors: Vec<String>,
 }
 
-/// What the rule files of a configuration say.
+/// The contents of a configuration's rule files.
 #[derive(Debug, Default)]
 pub struct RuleFiles {
     pub groups: Vec<ConfiguredGroup>,
-    /// What is passed over, one sentence each.
+    /// One warning for each piece of content that is skipped.
     pub warnings: Vec<String>,
 }
 
-/// Reads all rule files of a configuration. Fails with the first one that does not hold.
+/// Reads all rule files of a configuration. Fails at the first invalid file.
 pub fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions) -> Result<RuleFiles, RuleFileError> {
     let global = &loaded.config.global;
     let folder = flags.config_file.parent().unwrap_or(Path::new(""));
     let mut paths = loaded.rule_files.clone();
-    // Two patterns may find the same file.
+    // Two patterns may match the same file.
     paths.sort();
     paths.dedup();
     let mut read = RuleFiles::default();
@@ -55,10 +55,10 @@ pub fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions) -> Res
         let checked = text.and_then(|text| read_groups(&text, UnknownKeys::Rejected, parser));
         let checked = checked.map_err(|errors| RuleFileError { path: path.clone(), errors })?;
         if checked.has_more_documents {
-            let warning = "the file has more than one YAML document: what follows the first is not read";
+            let warning = "the file has more than one YAML document: only the first is read";
             read.warnings.push(format!("{}: {warning}", path.display()));
         }
-        // Nodes may have their files in different folders.
+        // Use a relative path as the key, because nodes may have their files in different directories.
         let file_key = path.strip_prefix(folder).unwrap_or(&path).display().to_string();
         read.groups.extend(checked.groups.into_iter().map(|mut group| {
             group.query_offset_ms.get_or_insert(global.rule_query_offset.0);
@@ -73,7 +73,7 @@ pub fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions) -> Res
     Ok(read)
 }
 
-/// The evaluation of rules.
+/// The rule evaluation service.
 #[derive(Debug)]
 pub struct Rules {
     manager: Arc<RuleManager>,
@@ -82,8 +82,8 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Starts without any group. `leadership` says which are this node's, `notifiers` hear of alerts, `external_url` is where users reach this
-    /// node, without a slash at its end.
+    /// Creates the service without any groups. `leadership` decides which groups this node evaluates, and `notifiers`
+    /// receive the alerts. `external_url` is the URL at which users reach this node, without a trailing slash.
     pub fn new(
         store: ClusterStore,
         leadership: Arc<dyn Leadership>,
@@ -112,19 +112,19 @@ impl Rules {
         &self.manager
     }
 
-    /// Puts the groups of a configuration into force.
+    /// Applies the rule groups of a configuration.
     pub async fn apply(&self, RuleFiles { groups, warnings }: RuleFiles, loaded: &Loaded) {
         warnings.iter().for_each(|warning| warn!("{warning}"));
         if !loaded.config.rule_files.is_empty() {
             let rules: usize = groups.iter().map(|group| group.group.rules.len()).sum();
-            info!(files = loaded.rule_files.len(), groups = groups.len(), rules, "rule files were read");
+            info!(files = loaded.rule_files.len(), groups = groups.len(), rules, "loaded rule files");
         }
         let external_labels = LabelSet::from_pairs(loaded.config.global.external_labels.iter());
         let settings = Settings { external_labels, external_url: Arc::clone(&self.external_url), outage: self.outage };
         self.manager.apply(groups, &settings).await;
     }
 
-    /// Whether other groups are in force than these.
+    /// Returns whether `groups` differ from the groups in effect.
     pub fn differ(&self, groups: &[ConfiguredGroup]) -> bool {
         let in_force = self.manager.configured();
         in_force.len() != groups.len() || groups.iter().any(|group| !in_force.iter().any(|known| **known == *group))

@@ -1,5 +1,5 @@
-//! Silences of the whole cluster: written to the metadata group, which needs a majority, and read from this node's copy of it, which
-//! does not. What a request changes is judged in `alerting`.
+//! The silences of the whole cluster. Writes go to the metadata group and need a quorum. Reads use this node's replica
+//! and do not. The `alerting` crates decide what a request changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,34 +17,34 @@ use crate::node::OpenError;
 
 use crate::node::random_bytes;
 
-/// How often a request is judged anew because the silences changed meanwhile.
+/// Maximum number of attempts at a change while the silences are being modified concurrently.
 const ATTEMPTS_MAX: usize = 10;
 
-/// Why no silence was written.
+/// The reason why a silence was not written.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     #[error(transparent)]
     Refused(#[from] SilenceError),
     #[error(transparent)]
     Meta(#[from] MetaError),
-    #[error("the silences changed {ATTEMPTS_MAX} times while this change was made")]
+    #[error("the silences changed {ATTEMPTS_MAX} times while this change was being applied")]
     Contended,
     #[error(transparent)]
     Id(#[from] OpenError),
 }
 
-/// What became of silences of another Alertmanager.
+/// The result of importing silences from another Alertmanager.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ImportedSilences {
     pub silences: usize,
-    /// New ones, and those that were changed there later than here.
+    /// The number of silences that were new, or newer than the version here.
     pub written: usize,
-    /// Which cannot be written, and why.
+    /// The silences that could not be written, each with the reason.
     pub left_out: Vec<String>,
 }
 
-/// Reads and changes them.
+/// A handle for reading and changing the cluster's silences.
 #[derive(Debug)]
 pub struct ClusterSilences {
     meta: MetaClient,
@@ -59,16 +59,17 @@ impl ClusterSilences {
         Self { meta, clock, retention_ms: limits.retention_ms, copy }
     }
 
-    /// Looks at them as this node knows them now, without those that are not shown any more.
+    /// Calls `look` with the silences that this node currently knows, excluding those past their retention.
     pub fn read<T>(&self, look: impl FnOnce(&Silences) -> T) -> T {
         self.judge(|silences, _| look(silences))
     }
 
-    /// Creates a silence or changes one. Returns its id, which may be another than the one that was to be changed.
+    /// Creates or updates a silence. Returns its id, which may differ from the id of the silence that was to be
+    /// updated.
     pub async fn post(&self, posted: PostedSilence) -> Result<String, WriteError> {
         let fresh = uuid(random_bytes()?);
         self.change(|silences, now| {
-            // Written already, by an attempt whose answer was lost; and somebody has changed it since.
+            // An earlier attempt succeeded but its response was lost, and the silence has been changed since.
             if silences.get(&fresh).is_some() {
                 return Ok((fresh.clone(), Vec::new()));
             }
@@ -78,12 +79,13 @@ impl ClusterSilences {
         .await
     }
 
-    /// Ends a silence now; one that has ended stays as it is.
+    /// Expires a silence now. A silence that has already expired is left unchanged.
     pub async fn expire(&self, id: &str) -> Result<(), WriteError> {
         self.change(|silences, now| Ok(((), silences.expire(id, now)?.into_iter().collect()))).await
     }
 
-    /// Writes silences of another Alertmanager as they are. What is known already, or need not be shown any more, changes nothing.
+    /// Imports silences from another Alertmanager unchanged. Silences that are already known or are past their
+    /// retention are skipped.
     pub async fn take_over(&self, silences: Vec<Silence>) -> Result<ImportedSilences, WriteError> {
         let (mut fit, mut taken) =
             (Vec::new(), ImportedSilences { silences: silences.len(), ..ImportedSilences::default() });
@@ -103,7 +105,8 @@ impl ClusterSilences {
         Ok(taken)
     }
 
-    /// Writes what `decide` makes of the silences that there are, all of it or nothing. It is asked again if they changed meanwhile.
+    /// Atomically writes the changes that `decide` derives from the current silences. `decide` is called again if the
+    /// silences changed concurrently.
     async fn change<T>(
         &self,
         decide: impl Fn(&Silences, i64) -> Result<(T, Vec<Silence>), SilenceError>,
@@ -124,7 +127,8 @@ impl ClusterSilences {
             }
             match self.meta.write_silences(writes, self.clock.settled_ms()).await {
                 Ok(()) => {
-                    // Who asks this node next is to see it. It is written, whatever this says.
+                    // Catch up so that the next request to this node sees the change. The write has succeeded even if
+                    // this read fails.
                     let _ = self.meta.read_silences().await;
                     return Ok(outcome);
                 }
@@ -146,14 +150,14 @@ impl ClusterSilences {
     }
 }
 
-/// Keeps somebody's silences up to date with the metadata; knows up to where they are.
+/// Keeps a set of parsed silences in sync with the metadata, and remembers the state that it applied last.
 #[derive(Debug, Default)]
 pub struct Follower {
     read: Arc<meta::Silences>,
 }
 
 impl Follower {
-    /// Changes what is different in `now` from the last time.
+    /// Applies the differences between `now` and the state of the previous call.
     pub fn update(&mut self, silences: &mut Silences, now: &Arc<meta::Silences>) {
         if Arc::ptr_eq(&self.read, now) {
             return;
@@ -166,7 +170,7 @@ impl Follower {
                 Ok(silence) => silences.put(silence),
                 Err(error) => {
                     silences.remove(id);
-                    error!(id, error = &error as &dyn std::error::Error, "a silence cannot be read and mutes nothing");
+                    error!(id, error = &error as &dyn std::error::Error, "cannot decode a silence, so it mutes nothing");
                 }
             }
         }
@@ -174,27 +178,27 @@ impl Follower {
     }
 }
 
-/// Why a silence cannot be written as it is.
+/// Returns the reason why a silence cannot be imported unchanged, if any.
 fn problem(silence: &Silence) -> Option<String> {
     let bytes = silence.to_stored().len();
     if !is_uuid(&silence.id) {
-        Some("its id is no UUID".to_owned())
+        Some("its id is not a UUID".to_owned())
     } else if mutes_everything(&silence.matchers) {
-        Some("none of its matchers needs a label, so it would mute everything".to_owned())
+        Some("all of its matchers match the empty string, so it would mute everything".to_owned())
     } else if bytes > SILENCE_BYTES_MAX {
-        Some(format!("it takes {bytes} bytes, allowed are {SILENCE_BYTES_MAX}"))
+        Some(format!("its size of {bytes} bytes exceeds the limit of {SILENCE_BYTES_MAX}"))
     } else {
         None
     }
 }
 
-/// Whether a text may be the id of a silence.
+/// Returns whether `id` is a valid silence id.
 pub fn is_uuid(id: &str) -> bool {
     let digits = id.bytes().filter(|byte| *byte != b'-');
     digits.clone().count() == 32 && digits.into_iter().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// A random UUID, as text.
+/// Formats random bytes as a version 4 UUID.
 fn uuid(mut bytes: [u8; 16]) -> String {
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;

@@ -1,4 +1,4 @@
-//! The way of alerts and notifications between the nodes of a cluster: messages of the Alertmanagers.
+//! The transport for messages about alerts and notifications between the Alertmanagers of a cluster's nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,20 +17,21 @@ use crate::node::Node;
 use crate::node::peers::client::{ANSWER_MAX, method, rejected};
 use crate::node::peers::partition_locator::PartitionLocator;
 
-/// Since when nodes know how to take turns.
+/// The first protocol version in which nodes support notification leases.
 const PROTOCOL: u32 = 4;
-/// Since when they know what stands for the alerts of a rule group.
+/// The first protocol version in which nodes understand digests of a rule group's alerts.
 const DIGESTS_PROTOCOL: u32 = 5;
-/// What is larger goes in pieces.
+/// Maximum size of messages that are sent as one call. Larger ones are uploaded in pieces.
 const CALL_BYTES_MAX: usize = 1 << 20;
 const PIECE_BYTES: usize = 128 << 10;
-/// Most bytes of messages that come together.
+/// Maximum total size of one batch of messages.
 const MESSAGES_BYTES_MAX: usize = 256 << 20;
 
-/// A node that starts refuses messages for a moment. After so many in a row, which takes about a minute, somebody has to do something.
+/// Number of consecutive rejections, about a minute's worth, after which the operator is warned. A starting node
+/// rejects messages only briefly.
 const REJECTIONS_MAX: u32 = 12;
 
-/// Refused messages in a row, of each node.
+/// The number of consecutive rejections by each node.
 #[derive(Debug, Default)]
 pub(crate) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 
@@ -42,7 +43,7 @@ struct ClusterPeers {
 }
 
 impl Node {
-    /// The other nodes, as an Alertmanager knows them.
+    /// Returns the interface through which the Alertmanager reaches the other nodes.
     pub fn alertmanager_peers(&self) -> Arc<dyn Peers> {
         Arc::new(ClusterPeers {
             cluster: Arc::clone(&self.cluster),
@@ -51,17 +52,17 @@ impl Node {
         })
     }
 
-    /// Lets others reach this node's Alertmanager from now on.
+    /// Starts delivering messages from peers to this node's Alertmanager.
     ///
     /// # Panics
-    /// When they can already.
+    /// If it is called twice.
     pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
         self.peer_api.receive_alert_messages(alertmanager);
     }
 }
 
 impl RejectionCounts {
-    /// Counts one more. True once, when it is no passing thing.
+    /// Counts a rejection. Returns true exactly once, when the rejections have persisted.
     pub(crate) fn should_warn(&self, node: NodeId) -> bool {
         let mut rejections = self.0.lock();
         let in_a_row = rejections.entry(node).or_default();
@@ -107,7 +108,7 @@ impl Peers for ClusterPeers {
         match &sent {
             Ok(_) => self.rejections.end(to),
             Err(CallError::Rejected { reason }) if self.rejections.should_warn(to) => {
-                warn!(node = %to, reason, "another node takes no part in telling receivers of alerts");
+                warn!(node = %to, reason, "a peer keeps rejecting Alertmanager messages and takes no part in notifications");
             }
             Err(_) => {}
         }
@@ -115,12 +116,12 @@ impl Peers for ClusterPeers {
     }
 }
 
-/// Letters that come in pieces, whole.
+/// Reassembles messages that were uploaded in pieces.
 pub(crate) async fn whole(mut pieces: ByteStream) -> Result<Vec<u8>, CallError> {
     let mut messages = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if messages.len() + piece.len() > MESSAGES_BYTES_MAX {
-            return Err(rejected(format!("letters of more than {MESSAGES_BYTES_MAX} bytes")));
+            return Err(rejected(format!("the Alertmanager messages exceed {MESSAGES_BYTES_MAX} bytes")));
         }
         messages.extend_from_slice(&piece);
     }

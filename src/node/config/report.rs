@@ -1,4 +1,4 @@
-//! What a node says of its configuration, and where nodes differ.
+//! The report of a node's configuration, and the differences between nodes.
 
 use pharos_cluster::status::NodeName;
 use serde::{Deserialize, Serialize};
@@ -6,22 +6,23 @@ use serde::{Deserialize, Serialize};
 use super::Config;
 use super::source::Origin;
 
-/// The configuration that a node goes by.
+/// A description of the configuration that a node uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigReport {
     #[serde(flatten)]
     pub origin: Origin,
-    /// Of its text and the scrape configuration files that it names: 16 hexadecimal digits.
+    /// The hash of the configuration and of the scrape configuration files that it references, as 16 hexadecimal
+    /// digits.
     pub hash: String,
-    /// False when there is a newer one that the node could not take.
+    /// False if the node failed to apply a newer configuration.
     pub applied: bool,
-    /// The version of the document that the node could not take, if it is that.
+    /// The version of the document that the node failed to apply, if the failure was a document's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<u64>,
 }
 
 impl ConfigReport {
-    /// For gossip: the hash, and where it is from.
+    /// Returns the short form for gossip, with the hash and the origin.
     pub fn short(&self) -> String {
         let from = match self.origin {
             Origin::File => "file".to_owned(),
@@ -31,7 +32,7 @@ impl ConfigReport {
     }
 }
 
-/// Nodes that go by the same configuration.
+/// A group of nodes that use the same configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     #[serde(flatten)]
@@ -39,7 +40,7 @@ pub struct Difference {
     pub nodes: Vec<NodeName>,
 }
 
-/// What a node with this configuration reports.
+/// Returns the report for a configuration.
 pub fn config_report(own: &Config) -> ConfigReport {
     let applied = own.last_reload_successful;
     let refused = match own.last_attempt {
@@ -49,7 +50,8 @@ pub fn config_report(own: &Config) -> ConfigReport {
     ConfigReport { origin: own.origin, hash: format!("{:016x}", own.loaded.hash), applied, refused }
 }
 
-/// The nodes by what they go by, most first. None where all go by the same and none has failed to take another.
+/// Groups the nodes by configuration, largest group first. Returns nothing if all nodes use the same configuration and
+/// none has failed to apply a newer one.
 pub fn differences(reports: &[(NodeName, ConfigReport)]) -> Vec<Difference> {
     let mut groups: Vec<Difference> = Vec::new();
     for (node, report) in reports {

@@ -1,4 +1,4 @@
-//! Where the configuration comes from: the document that all nodes have, or this node's file. The one place that decides.
+//! The single place that decides whether the configuration comes from the cluster's document or from this node's file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use crate::node::alerting::rules::RuleFiles;
 use crate::node::parser_options;
 use crate::node::write::scraping::client_context;
 
-/// The document that holds the whole configuration, for all nodes.
+/// The name of the document that holds the whole configuration for all nodes.
 pub const CONFIG_DOCUMENT: &str = "prometheus.yml";
 
-/// Where a configuration comes from.
+/// The origin of a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "source", rename_all = "snake_case")]
 pub enum Origin {
-    /// `--config.file`.
+    /// The file given by `--config.file`.
     File,
-    /// [`CONFIG_DOCUMENT`].
+    /// The document [`CONFIG_DOCUMENT`].
     Document { version: u64 },
 }
 
-/// What is to be in force.
+/// The source of the configuration that should be in effect.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
     pub(super) origin: Origin,
-    /// Empty where it is a file's.
+    /// The text of the document. It is empty if the origin is the file.
     text: &'a str,
 }
 
 impl<'a> Source<'a> {
-    /// A document without content is none: it was taken back.
+    /// Selects the document if there is one, and otherwise the file. A blank document counts as removed.
     pub(super) fn of(documents: &'a Documents) -> Self {
         let current = documents.get(CONFIG_DOCUMENT).map(|document| document.current());
         match current.filter(|current| !is_blank(&current.content)) {
@@ -49,7 +49,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What the log and errors call it.
+    /// Returns the name used in log messages and errors.
     pub(super) fn name(&self, flags: &ServerFlags) -> PathBuf {
         match self.origin {
             Origin::File => flags.config_file.clone(),
@@ -57,7 +57,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Reads it and the files that it names.
+    /// Reads the configuration and the files that it references.
     pub(super) fn read(&self, flags: &ServerFlags) -> Result<Loaded, ConfigError> {
         let name = self.name(flags);
         match self.origin {
@@ -66,7 +66,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The same, and logs what is accepted without being used.
+    /// Like `read`, but also logs warnings about settings that have no effect.
     pub(super) fn load(&self, flags: &ServerFlags) -> Result<Loaded, ConfigError> {
         let loaded = self.read(flags)?;
         for warning in &loaded.warnings {
@@ -75,7 +75,8 @@ impl<'a> Source<'a> {
         Ok(loaded)
     }
 
-    /// Also whether targets can be asked as it says and its rule files hold, which is all that is left to go wrong at a start.
+    /// Like `load`, but also validates the HTTP client settings and the rule files, which are the only other things
+    /// that can fail at startup.
     pub(super) fn load_and_check(
         &self,
         flags: &ServerFlags,
@@ -88,14 +89,14 @@ impl<'a> Source<'a> {
     }
 }
 
-/// What `pharos check config` finds wrong with a text that is to become the document; else what should be said about it.
+/// Validates a new text for the document as `pharos check config` would. Returns its warnings, or the error.
 pub(super) fn check(text: &str, flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Vec<String>, String> {
     if is_blank(text) {
         return Ok(vec!["the document is empty: each node uses its own --config.file again".to_owned()]);
     }
     let name = PathBuf::from(format!("document {CONFIG_DOCUMENT}"));
     let mut loaded = load_document(&name, text.to_owned(), flags).map_err(|error| error.to_string())?;
-    // Other nodes may have other files.
+    // Missing files are only warnings, because other nodes may have different files.
     loaded.warnings.extend(check_files(&loaded, &Disk).unwrap_or_else(|error| vec![error.to_string()]));
     check_clients_and_credentials(&loaded, &client_context(Arc::clone(clock))).map_err(|error| error.to_string())?;
     loaded.warnings.extend(read_rules(&loaded, flags)?.warnings);

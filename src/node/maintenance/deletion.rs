@@ -1,4 +1,5 @@
-//! Deleting series: each partition's part is done by its leader, in whose name alone data files change.
+//! Deletes series. Each partition's leader performs the deletion in that partition, because only the leader changes
+//! data files.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use crate::node::peers::client;
 use crate::node::peers::client::method;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// Longest search for a partition's leader.
+/// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
 
-/// A deletion on its way to a partition's leader.
+/// A request to a partition's leader to delete series.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct DeleteQuestion {
     partition: u16,
@@ -26,23 +27,23 @@ pub(crate) struct DeleteQuestion {
     matchers: Vec<MatcherText>,
     start_ms: i64,
     end_ms: i64,
-    /// When it was asked for, in milliseconds since 1970.
+    /// The time of the request, in Unix milliseconds.
     now_ms: i64,
 }
 
-/// What the node that was asked says.
+/// The response to a deletion request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DeleteAnswer {
     Done,
-    /// It does not lead the partition.
+    /// The node is not the partition's leader.
     Elsewhere,
     Failed(String),
 }
 
 impl Node {
-    /// Hides the samples in the range of all series that satisfy the matchers: in the head through the log, in data files by
-    /// a tombstone in the manifest. What fails half way may be repeated.
+    /// Hides the samples in `range` of all series that match. The head is changed through the Raft log, and data files
+    /// through a tombstone in the manifest. The call can be repeated after a partial failure.
     pub async fn delete_series(
         &self,
         tenant: &TenantId,
@@ -55,7 +56,7 @@ impl Node {
         Ok(())
     }
 
-    /// At the partition's leader, wherever it is.
+    /// Runs the deletion on the partition's leader, which may be another node.
     async fn delete_in(&self, partition: PartitionId, deletion: Deletion<'_>) -> Result<(), DeleteError> {
         let question = DeleteQuestion {
             partition: partition.0,
@@ -84,7 +85,7 @@ impl Node {
     }
 }
 
-/// Deletes in a partition that this node leads; none when it does not.
+/// Runs the deletion locally. Returns `None` if this node does not lead the partition.
 async fn run(
     local: &LocalPartitions,
     partition: PartitionId,
@@ -96,7 +97,7 @@ async fn run(
     Some(deletion.run(&reader, &log, owner, now_ms).await)
 }
 
-/// Answers another node.
+/// Handles a deletion request from a peer.
 pub(crate) async fn answer(local: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
     let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
     let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {

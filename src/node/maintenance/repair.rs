@@ -1,4 +1,5 @@
-//! Checking the data files of the whole cluster, and mending one: by the leader of its partition, in whose name alone the list changes.
+//! Checks the data files of the whole cluster, and repairs single files. A repair runs on the partition's leader,
+//! because only the leader changes the manifest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,11 @@ use crate::node::peers::client;
 use crate::node::peers::client::method;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// Longest search for a partition's leader.
+/// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
 const FILES_AT_ONCE: usize = 8;
 
-/// What is wrong with a file, and whose it is.
+/// A problem with a file, and the tenant and partition that the file belongs to.
 #[derive(Debug, Serialize)]
 pub struct FileProblem {
     pub tenant: String,
@@ -29,41 +30,42 @@ pub struct FileProblem {
     pub finding: Finding,
 }
 
-/// What was found in all files.
+/// The result of checking all files.
 #[derive(Debug, Serialize)]
 pub struct StoreCheck {
     pub files: usize,
     pub problems: Vec<FileProblem>,
 }
 
-/// A repair on its way to a partition's leader.
+/// A request to a partition's leader to repair a file.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RepairQuestion {
     partition: u16,
     tenant: String,
     key: String,
-    /// When it was asked for, in milliseconds since 1970.
+    /// The time of the request, in Unix milliseconds.
     now_ms: i64,
 }
 
-/// What the node that was asked says.
+/// The response to a repair request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RepairAnswer {
     Done(Repaired),
-    /// It does not lead the partition.
+    /// The node is not the partition's leader.
     Elsewhere,
     Failed(String),
 }
 
 impl Node {
-    /// Looks at the data files of all tenants.
+    /// Checks the data files of all tenants.
     pub async fn check_files(&self, depth: CheckDepth) -> Result<StoreCheck, CommitError> {
         let mut manifests = Vec::new();
         for tenant in self.local.tenants_with_files().await? {
             manifests.extend(self.manifests(&tenant).await?);
         }
-        // Owned: a closure over borrowed entries makes a future that cannot be boxed as `Send`.
+        // The entries are cloned, because a closure over borrowed entries yields a future that cannot be boxed as
+        // `Send`.
         let of_manifest = |manifest: Arc<Manifest>| {
             let (tenant, partition) = (manifest.tenant.clone(), manifest.partition);
             let files: Vec<FileEntry> = manifest.all_files().cloned().collect();
@@ -71,7 +73,7 @@ impl Node {
         };
         let files: Vec<_> = manifests.into_iter().flat_map(of_manifest).collect();
         let count = files.len();
-        // Any catalog has the store that all share.
+        // All catalogs share the same object store.
         let bucket = self.local.catalogs[0].bucket();
         let checks = files.into_iter().map(|(tenant, partition, file)| {
             let bucket = bucket.clone();
@@ -84,7 +86,8 @@ impl Node {
         Ok(StoreCheck { files: count, problems: found.into_iter().flatten().collect() })
     }
 
-    /// Mends a file at the partition's leader, wherever that is. `key` is the data file's or its index's.
+    /// Repairs a file on the partition's leader, which may be another node. `key` is the key of the data file or of its
+    /// index.
     pub async fn repair_file(&self, tenant: &TenantId, partition: u16, key: &str) -> Result<Repaired, String> {
         if usize::from(partition) >= self.local.catalogs.len() {
             return Err(format!("there is no partition {partition}"));
@@ -112,7 +115,7 @@ impl Node {
     }
 }
 
-/// Mends a file of a partition that this node leads.
+/// Repairs a file if this node leads its partition.
 pub(crate) async fn answer(local: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
     let RepairQuestion { partition, tenant, key, now_ms } = question;
     let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };

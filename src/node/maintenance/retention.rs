@@ -1,7 +1,8 @@
-//! How long and how much is kept. As in Prometheus, the section `storage.tsdb.retention` of the configuration holds alone where it is
-//! given, and zero or a missing key in it is no limit; the flags hold where it is absent, and the default where they are absent too.
+//! The retention limits by time and size. As in Prometheus, the configuration's `storage.tsdb.retention` section
+//! overrides everything else if it is present, and a zero or missing key in it means no limit. Otherwise the flags
+//! apply, and without flags the default.
 //!
-//! What is deleted does not come back: where a limit cannot be told, there is none, and the log says so.
+//! Deleted data cannot be recovered, so a limit that cannot be determined is not enforced, and a warning is logged.
 
 mod rules;
 
@@ -20,21 +21,21 @@ pub use self::rules::RetentionRules;
 use crate::flags::node_config::NodeConfig;
 use crate::node::disk_space::DiskSpace;
 
-/// How long samples are kept where nobody says how long or how much.
+/// The retention time if neither a time nor a size is configured.
 const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
 
-/// The limits in force. Clones share them.
+/// The retention limits in effect. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Retention {
     flags: RetentionConfig,
-    /// Where data files are, unless that is a bucket.
+    /// The directory of the data files, or `None` if they are in a bucket.
     folder: Option<PathBuf>,
     limits: Arc<Mutex<RetentionConfig>>,
     rules: Arc<Mutex<RetentionRules>>,
 }
 
 impl Retention {
-    /// Nothing is deleted until a configuration is applied.
+    /// Creates the state without limits, so nothing is deleted until a configuration is applied.
     pub fn new(config: &NodeConfig) -> Self {
         let folder = match &config.object_store {
             Some(url) => url.strip_prefix("file://").map(PathBuf::from),
@@ -50,7 +51,7 @@ impl Retention {
         Self { flags, folder: None, limits, rules: Arc::default() }
     }
 
-    /// Puts what a configuration says into force; the next look for old files goes by it.
+    /// Applies the retention settings of a configuration. They take effect at the next check for expired files.
     pub fn apply(&self, config: &Config) {
         let file = config.storage.tsdb.as_ref().and_then(|tsdb| tsdb.retention.as_ref());
         let limits = file.unwrap_or(&self.flags).clone();
@@ -74,23 +75,23 @@ impl Retention {
         RetentionRule { time_ms: time_ms.filter(|time| *time > 0), bytes: bytes.filter(|bytes| *bytes > 0) }
     }
 
-    /// Puts rules for tenants and series into force.
+    /// Applies the retention rules for tenants and series.
     pub fn set_rules(&self, rules: RetentionRules) {
         *self.rules.lock() = rules;
     }
 
-    /// What holds for the series of a tenant; `None` where it is the same for all.
+    /// Returns the retention rules for a tenant's series, or `None` if only the global retention applies.
     pub fn of_series(&self, tenant: &TenantId) -> Option<Arc<SeriesRetention>> {
         let otherwise_ms = self.rule().time_ms;
         self.rules.lock().of(tenant, otherwise_ms)
     }
 
-    /// Bytes that may still be used of the disk where data files are; `None` where that is not known.
+    /// Returns the usable bytes on the disk that holds the data files, or `None` if that is unknown.
     pub fn available_bytes(&self) -> Option<u64> {
         self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::available_bytes)
     }
 
-    /// As Prometheus words it: `15d or 10GiB`.
+    /// Formats the limits as Prometheus does, for example `15d or 10GiB`.
     pub fn text(&self) -> String {
         let limits = self.limits.lock().clone();
         let limits = [
@@ -102,13 +103,13 @@ impl Retention {
         given.collect::<Vec<_>>().join(" or ")
     }
 
-    /// Bytes of the disk that data files are on.
+    /// Returns the size in bytes of the disk that holds the data files.
     fn capacity(&self) -> Option<u64> {
         self.folder.as_deref().and_then(DiskSpace::of).map(|disk| disk.size_bytes)
     }
 }
 
-/// What holds where the configuration has no section about it.
+/// Returns the retention that applies if the configuration has no retention section.
 pub fn default_retention(config: &NodeConfig) -> RetentionConfig {
     of_flags(config.retention_time, config.retention_bytes)
 }
@@ -119,7 +120,7 @@ fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {
     RetentionConfig { time, size: ByteSize(bytes.unwrap_or_default()), ..RetentionConfig::default() }
 }
 
-/// What may surprise whoever set the limits.
+/// Returns warnings about limits that may not behave as the operator expects.
 fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bool) -> Vec<&'static str> {
     let has_flags = *flags != of_flags(None, None);
     let by_percentage = limits.percentage > 0.0;
@@ -127,7 +128,7 @@ fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: b
         (*limits == RetentionConfig::default(), "storage.tsdb.retention sets no limit: no sample is ever deleted"),
         (
             has_flags && limits != flags,
-            "the flags --storage.tsdb.retention.* are not used, storage.tsdb.retention of the configuration is",
+            "the --storage.tsdb.retention.* flags are ignored, because the configuration sets storage.tsdb.retention",
         ),
         (
             by_percentage && limits.size.0 > 0,
@@ -135,7 +136,7 @@ fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: b
         ),
         (
             by_percentage && !knows_capacity,
-            "storage.tsdb.retention.percentage has no effect, as the size of the object store is not known: no sample is deleted for it",
+            "storage.tsdb.retention.percentage has no effect and deletes no samples, because the size of the object store is not known",
         ),
     ]
     .into_iter()
@@ -212,7 +213,7 @@ mod tests {
         let (none, week) = (of_flags(None, None), of_flags(Some(WEEK), None));
         assert_eq!(texts(&week, "", true) + &texts(&none, "", true) + &texts(&none, "retention: {time: 3d}", true), "");
         assert!(texts(&none, "retention: {time: 0}", true).contains("no sample is ever deleted"));
-        assert!(texts(&week, "retention: {size: 1GB}", true).contains("flags --storage.tsdb.retention.* are not used"));
+        assert!(texts(&week, "retention: {size: 1GB}", true).contains("--storage.tsdb.retention.* flags are ignored"));
         assert!(texts(&week, "retention: {size: 1GB, percentage: 1}", true).contains("size is ignored"));
         assert!(texts(&week, "retention: {percentage: 1}", false).contains("has no effect"));
     }

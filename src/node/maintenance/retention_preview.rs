@@ -1,4 +1,4 @@
-//! What rules of retention have of the cluster's data files, and what of it is out: all of it may be deleted.
+//! Previews retention: how much data each rule covers, and how much of it has expired and may be deleted.
 
 use std::sync::Arc;
 
@@ -10,24 +10,25 @@ use serde::Serialize;
 
 use crate::node::{Node, RetentionRules};
 
-/// One rule among the series of one tenant.
+/// The usage of one rule within one tenant.
 #[derive(Debug, Default, Serialize)]
 pub struct RuleUsage {
     pub tenant: String,
-    /// `None` for the series that no selector chooses.
+    /// `None` for the series that no selector matches.
     #[serde(rename = "match")]
     pub selector: Option<String>,
-    /// `None` is for ever.
+    /// The retention time. `None` means forever.
     pub keep_ms: Option<i64>,
     pub usage: Usage,
     pub expired: Usage,
-    /// First and last sample of the files that have something expired.
+    /// The time range of the files that contain expired data, together with `expired_until_ms`.
     pub expired_from_ms: Option<TimestampMs>,
     pub expired_until_ms: Option<TimestampMs>,
 }
 
 impl Node {
-    /// What there would be to delete now; by the rules in force where none are given. Reads the indexes of all data files.
+    /// Returns what `rules`, or by default the rules in effect, would delete now. This reads the indexes of all data
+    /// files.
     pub async fn retention_preview(&self, rules: Option<&RetentionRules>) -> Result<Vec<RuleUsage>, CommitError> {
         let mut all = Vec::new();
         for tenant in self.local.tenants_with_files().await? {

@@ -1,4 +1,4 @@
-//! How long tenants and series are kept, on all nodes: document [`RETENTION_DOCUMENT`].
+//! Applies the document [`RETENTION_DOCUMENT`], which sets the retention of tenants and series on all nodes.
 
 use pharos_cluster::meta::Documents;
 use pharos_promql::ParserOptions;
@@ -7,10 +7,10 @@ use tracing::{error, info};
 use crate::node::applied_version::AppliedVersion;
 use crate::node::{App, Node, RetentionRules};
 
-/// The document that says how long what is kept.
+/// The name of the document with the retention rules.
 pub const RETENTION_DOCUMENT: &str = "retention.yml";
 
-/// Puts the newest version into force if it is not yet. One that cannot be read changes nothing.
+/// Applies the newest version of the document, unless it has already been tried. An invalid version changes nothing.
 pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, node: &Node, options: &ParserOptions) {
     let Some(current) = seen.take_new(documents, RETENTION_DOCUMENT) else { return };
     let version = current.version;
@@ -20,13 +20,13 @@ pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, no
             node.retention().set_rules(rules);
         }
         Err(err) => {
-            error!(version, err, "the cluster's document retention.yml is invalid, the previous rules stay in force");
+            error!(version, err, "the cluster's document retention.yml is invalid, the previous rules stay in effect");
         }
     }
 }
 
 impl App {
-    /// Puts another version of the rules into force, if there is one that was not tried yet.
+    /// Applies the newest version of the retention rules, unless it has already been tried.
     pub(crate) fn follow_retention(&self) {
         let documents = self.node.meta().documents().borrow().clone();
         apply_new_version(&self.retention_rules, &documents, &self.node, &self.parser_options);

@@ -1,4 +1,4 @@
-//! The admin API's snapshot: a copy of all tenants' data, laid out as an object store.
+//! The snapshot of the admin API: a backup of all tenants' data, in the layout of an object store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use pharos_storage::snapshot::DataSnapshot;
 use crate::node::maintenance::tasks::tenants;
 use crate::node::{Node, random_bytes};
 
-/// Why no snapshot was made. What is left of it is in a folder that no other snapshot uses.
+/// The reason why a snapshot failed. Its partial output is in a directory that no other snapshot uses.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error(transparent)]
     Folder(#[from] UrlError),
-    #[error("cannot find the folder for snapshots")]
+    #[error("cannot resolve the snapshot directory")]
     Path(#[from] std::io::Error),
     #[error(transparent)]
     Pointers(#[from] PointerError),
@@ -27,11 +27,11 @@ pub enum SnapshotError {
     Copy(#[from] SealError),
     #[error("cannot name the snapshot: {0}")]
     Name(String),
-    #[error("partition {0} has no replica on this node: a snapshot copies what one node has, and would be incomplete")]
+    #[error("partition {0} has no replica on this node: a snapshot copies only this node's data and would be incomplete")]
     NoLocalReplica(PartitionId),
 }
 
-/// Where snapshots go.
+/// The directory that holds the snapshots.
 #[derive(Debug)]
 pub(crate) struct SnapshotDir {
     path: PathBuf,
@@ -51,8 +51,8 @@ impl SnapshotDir {
 }
 
 impl Node {
-    /// Copies everything, the head too unless `skip_head`, and returns the name of the new folder: time and a random number, as
-    /// Prometheus names it.
+    /// Copies all data, including the head unless `skip_head` is set. Returns the name of the new directory, which
+    /// consists of the time and a random number as in Prometheus.
     pub async fn snapshot(&self, skip_head: bool) -> Result<String, SnapshotError> {
         let number = random_bytes::<8>().map_err(|error| SnapshotError::Name(error.to_string()))?;
         let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
@@ -65,7 +65,8 @@ impl Node {
         let target = self.snapshots.create(&name)?;
         for reader in &readers {
             let partition = reader.catalog().partition();
-            // Names the files in a folder that nobody else writes to, whether this node leads or not.
+            // The term only names the files, in a directory that has no other writer, so this node need not be the
+            // leader.
             let term = self.cluster.partition(partition).term();
             let snapshot = DataSnapshot {
                 partition: reader.partition(),

@@ -1,4 +1,5 @@
-//! What keeps the stores in shape beside the traffic: sealing and retention, compacting data files, and chunks that found no room.
+//! The background tasks that maintain the storage: sealing, retention, compaction, and retrying chunk writes that
+//! failed for lack of disk space.
 
 mod compaction;
 mod damage;
@@ -33,27 +34,27 @@ use crate::node::WriteRouter;
 use crate::node::read::disk_cache;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// Looks for blocks to seal, and for files to compact, come this many times in the width of a block, within the bounds below.
+/// Number of checks for sealing and compaction work per block duration. The interval is clamped to the bounds below.
 const SEAL_LOOKS_PER_BLOCK: u32 = 60;
 const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
 const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
-/// Pause between tries to write chunks that wait in memory for room on disk.
+/// Interval between attempts to write chunks that are held in memory because the disk was full.
 const FLUSH_RETRY: Duration = Duration::from_secs(1);
-/// Pause between two searches for unfinished uploads.
+/// Interval between searches for abandoned uploads.
 const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
-/// Longest wait for a command of maintenance, a change of leader included.
+/// Timeout of a maintenance command, including a possible change of leader.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
 
-/// The end of a block is the same for all partitions. They seal it spread over this part of its width, or all nodes would write to the object
-/// store at the same time.
+/// All partitions' blocks end at the same time. Their sealing is spread over this fraction of the block duration, so
+/// that the nodes do not all write to the object store at once.
 const SEAL_SPREAD_PARTS: i64 = 24;
 
-/// How much later than the first partition this one seals.
+/// Returns how much later than the first partition this partition is sealed.
 fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
     block_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
 }
 
-/// What maintenance needs of the node.
+/// The parts of the node that maintenance uses.
 #[derive(Debug)]
 pub(crate) struct Maintenance {
     pub local: Arc<LocalPartitions>,
@@ -70,12 +71,12 @@ pub(crate) struct Maintenance {
     pub expiry: SeriesExpiry,
 }
 
-/// Since when the newest sample of each head has been the newest. A restart begins anew, which only delays a seal.
+/// The time since which the newest sample of each head has not changed. A restart resets it, which only delays a seal.
 #[derive(Debug, Default)]
 pub(crate) struct IdleTimes(HashMap<(PartitionId, TenantId), (Option<TimestampMs>, Duration)>);
 
 impl IdleTimes {
-    /// How long `max_ts` has not changed, as of the monotonic time `now`.
+    /// Returns how long `max_ts` has been unchanged at the monotonic time `now`.
     fn unchanged_for(&mut self, head: (PartitionId, TenantId), max_ts: Option<TimestampMs>, now: Duration) -> Duration {
         let (seen, since) = self.0.entry(head).or_insert((max_ts, now));
         if *seen != max_ts {
@@ -85,7 +86,7 @@ impl IdleTimes {
     }
 }
 
-/// The running tasks. They stop when told to, between two steps.
+/// The running maintenance tasks. When they are cancelled, they stop between two steps.
 #[derive(Debug)]
 pub(crate) struct Tasks {
     stop: CancellationToken,
@@ -101,7 +102,7 @@ impl Tasks {
         let aborting = (maintenance.clone(), stop.clone());
         let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
-        // None is vital: without them the node still takes samples and answers, for as long as there is room.
+        // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
         let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
         let flushing =
             supervisor.run("flush", Need::Optional, move || flush_loop(flushing.0.clone(), flushing.1.clone()));
@@ -125,7 +126,8 @@ impl Tasks {
         Self { stop, running: Mutex::new(running) }
     }
 
-    /// Waits for the step under way; every step can be repeated, so nothing is left half done for good.
+    /// Stops the tasks and waits for the steps in progress. Every step can be repeated, so no work stays half done
+    /// permanently.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();
         let running = std::mem::take(&mut *self.running.lock());
@@ -137,7 +139,7 @@ impl Tasks {
     }
 }
 
-/// Between two looks for work that comes with a block.
+/// Returns the interval between checks for work that each new block causes.
 fn look_pause(seal_interval: Duration) -> Duration {
     (seal_interval / SEAL_LOOKS_PER_BLOCK).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
 }
@@ -161,7 +163,7 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
     }
 }
 
-/// Keeps what the node knows of the time, once more at the end.
+/// Periodically persists the node's clock state, and once more on shutdown.
 async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
@@ -169,14 +171,15 @@ async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
     }
     match tokio::task::spawn_blocking(move || clock_file.save()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => warn!(%error, "cannot write what this node knows of the time"),
-        Err(error) => warn!(%error, "writing what this node knows of the time failed"),
+        Ok(Err(error)) => warn!(%error, "cannot persist the clock state"),
+        Err(error) => warn!(%error, "the task that persists the clock state failed"),
     }
 }
 
-/// Every node does it, at its start and once a day: who began an upload may never come back.
+/// Aborts abandoned uploads at startup and once a day. Every node does this, because the node that started an upload
+/// may never return.
 async fn abort_uploads_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    // All partitions are in one bucket.
+    // All partitions share one bucket.
     let Some(catalog) = maintenance.local.catalogs.first() else { return };
     let work = async {
         loop {
@@ -208,25 +211,25 @@ async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
 }
 
 impl Maintenance {
-    /// Lets go of the partitions that this node does not lead: their files are in the gauges of who does.
+    /// Releases the partitions that this node does not lead. Their files are counted in the leader's gauges.
     fn resign(&self) {
         self.local.resign();
         let partitions = self.local.catalogs.iter().map(|catalog| catalog.partition());
         partitions.filter(|it| self.local.owner(*it).is_none()).for_each(|it| self.metrics.forget(it));
     }
 
-    /// Up to which time data files have to go, because together with heads and log they are larger than is kept. Nothing goes where
-    /// that cannot be told.
+    /// Returns the time up to which data files must be deleted, because together with the heads and the WAL they exceed
+    /// the retention size. Returns `None` if that cannot be determined, so that nothing is deleted.
     async fn expired_by_size_until(&self) -> Option<TimestampMs> {
         let Some(bytes_max) = self.retention.rule().bytes else {
-            // Whoever sets a size again has a day again.
+            // If a size is set again later, the one-day grace period starts over.
             *self.notice.lock() = Notice::default();
             self.metrics.notice_bytes.set(0);
             return None;
         };
         let catalogs: Vec<_> = self.local.catalogs.iter().collect();
         let tenants = self.local.tenants_with_files().await;
-        let tenants = tenants.inspect_err(|error| warn!(%error, "cannot read all lists of data files, retrying: nothing is deleted by size meanwhile")).ok()?;
+        let tenants = tenants.inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused")).ok()?;
         let mut manifests = Vec::new();
         for tenant in tenants {
             // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files are not counted.
@@ -251,8 +254,8 @@ impl Maintenance {
         None
     }
 
-    /// Seals what is ready in a partition that this node leads. A failure is logged and tried again with the next look. Files that end at
-    /// `after_ms` or before go.
+    /// Seals the blocks that are ready in a partition that this node leads, and deletes the files that end at or before
+    /// `after_ms`. A failure is logged and retried at the next check.
     async fn seal(&self, reader: &PartitionReader, owner: WriterTerm, after_ms: Option<TimestampMs>) {
         let (block_ms, partition) = (self.seal_interval.as_millis() as i64, reader.catalog().partition());
         let rule = SealRule::default();
@@ -276,7 +279,7 @@ impl Maintenance {
         let tenants = match tenants(reader).await {
             Ok(tenants) => tenants,
             Err(error) => {
-                return warn!(%error, %partition, "cannot write data files yet, retrying: samples stay in memory and in the log");
+                return warn!(%error, %partition, "cannot write data files yet, retrying: samples stay in memory and in the WAL");
             }
         };
         for tenant in tenants {
@@ -285,20 +288,20 @@ impl Maintenance {
             let quiet = self.idle.lock().unchanged_for(head.clone(), max_ts, now);
             sealer.rule.idle = quiet.as_millis() as i64 >= sealer.rule.idle_seal_delay_ms();
             sealer.damage = self.damage.verdict(&head, now);
-            // What is kept by series is taken out beside compacting files.
+            // Retention by series is enforced together with compaction, not here.
             let is_alike = self.retention.of_series(&tenant).is_none();
             sealer.retention.time_ms = self.retention.rule().time_ms.filter(|_| is_alike);
             let sealed = sealer.run(&tenant, owner, self.clock.now_ms()).await;
             self.damage.note(head, &sealed, now);
             if let Err(error) = sealed {
                 let error = &error as &dyn std::error::Error;
-                warn!(error, %tenant, %partition, "cannot write data files, retrying: samples stay in memory and in the log");
+                warn!(error, %tenant, %partition, "cannot write data files, retrying: samples stay in memory and in the WAL");
             }
         }
     }
 }
 
-/// Tenants with a head, and those that have only data files left.
+/// Returns the tenants that have a head or only data files in the partition.
 pub(crate) async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, PointerError> {
     let mut tenants = reader.partition().tenants();
     tenants.extend(reader.catalog().tenants().await?);
@@ -307,7 +310,7 @@ pub(crate) async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, P
     Ok(tenants)
 }
 
-/// The groups as the sealer's way to the heads.
+/// The adapter through which the sealer changes the heads, by proposing to their Raft groups.
 #[derive(Debug)]
 pub(crate) struct RaftHeadLog(pub Arc<cluster::RaftNode>);
 

@@ -1,4 +1,4 @@
-//! Questions to the other nodes about what each of them does at the moment.
+//! Sends requests about their current activity to all other nodes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use crate::node::Node;
 use crate::node::peers::client;
 
-/// An answer of the nodes together, and who did not give one.
+/// The merged responses of the nodes, with a warning for each node that did not respond.
 #[derive(Debug)]
 pub struct ClusterAnswer<T> {
     pub merged: T,
@@ -20,7 +20,8 @@ pub struct ClusterAnswer<T> {
 }
 
 impl Node {
-    /// Asks every other member, all at once. Errors say why there is no answer.
+    /// Sends a request to all other members concurrently. Returns each node's response, or the reason why there is
+    /// none.
     pub(crate) async fn ask_others<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -32,7 +33,7 @@ impl Node {
         join_all(others.map(|node| async move { (node, self.ask_node(node, method, question, memory).await) })).await
     }
 
-    /// Asks one for an answer that may be large, unless nothing is heard of it.
+    /// Requests a possibly large response from one node. Fails immediately if the node is not alive.
     pub(crate) async fn ask_node<T: DeserializeOwned>(
         &self,
         node: NodeId,
@@ -41,7 +42,7 @@ impl Node {
         memory: &Account,
     ) -> Result<T, String> {
         if !self.locator.liveness.is_alive(node) {
-            return Err("nothing is heard of it".to_owned());
+            return Err("it has not been heard from recently".to_owned());
         }
         let answer = client::download(&**self.locator.peers(), node, method, question, memory).await;
         answer.map_err(|error| error.to_string())

@@ -1,4 +1,5 @@
-//! How a node asks another: the methods, and their messages as bytes. [`crate::node::peer_api`] answers. Layout: `docs/format/wire.md`.
+//! The client side of requests between nodes: the methods and the encoding of their messages. [`crate::node::peer_api`]
+//! is the server side. The layout is in `docs/format/wire.md`.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use pharos_rpc::peers::{CallError, Method, Peers};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Methods of this package.
+/// The RPC methods of this crate.
 pub(crate) mod method {
     use pharos_rpc::peers::Method;
 
@@ -19,32 +20,33 @@ pub(crate) mod method {
     pub(crate) const QUERY_QUESTION: Method = Method(0x100);
     /// A download: [`pharos_query::distributed::Worker::serve`].
     pub(crate) const QUERY_PART: Method = Method(0x101);
-    /// A download: what indexes and heads know of some partitions.
+    /// A download: the result of an index query on some partitions.
     pub(crate) const FIND: Method = Method(0x102);
-    /// A download: what the node knows of the targets that it scrapes.
+    /// A download: the status of the targets that the node scrapes.
     pub(crate) const TARGETS: Method = Method(0x104);
-    /// A call: to delete series of a partition that the node leads.
+    /// A call: deletes series in a partition that the node leads.
     pub(crate) const DELETE: Method = Method(0x103);
-    /// A call: what the node says of the configuration that it goes by.
+    /// A call: returns the node's configuration report.
     pub(crate) const CONFIG: Method = Method(0x105);
-    /// A download: what there is to see of the rule groups that the node evaluates.
+    /// A download: the status of the rule groups that the node evaluates.
     pub(crate) const RULES: Method = Method(0x106);
-    /// A call, or an upload of what is too long for one: messages to the node's Alertmanager.
+    /// A call, or an upload if the body is too large for one: messages for the node's Alertmanager.
     pub(crate) const ALERTS: Method = Method(0x107);
-    /// A download: the queries that the node has under way; or to end one of them.
+    /// A download: lists the node's queries, or cancels one.
     pub(crate) const ACTIVE_QUERIES: Method = Method(0x108);
-    /// An upload: a part of a block to a node that leads its partition. A call without a body asks whether the node knows that.
+    /// An upload: sends a part of a block to the leader of its partition. A call without a body probes whether the node
+    /// supports the method.
     pub(crate) const IMPORT: Method = Method(0x109);
-    /// A download: what batch jobs have pushed.
+    /// A download: the metrics that batch jobs have pushed.
     pub(crate) const PUSHED: Method = Method(0x10a);
-    /// A call: to mend a data file of a partition that the node leads.
+    /// A call: repairs a data file of a partition that the node leads.
     pub(crate) const REPAIR: Method = Method(0x10b);
 }
 
-/// Longest wait for the answer to a call.
+/// Timeout of a call.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(30);
 const PIECE_BYTES: usize = 256 << 10;
-/// Most bytes of an answer about indexes of one node.
+/// Maximum size in bytes of one node's response to a download.
 const FOUND_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) fn to_stream(whole: Bytes) -> BoxStream<'static, Result<Bytes, CallError>> {
@@ -53,17 +55,17 @@ pub(crate) fn to_stream(whole: Bytes) -> BoxStream<'static, Result<Bytes, CallEr
     stream::iter(pieces).boxed()
 }
 
-/// Why there is no answer that may be large.
+/// The reason why a download failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DownloadError {
     #[error(transparent)]
     Call(#[from] CallError),
-    /// It does not fit here.
+    /// The response exceeds this node's memory budget.
     #[error(transparent)]
     Memory(#[from] MemoryError),
 }
 
-/// Asks a node for an answer that may be large. `memory` pays for its text while that is read.
+/// Requests a possibly large response from a node. The raw bytes are charged to `memory` while they are read.
 pub(crate) async fn download<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
@@ -75,14 +77,15 @@ pub(crate) async fn download<T: DeserializeOwned>(
     let mut text = AccountedBuffer { bytes: Vec::new(), memory };
     while let Some(piece) = pieces.try_next().await? {
         if text.bytes.len() + piece.len() > FOUND_BYTES_MAX {
-            return Err(rejected(format!("node {node} answers with more than {FOUND_BYTES_MAX} bytes")).into());
+            return Err(rejected(format!("the response of node {node} exceeds {FOUND_BYTES_MAX} bytes")).into());
         }
         text.add(&piece)?;
     }
     Ok(decode(&text.bytes)?)
 }
 
-/// The text of an answer. What it takes is given back however the reading ends: the request may go on and ask another node.
+/// A response buffer that is charged to a memory account. The charge is released on drop, even after an error, because
+/// the request may go on to try another node.
 struct AccountedBuffer<'a> {
     bytes: Vec<u8>,
     memory: &'a Account,
@@ -102,7 +105,7 @@ impl Drop for AccountedBuffer<'_> {
     }
 }
 
-/// Asks a node something with a small answer.
+/// Sends a request that has a small response.
 pub(crate) async fn call<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
@@ -117,7 +120,7 @@ pub(crate) fn encode(message: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(bytes).map_err(|error| rejected(format!("a message cannot be read: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| rejected(format!("cannot decode a message: {error}")))
 }
 
 pub(crate) fn rejected(reason: impl Into<String>) -> CallError {

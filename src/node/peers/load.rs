@@ -1,4 +1,4 @@
-//! How busy this node is, for gossip.
+//! Measures this node's load for gossip.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use pharos_storage::partition;
 
 use crate::node::disk_space::DiskSpace;
 
-/// Linux counts a process' time in these, whatever the kernel's own clock does.
+/// The unit in which Linux reports CPU time, regardless of the kernel's own tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Tells what the process used and what its heads took in.
+/// Returns a function that reads the resource usage of the process and the ingestion counters of its heads.
 pub(crate) fn read_load(heads: partition::Metrics, storage_path: PathBuf) -> ReadLoad {
     Arc::new(move || LoadCounters {
         cpu_seconds: std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)).unwrap_or(0.0),
@@ -21,7 +21,8 @@ pub(crate) fn read_load(heads: partition::Metrics, storage_path: PathBuf) -> Rea
     })
 }
 
-/// Of all threads, in user space and in the kernel. Counted from behind the name of the program, which may have spaces in it.
+/// Returns the user and system CPU time of all threads. Fields are counted from the end of the program name, which may
+/// contain spaces.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_whitespace().skip(11);

@@ -1,4 +1,4 @@
-//! How this node takes part: alone, or as a member of a cluster by the flags.
+//! Opens the node as a standalone node or as a member of a cluster, depending on the flags.
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,20 +34,20 @@ use crate::flags::node_config::{ClusterConfig, NodeConfig, TlsFiles};
 use crate::node::replicas::stores::Stores;
 use crate::node::{OpenError, random_bytes};
 
-/// Longest wait for the groups to have their leaders: a node alone elects itself at once.
+/// Maximum time to wait for the Raft groups to have leaders. A standalone node elects itself immediately.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Longest wait at the end for commands that were already taken.
+/// Maximum time to wait on shutdown for commands that were already accepted.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
-/// What a node is started with.
+/// The inputs for opening a node's Raft groups.
 pub(crate) struct ClusterOpener<'a> {
     pub config: &'a NodeConfig,
-    /// The folder of its groups.
+    /// The directory of the Raft groups.
     pub dir: &'a Path,
     pub stores: &'a Arc<Stores>,
-    /// Answers the methods of this package.
+    /// The handler of this crate's RPC methods.
     pub application: Arc<dyn Service>,
-    /// What the node says of how busy it is.
+    /// The source of the load that the node reports.
     pub read_load: ReadLoad,
     pub phase: watch::Sender<Phase>,
     pub web: SocketAddr,
@@ -56,14 +56,14 @@ pub(crate) struct ClusterOpener<'a> {
     pub supervisor: &'a Supervisor,
 }
 
-/// A node that is open; a member if the flags say so.
+/// An open node, with its cluster membership if the flags configure one.
 pub(crate) struct OpenedCluster {
     pub cluster: Arc<cluster::RaftNode>,
     pub member: Option<Member>,
 }
 
 impl ClusterOpener<'_> {
-    /// Returns when the node is open, however long that takes among others.
+    /// Opens the node. In a multi-node cluster this waits for the peers without a timeout.
     pub(crate) async fn open(self) -> Result<OpenedCluster, OpenError> {
         let open: OpenPartition = self.stores.opener();
         let Some(of_cluster) = &self.config.cluster else {
@@ -129,7 +129,7 @@ impl ClusterOpener<'_> {
         let (secrets, again) = (gossip_secrets(of_cluster)?, of_cluster.clone());
         if of_cluster.gossip_secret.is_none() && of_cluster.allow_plaintext {
             warn!(
-                "gossip between nodes is not encrypted: whoever reaches the port can read and forge it. Give all nodes the same --cluster.gossip-secret-file"
+                "gossip between nodes is not encrypted: anyone who can reach the port can read and forge it. Set the same --cluster.gossip-secret-file on all nodes"
             );
         }
         let socket = udp(&of_cluster.listen)
@@ -157,7 +157,7 @@ fn udp(address: &str) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket)
 }
 
-/// What seals gossip: the secrets of the file, or where that is allowed none.
+/// Reads the secrets that encrypt gossip. Returns no secrets if no file is configured.
 pub(crate) fn gossip_secrets(of_cluster: &ClusterConfig) -> Result<Secrets, OpenError> {
     let Some(file) = &of_cluster.gossip_secret else { return Ok(Secrets::none()) };
     let path = || file.display().to_string();
@@ -176,13 +176,13 @@ fn security(of_cluster: &ClusterConfig) -> Result<Security, OpenError> {
     }
 }
 
-/// Fails with the file that cannot be read.
+/// Reads the TLS files. The error includes the path of the file that cannot be read.
 fn read_tls(files: &TlsFiles) -> Result<TlsOptions, (String, io::Error)> {
     let read = |path: &PathBuf| std::fs::read(path).map_err(|error| (path.display().to_string(), error));
     Ok(TlsOptions { cert: read(&files.cert)?, key: read(&files.key)?, ca: read(&files.ca)? })
 }
 
-/// For certificates that are renewed while the node runs.
+/// Returns a function that rereads the TLS files, so that certificates can be renewed at run time.
 fn reader(files: TlsFiles) -> ReadTls {
     Arc::new(move || read_tls(&files).map_err(|(path, error)| format!("{path}: {error}")))
 }

@@ -1,4 +1,4 @@
-//! Queries over nodes: who reads which partitions, and the way to them.
+//! Routing for distributed queries: which node reads which partitions, and the channels to those nodes.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::node::peers::client::{ANSWER_MAX, method};
 
-/// A node as a worker of queries.
+/// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {
     WorkerId::new(&node.to_string()).expect("hexadecimal digits")
 }
@@ -26,24 +26,24 @@ fn node_of(worker: &WorkerId) -> Option<NodeId> {
     worker.as_str().parse().ok()
 }
 
-/// Which nodes read which partitions, by the placement that this node knows.
+/// Assigns partitions to nodes for reading, based on the placement that this node knows.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionLocator {
     pub own: NodeId,
     pub topology: watch::Receiver<Arc<Topology>>,
-    /// A node that is not heard is asked after all others.
+    /// A node that is not alive is chosen only as a last resort.
     pub liveness: Liveness,
 }
 
 impl PartitionLocator {
-    /// By node, the partitions that it is to be asked for. This node is before all others, then the preferred leader.
+    /// Returns the partitions to request from each node. This node is chosen first, and then the preferred leader.
     pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
         let alive = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
         shares(&topology, self.own, lost, |node| alive.contains(&node))
     }
 
-    /// The way to other nodes.
+    /// Returns the connections to the other nodes.
     pub(crate) fn peers(&self) -> &Arc<dyn Peers> {
         self.liveness.peers()
     }
@@ -57,7 +57,8 @@ fn shares(
 ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
     let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
     for (partition, placed) in topology.placement.iter().enumerate() {
-        // A node that is on its way out has its replica until the placement says otherwise; one that comes is not asked yet.
+        // A node that is leaving keeps its replica until the placement changes. A node that is receiving a replica is
+        // not queried yet.
         let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));
         let own = candidates().find(|node| *node == own);
         let node = own.or_else(|| candidates().find(|node| is_alive(*node))).or_else(|| candidates().next());
@@ -92,12 +93,12 @@ impl Placement for PartitionLocator {
     }
 }
 
-/// The way to other nodes' workers.
+/// The transport to the workers of other nodes.
 #[derive(Debug)]
 struct PeerTransport(Arc<dyn Peers>);
 
 fn known(worker: &WorkerId) -> Result<NodeId, String> {
-    node_of(worker).ok_or_else(|| format!("{worker} is no node"))
+    node_of(worker).ok_or_else(|| format!("{worker} is not a node id"))
 }
 
 #[async_trait]
@@ -113,7 +114,7 @@ impl Transport for PeerTransport {
     }
 }
 
-/// Channels to all nodes, this one included.
+/// Returns the channels to all nodes, including this one.
 pub(crate) fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
     let near = InProcess::new([(worker_of(own), worker)]);
     Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport(peers)))) })
@@ -153,7 +154,7 @@ mod tests {
         );
         assert_eq!(asked(placed, &[], &[NodeId(2)]), Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(3), vec![1, 2])]));
         assert_eq!(asked(placed, &[NodeId(1)], &[]), Ok(vec![(NodeId(2), vec![0, 1]), (NodeId(3), vec![2, 3])]));
-        // Silence is no proof of death: when nobody else is left, it is asked.
+        // A silent node is not necessarily dead, so it is chosen if no other replica is left.
         assert_eq!(
             asked(placed, &[], &[2, 3].map(NodeId)),
             Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])

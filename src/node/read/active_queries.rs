@@ -1,4 +1,5 @@
-//! The queries under way on all nodes, the last slow ones, who has asked for a metric, and ending a query wherever it runs.
+//! Lists the active queries, the recent slow queries and the clients of a metric across all nodes, and cancels a query
+//! on any node.
 
 use std::sync::Arc;
 
@@ -11,13 +12,13 @@ use crate::node::Node;
 use crate::node::peers::broadcast::ClusterAnswer;
 use crate::node::peers::client::method;
 
-/// What is asked of a node.
+/// A request about a node's queries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ActiveQueriesRequest {
     List,
     Cancel(u64),
-    /// Older releases refuse it, and what follows.
+    /// Older releases reject this variant and the following ones.
     Slow,
     Usage {
         tenant: String,
@@ -25,7 +26,7 @@ pub(crate) enum ActiveQueriesRequest {
     },
 }
 
-/// What a node has under way, or whether what was to be ended was there.
+/// The response with a node's queries, or with whether the query to cancel was found.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ActiveQueriesResponse {
@@ -48,27 +49,27 @@ pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQ
 }
 
 impl Node {
-    /// Lets this node tell others of its queries, from now on.
+    /// Starts serving the list of this node's queries to its peers.
     ///
     /// # Panics
-    /// When it does already.
+    /// If it is called twice.
     pub fn serve_active_queries(&self, engine: Arc<Engine>) {
         self.peer_api.set_engine(engine);
     }
 
-    /// Queries that clients have sent to any node, with that node. One that does not answer is named in a warning.
+    /// Returns the active queries of all nodes, each with its node. A node that does not respond is named in a warning.
     pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
         let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
         self.queries_of_all(ActiveQueriesRequest::List, pick).await
     }
 
-    /// The same of the last slow ones.
+    /// Returns the recent slow queries of all nodes, each with its node.
     pub async fn slow_queries(&self) -> ClusterAnswer<Vec<(NodeId, SlowQuery)>> {
         let pick = |response| if let ActiveQueriesResponse::Slow(queries) = response { queries } else { Vec::new() };
         self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
     }
 
-    /// The clients that have asked any node for a metric, the latest first.
+    /// Returns the clients that have queried a metric on any node, most recent first.
     pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterAnswer<Vec<MetricUse>> {
         let pick = |response| if let ActiveQueriesResponse::Usage(uses) = response { uses } else { Vec::new() };
         let request = ActiveQueriesRequest::Usage { tenant: tenant.as_str().to_owned(), metric: metric.to_owned() };
@@ -94,7 +95,7 @@ impl Node {
         gathered
     }
 
-    /// Ends a query on a node. Whether it was still there.
+    /// Cancels a query on a node, and returns whether it was still active.
     pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
         let (memory, cancel) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::Cancel(number));
         let answer = if node == self.id() {

@@ -1,4 +1,4 @@
-//! The cache of indexes and pages on this node's disk: how large it is, and what keeps it up to date.
+//! Sizes and updates the cache of indexes and pages on this node's disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,15 @@ use crate::flags::node_config::NodeConfig;
 use crate::node::disk_space::DiskSpace;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// Below `--storage.path`.
+/// The cache directory in `--storage.path`.
 const CACHE_DIR: &str = "cache";
-/// Without `--storage.cache.size` it takes this share of what is free without it, up to a size.
+/// Without `--storage.cache.size`, the cache takes this fraction of the disk space that would be free without it, up to
+/// `DEFAULT_BYTES_MAX`.
 const DEFAULT_PARTS: u64 = 10;
 const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 
-/// `None` where data files are in a folder anyway. A node does without a cache that it cannot open.
+/// Opens the cache. Returns `None` if the data files are in a directory, or if the cache cannot be opened, in which
+/// case the node runs without it.
 pub(crate) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
     if !config.has_bucket() {
         return None;
@@ -31,7 +33,7 @@ pub(crate) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc
     };
     let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
     let opened = opened.inspect_err(|error| {
-        warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read the bucket, nothing is lost");
+        warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read directly from the bucket, and no data is lost");
     });
     opened.ok().filter(|_| config.cache_bytes != Some(0)).map(Arc::new)
 }
@@ -40,12 +42,12 @@ fn default_bytes(free: Option<u64>, cached: u64) -> u64 {
     (free.unwrap_or(0).saturating_add(cached) / DEFAULT_PARTS).min(DEFAULT_BYTES_MAX)
 }
 
-/// Has the indexes of this node's replicas on disk, from its start on.
+/// Keeps the indexes of this node's replicas in the disk cache, starting when the node starts.
 pub(crate) async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
     let work = async {
         while local.cache.has_disk() {
             if let Err(error) = follow(&local).await {
-                warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch those that they need");
+                warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch indexes on demand");
             }
             tokio::time::sleep(pause).await;
         }

@@ -1,4 +1,4 @@
-//! What a tenant's heads are made of, over all partitions.
+//! Statistics of a tenant's heads, aggregated over all partitions.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,8 @@ pub struct HeadStats {
 
 type Counts = HashMap<String, u64>;
 
-/// The sums of several partitions. Each series is in one of them, but all may have the same label values.
+/// The totals of several partitions. Each series is in exactly one partition, but label values may occur in all of
+/// them.
 #[derive(Debug, Default)]
 pub(crate) struct HeadStatsTotals {
     series: usize,
@@ -29,10 +30,10 @@ pub(crate) struct HeadStatsTotals {
     values_by_label: HashMap<String, ValueCount>,
 }
 
-/// Values of one label.
+/// The cardinality of one label.
 #[derive(Debug, Default)]
 struct ValueCount {
-    /// The most that one partition has, and what all have if none are the same.
+    /// The largest count in any one partition, which is a lower bound. `sum` is the upper bound.
     most: u64,
     sum: u64,
     distinct: DistinctValues,
@@ -54,7 +55,7 @@ impl HeadStatsTotals {
         add(&mut self.series_by_metric, index.series_by_metric);
         add(&mut self.value_bytes_by_label, index.value_bytes_by_label);
         add(&mut self.series_by_pair, index.series_by_pair);
-        // Nodes of earlier releases only have counts.
+        // Nodes of older releases report only counts.
         let counts = |(name, count)| LabelValues { name, count, ..LabelValues::default() };
         let labels = match index.label_values.is_empty() {
             true => index.values_by_label.into_iter().map(counts).collect(),
@@ -68,7 +69,7 @@ impl HeadStatsTotals {
         }
     }
 
-    /// With the `limit` largest of each list.
+    /// Returns the statistics with the `limit` largest entries of each list.
     pub(crate) fn largest(self, limit: usize) -> HeadStats {
         let values: Vec<NamedCount> =
             self.values_by_label.into_iter().map(|(name, values)| (name, values.count())).collect();

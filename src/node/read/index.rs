@@ -1,4 +1,5 @@
-//! What the indexes know, merged over the partitions of all nodes: label names, label values, series, exemplars, head statistics.
+//! Index lookups, merged over the partitions of all nodes: label names, label values, series, exemplars and head
+//! statistics.
 
 use std::collections::BTreeMap;
 
@@ -24,18 +25,19 @@ pub use crate::node::read::index_query::NewestValue;
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::index_query::run_index_query;
 
-/// Nodes that one request may lose before it fails.
+/// Number of node failures that one request tolerates.
 const FAILED_NODES_MAX: usize = 2;
-/// Counts that each partition gives of a list at least: what is large in all together need not be so in each.
+/// Minimum number of entries per list to request from each partition. An entry that is large in total need not be large
+/// in every partition.
 const PARTITION_COUNTS_MIN: usize = 1_000;
 
 impl Node {
-    /// Sorted names of the labels that the series have.
+    /// Returns the sorted label names of the matching series.
     pub async fn label_names(&self, asked: IndexRequest) -> Result<StringList, QueryError> {
         self.texts(IndexQuery::LabelNames, &asked).await
     }
 
-    /// Sorted values that a label has among the series.
+    /// Returns the sorted values of a label among the matching series.
     pub async fn label_values(&self, name: &str, asked: IndexRequest) -> Result<StringList, QueryError> {
         self.texts(IndexQuery::LabelValues(name.to_owned()), &asked).await
     }
@@ -47,7 +49,7 @@ impl Node {
             other => Err(unexpected_response(&other)),
         });
         let lists: Vec<StringList> = lists.collect::<Result<_, _>>()?;
-        // The merged list is there beside them, and then alone.
+        // The merged list exists alongside its inputs until they are dropped.
         let bytes: usize = lists.iter().map(StringList::memory_bytes).sum();
         asked.memory.try_grow(bytes)?;
         let merged = StringList::merge(&lists, asked.limit);
@@ -56,7 +58,7 @@ impl Node {
         Ok(merged)
     }
 
-    /// Sorted label sets of the series.
+    /// Returns the sorted label sets of the matching series.
     pub async fn series(&self, asked: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
         let mut all = Vec::new();
         for found in self.find(&IndexQuery::Series, &asked).await? {
@@ -65,14 +67,14 @@ impl Node {
                 other => return Err(unexpected_response(&other)),
             }
         }
-        // The stable sort merges what is sorted in stretches already.
+        // The stable sort is fast here, because it merges the runs that are already sorted.
         all.sort();
         all.dedup();
         all.truncate(asked.limit);
         Ok(all)
     }
 
-    /// Exemplars of the series that match any of the sets, by series.
+    /// Returns the exemplars of the series that match any of the matcher sets, grouped by series.
     pub async fn exemplars(&self, asked: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
         let mut all = BTreeMap::new();
         for found in self.find(&IndexQuery::Exemplars, &asked).await? {
@@ -84,7 +86,7 @@ impl Node {
         Ok(all.into_iter().collect())
     }
 
-    /// What the tenant's heads are made of, each list with its `limit` largest.
+    /// Returns the statistics of the tenant's heads, with the `limit` largest entries of each list.
     pub async fn head_stats(&self, mut asked: IndexRequest) -> Result<HeadStats, QueryError> {
         let limit = asked.limit;
         asked.limit = limit.max(PARTITION_COUNTS_MIN);
@@ -98,7 +100,7 @@ impl Node {
         Ok(merged.largest(limit))
     }
 
-    /// The newest sample of each series that has not ended.
+    /// Returns the newest sample of each matching series that is not stale.
     pub async fn newest(&self, asked: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
         let mut all = BTreeMap::new();
         for found in self.find(&IndexQuery::Newest, &asked).await? {
@@ -110,7 +112,7 @@ impl Node {
         Ok(all)
     }
 
-    /// Asks a node that has them for each partition, and others for those of a node that is lost.
+    /// Runs the query on one replica of each partition. If a node fails, retries without it.
     async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
         let mut lost = Vec::new();
         loop {
@@ -121,7 +123,7 @@ impl Node {
             for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
                 match answer {
                     Ok(found) => answers.extend(found),
-                    // No other node helps against that.
+                    // Retrying on another node does not help with a memory error.
                     Err(error @ QueryError::Memory(_)) => return Err(error),
                     Err(error) => failed = Some((*node, error)),
                 }
@@ -137,7 +139,7 @@ impl Node {
         }
     }
 
-    /// By node, the partitions that it is to be asked for.
+    /// Returns the partitions to request from each node.
     fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         match &self.member {
             Some(_) => self.locator.shares(lost),
@@ -171,5 +173,5 @@ impl Node {
 }
 
 fn unexpected_response(found: &IndexResult) -> QueryError {
-    QueryError::Internal(format!("a node answered another question: {found:?}"))
+    QueryError::Internal(format!("a node returned an unexpected response: {found:?}"))
 }

@@ -1,4 +1,5 @@
-//! What indexes and heads know of some partitions, and the newest samples there: the question, and the answer of a node that has them.
+//! Index queries on a set of local partitions, including the lookup of their newest samples. Defines the requests and
+//! results and executes the queries.
 
 mod newest;
 mod wire;
@@ -18,52 +19,53 @@ pub(crate) use self::wire::{FindAnswer, WireRequest, answer};
 use crate::node::read::head_stats::HeadStats;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// Partitions that are read together, one after the other.
+/// Number of partitions in a group. The partitions of a group are read sequentially.
 const GROUP_PARTITIONS: usize = 8;
-/// Groups that one request reads at the same time.
+/// Number of groups that one request reads concurrently.
 const READS_MAX: usize = 8;
 
-/// Series of a group of partitions that are read at first, what one is reckoned to take, and how many times as many are read where there
-/// are more: what they take is paid for before they are read.
+/// The initial number of series to read per group of partitions, the estimated size of one series, and the factor by
+/// which the number grows if there are more. The estimate is charged to the memory budget before the series are read.
 const SERIES_FIRST: usize = 1_000;
 const SERIES_BYTES: usize = 512;
 const SERIES_GROWTH: usize = 8;
 
-/// What is asked.
+/// The kind of an index query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum IndexQuery {
-    /// Sorted names of the labels that the series have.
+    /// The sorted label names of the series.
     LabelNames,
-    /// Sorted values that a label has among the series.
+    /// The sorted values of a label among the series.
     LabelValues(String),
-    /// Sorted label sets of the series.
+    /// The sorted label sets of the series.
     Series,
-    /// Exemplars of the series that satisfy one of the sets of matchers, by series.
+    /// The exemplars of the series that match one of the matcher sets, grouped by series.
     Exemplars,
-    /// What the tenant's heads are made of.
+    /// The statistics of the tenant's heads.
     HeadStats,
-    /// The newest sample of each series that has not ended.
+    /// The newest sample of each series that is not stale.
     Newest,
 }
 
-/// What is asked of the indexes of partitions.
+/// The parameters of an index query.
 #[derive(Clone, Debug)]
 pub struct IndexRequest {
     pub tenant: TenantId,
-    /// Series count that satisfy one of these; all series where there is none.
+    /// A series is selected if it matches any of these sets. With no sets, all series are selected.
     pub matcher_sets: Vec<Vec<Matcher>>,
     pub range: TimeRange,
-    /// Most entries of the answer, and of each list of statistics; the first ones in order, but for series any.
+    /// Maximum number of entries in the result, and in each list of statistics. The first entries in sort order are
+    /// kept, except for series, where any may be kept.
     pub limit: usize,
-    /// Pays for what is found.
+    /// The account that the results are charged to.
     pub memory: Arc<Account>,
 }
 
 /// Exemplars of one series.
 pub(crate) type OfSeries = (LabelSet, Vec<Exemplar>);
 
-/// The answer of some partitions.
+/// The result for a set of partitions.
 #[derive(Clone, Debug)]
 pub(crate) enum IndexResult {
     Texts(StringList),
@@ -92,7 +94,7 @@ impl IndexRequest {
     }
 }
 
-/// Asks partitions that are here.
+/// Runs an index query on local partitions.
 pub(crate) async fn run_index_query(
     local: &LocalPartitions,
     what: &IndexQuery,
@@ -140,10 +142,11 @@ pub(crate) async fn run_index_query(
     Ok(found)
 }
 
-/// Label sets, of which there may be more than fit into memory: some are read first, and all again where there are more.
+/// Returns the label sets of the matching series. They may not fit in memory, so this starts with a small limit and
+/// repeats the read with a larger one while there are more.
 async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
     let groups = readers.len().div_ceil(GROUP_PARTITIONS) * asked.matcher_sets.len().max(1);
-    // More would be refused without a look at how many there are.
+    // A larger reservation would be rejected even if there are only a few series.
     let affordable = (asked.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
     let mut limit = SERIES_FIRST.min(affordable).min(asked.limit);
     loop {
@@ -169,7 +172,7 @@ async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec
 }
 
 impl IndexResult {
-    /// Bytes that it takes.
+    /// Returns the memory usage in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let of_exemplars = |(labels, list): &OfSeries| {
             labels_bytes(labels) + list.iter().map(|one| 16 + labels_bytes(&one.labels)).sum::<usize>()
@@ -178,19 +181,19 @@ impl IndexResult {
             Self::Texts(texts) => texts.memory_bytes(),
             Self::Series(series) => series.iter().map(labels_bytes).sum(),
             Self::Exemplars(found) => found.iter().map(of_exemplars).sum(),
-            // As long as its limit, which is small.
+            // The size is bounded by the limit, which is small.
             Self::HeadStats(_) => 0,
             Self::Newest(found) => newest::memory_bytes(found),
         }
     }
 }
 
-/// Bytes of a label set and of the place where it stands.
+/// Returns the size of a label set, including its slot in a collection.
 fn labels_bytes(labels: &LabelSet) -> usize {
     2 * size_of::<LabelSet>() + labels.as_bytes().len()
 }
 
-/// Asks each set of matchers of each group of partitions, some at a time.
+/// Runs `read` for each matcher set and each group of partitions, with bounded concurrency.
 async fn of_groups<T, F: Future<Output = Result<T, ReadError>>>(
     readers: &[PartitionReader],
     asked: &IndexRequest,

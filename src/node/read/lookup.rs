@@ -1,5 +1,5 @@
-//! What is asked about series and targets rather than of their samples: each request waits for its turn, as queries do but in a line of its
-//! own, and pays for what it holds.
+//! Admission control for metadata lookups, which concern series and targets rather than samples. Like queries, lookups
+//! wait for a slot and are charged to the memory budget, but they have their own queue.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::node::App;
 
-/// Lets so many look something up at a time; others wait, in order.
+/// Limits the number of concurrent lookups. Further lookups wait in FIFO order.
 #[derive(Debug)]
 pub struct LookupGate {
     turns: Semaphore,
@@ -25,13 +25,13 @@ impl LookupGate {
         let requests = metrics::gauge(
             registry,
             "pharos_metadata_requests",
-            "Requests about series and targets that are being answered or wait. As many are answered at a time as queries are.",
+            "Series and target metadata requests that are running or queued. Their concurrency limit equals that of queries.",
         )?;
         Ok(Self { turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)), requests })
     }
 }
 
-/// Counts a request as long as it lives.
+/// A guard that counts a request until it is dropped.
 struct Counted<'a>(&'a IntGauge);
 
 impl Drop for Counted<'_> {
@@ -40,8 +40,8 @@ impl Drop for Counted<'_> {
     }
 }
 
-/// Looks something up within the time of a query. Returns it with what pays for it, to be kept until the answer is sent. The work begins
-/// anew, with another account, when others had the memory for it.
+/// Runs a lookup within the query timeout. Returns the result and its memory account, which must be kept until the
+/// response is sent. If other requests hold the memory that it needs, the lookup is retried with a new account.
 pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
     app: &App,
     work: impl Fn(Arc<Account>) -> W,

@@ -1,14 +1,14 @@
-//! How much memory this process may use: what the machine has, or less if its control groups say so.
+//! Determines how much memory this process may use: the machine's memory, or less if a cgroup limits it.
 
 use std::path::Path;
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Memory of this process where the system does not say how much there is.
+/// The amount of memory that is assumed if the system does not report it.
 const UNKNOWN_BYTES: u64 = 4 << 30;
 
-/// The memory for queries where nobody says how much: half of what there is. Up to three quarters if one query may have so much that half
-/// would not do for two.
+/// Returns the default memory budget for queries, which is half of the available memory. It grows to at most three
+/// quarters if half would not fit two queries of `one_query_bytes`.
 pub fn for_queries(one_query_bytes: usize) -> usize {
     let available = available_by(|path| std::fs::read_to_string(path).ok());
     part_for_queries(available.unwrap_or(UNKNOWN_BYTES), one_query_bytes)
@@ -24,15 +24,17 @@ fn available_by(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let total = read(Path::new("/proc/meminfo")).and_then(|text| machine_bytes(&text));
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let limits = groups.lines().filter_map(limit_file_of).flat_map(|(root, group, file)| {
-        // Each group above holds too. In a container without a namespace of its own, the group is not there, and the root is the container's.
+        // The limits of all ancestor groups also apply. In a container without its own cgroup namespace, the group's
+        // path does not exist and the root is the container's group.
         let folders = Path::new(group).ancestors();
         folders.filter_map(|folder| read(&root.join(folder.strip_prefix("/").ok()?).join(file))).collect::<Vec<_>>()
     });
-    // `max` is no limit.
+    // The value `max` means no limit and does not parse.
     limits.filter_map(|text| text.trim().parse().ok()).chain(total).min()
 }
 
-/// Where the limit of a line of `/proc/self/cgroup` stands: the hierarchy's folder, the group in it, and the name of the file.
+/// Returns the location of the memory limit for a line of `/proc/self/cgroup`: the hierarchy's directory, the group and
+/// the file name.
 fn limit_file_of(line: &str) -> Option<(Box<Path>, &str, &'static str)> {
     let (_, rest) = line.split_once(':')?;
     let (controllers, group) = rest.split_once(':')?;

@@ -1,4 +1,4 @@
-//! `global.query_log_file`: a line of JSON for each query, as Prometheus writes it.
+//! The query log of `global.query_log_file`: one JSON line per query, in the format of Prometheus.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -17,10 +17,10 @@ use tracing::warn;
 
 use crate::json::{StatsDetail, write_stats};
 
-/// Lines that wait for the disk; further ones are left out and counted.
+/// Maximum number of lines that wait to be written. Further lines are dropped and counted.
 const LINES_WAITING_MAX: usize = 1024;
 
-/// Opens the file that the configuration names, again at each reload, so that it can be moved away before.
+/// Opens the configured query log. The file is reopened on every reload, so that it can be rotated.
 #[derive(Debug)]
 pub struct QueryLogs {
     clock: Arc<dyn Clock>,
@@ -28,7 +28,7 @@ pub struct QueryLogs {
     failures: IntCounter,
 }
 
-/// An open file, with a thread that writes to it.
+/// An open query log, which a dedicated thread writes.
 #[derive(Debug)]
 struct QueryLogFile {
     lines: SyncSender<Vec<u8>>,
@@ -47,12 +47,12 @@ impl QueryLogs {
         Ok(Self { clock, enabled, failures })
     }
 
-    /// The file of a configuration, which may not come into force yet; none for an empty path.
+    /// Opens the query log of a configuration that has not been applied yet. Returns `None` for an empty path.
     pub fn open(&self, path: &str) -> io::Result<Option<Arc<dyn QueryLog>>> {
         if path.is_empty() { Ok(None) } else { self.open_file(Path::new(path)).map(Some) }
     }
 
-    /// Has queries logged there from now on, and no longer to the former file.
+    /// Switches the engine to `log`, replacing the previous query log.
     pub fn apply(&self, engine: &Engine, log: Option<Arc<dyn QueryLog>>) {
         self.enabled.set(i64::from(log.is_some()));
         engine.set_query_log(log);
@@ -70,7 +70,7 @@ impl QueryLogs {
     }
 }
 
-/// Ends when nobody logs to the file any more.
+/// Writes lines to the file until all senders are dropped.
 fn write(mut file: File, waiting: &Receiver<Vec<u8>>, failures: &IntCounter) {
     let mut fails = false;
     while let Ok(line) = waiting.recv() {
@@ -112,7 +112,7 @@ fn line(ended: &EndedQuery<'_>, now_ms: TimestampMs) -> Vec<u8> {
     if let Some(origin) = ended.origin {
         let origin = serde_json::to_vec(origin).expect("texts always have a JSON form");
         out.push(b',');
-        // Without its braces.
+        // Append the object's fields without its braces.
         out.extend_from_slice(&origin[1..origin.len() - 1]);
     }
     out.extend_from_slice(b"}\n");

@@ -1,18 +1,18 @@
-//! Threads of their own for queries.
+//! Dedicated threads for queries.
 //!
-//! A query works without waiting for as long as its operators do. On the threads that serve HTTP nobody would notice meanwhile that
-//! its client has left, and everyone else would wait.
+//! A query does not yield while its operators compute. On the threads that serve HTTP it would block all other
+//! requests, and a disconnect of its client would go unnoticed.
 
 use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// The threads, one for each core, as long as this lives. What runs on them is dropped with it.
+/// A runtime with one thread per core. Dropping it stops the threads and drops their tasks.
 #[derive(Debug)]
 pub struct QueryThreads {
     runtime: Handle,
-    /// Dropped, it ends the threads.
+    /// Dropping this sender stops the threads.
     _running: oneshot::Sender<()>,
 }
 
@@ -26,9 +26,9 @@ impl QueryThreads {
         let (running, ended) = oneshot::channel();
         let handle = runtime.handle().clone();
         thread::Builder::new().name("query-threads".into()).spawn(move || {
-            // An error is the sender's end, which is what is waited for.
+            // The error means that the sender was dropped, which is the signal to stop.
             let _ = runtime.block_on(ended);
-            // Blocking work of a query that is under way is not waited for: it only reads.
+            // Do not wait for the blocking work of running queries, because it only reads.
             runtime.shutdown_background();
         })?;
         Ok(Self { runtime: handle, _running: running })

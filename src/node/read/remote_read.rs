@@ -1,4 +1,5 @@
-//! Other stores as queries see them: which are asked for what, by how far back the samples here reach.
+//! Connects queries to the remote read endpoints. Which endpoints are read, and for which time range, depends on how
+//! far back the local data reaches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +18,13 @@ use crate::node::Node;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Requests of one query to one store that run at a time.
+/// Maximum number of concurrent requests from one query to one endpoint.
 const REQUESTS_AT_ONCE_MAX: usize = 8;
-/// Stores are also asked for this long after the oldest data file begins, or from now on if there is none. As in Prometheus, of which it is
-/// twice the shortest block.
+/// Endpoints are also read for this long after the start of the oldest data file, or after the current time if there is
+/// none. Prometheus uses the same margin, which is twice its shortest block.
 const START_MARGIN: Duration = Duration::from_secs(4 * 3600);
 
-/// The stores of `remote_read`. They have the series of the tenant that the configuration's own targets have.
+/// The `remote_read` endpoints. Their series belong to the default tenant, like those of the scraped targets.
 #[derive(Debug)]
 pub struct RemoteReadClients {
     pub stores: RemoteRead,
@@ -31,7 +32,7 @@ pub struct RemoteReadClients {
     pub clock: Arc<dyn Clock>,
 }
 
-/// By selector what each store has, and what there is to say of those that did not answer.
+/// For each selector, the series of each endpoint, plus warnings about the endpoints that did not respond.
 type Answers = (Vec<Vec<Vec<Series>>>, Vec<String>);
 
 #[async_trait]
@@ -48,7 +49,8 @@ impl RemoteStores for RemoteReadClients {
         memory: &RemoteMemory,
     ) -> Result<RemoteSeries, QueryError> {
         let own = self.node.cluster_id();
-        // Whoever asks has asked the other stores too, or is this cluster itself.
+        // The request has already passed through this cluster, which read the other endpoints then. Using only local
+        // data breaks the loop.
         if read_path.split(',').any(|cluster| cluster == own) {
             return Ok(RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() });
         }
@@ -60,7 +62,7 @@ impl RemoteStores for RemoteReadClients {
 }
 
 impl RemoteReadClients {
-    /// Labels of the series that match, and warnings.
+    /// Returns the labels of the matching series, and warnings.
     pub async fn series(
         &self,
         tenant: &TenantId,
@@ -72,7 +74,8 @@ impl RemoteReadClients {
         Ok((series.into_iter().flatten().flatten().map(|series| series.labels).collect(), warnings))
     }
 
-    /// Whether a store may have something of a tenant in a range. Nobody can ask it for names and values of labels.
+    /// Returns whether an endpoint may have data of the tenant in `range`. The remote read protocol cannot query label
+    /// names or values.
     pub async fn may_have(&self, tenant: &TenantId, range: TimeRange) -> Result<bool, QueryError> {
         let stores = self.stores.stores();
         if *tenant != TenantId::anonymous() || stores.is_empty() {
@@ -105,7 +108,7 @@ impl RemoteReadClients {
         for read in join_all(reads.collect::<Vec<_>>()).await {
             match read {
                 Ok(lists) => series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
-                // All of a store's samples or none: sums of a part would look right.
+                // Use all of an endpoint's samples or none, because sums over partial data would look correct.
                 Err(error @ ReadError::NoAnswer(_)) => warnings.push(error.to_string()),
                 Err(ReadError::Aborted(text)) => {
                     return Err(QueryError::Execution(format!("expanding series: {text}")));
@@ -119,7 +122,7 @@ impl RemoteReadClients {
         Ok((series, warnings))
     }
 
-    /// From when on everything is stored here.
+    /// Returns the time from which all data is stored locally.
     async fn stored_from(&self, tenant: &TenantId) -> Result<TimestampMs, QueryError> {
         let manifests = self.node.manifests(tenant).await;
         let manifests = manifests.map_err(|error| SourceError::ObjectStore(error.to_string()))?;
@@ -128,7 +131,7 @@ impl RemoteReadClients {
     }
 }
 
-/// What a store is asked for each selector, of samples up to a time.
+/// Returns the query to send to an endpoint for each selector, limited to samples up to `until`.
 fn queries(store: &Store, selectors: &[RemoteSelector], until: TimestampMs) -> Vec<Option<StoreQuery>> {
     let query = |selector: &RemoteSelector| {
         let TimeRange { start_ms, end_ms } = selector.range;
@@ -159,7 +162,7 @@ fn series_of(series: pharos_remote_read::Series) -> Series {
     Series { labels, samples, histograms }
 }
 
-/// What a query reads is paid for by it.
+/// Charges remote data to the memory of a query.
 struct OfQuery<'a>(&'a RemoteMemory);
 
 impl Memory for OfQuery<'_> {
@@ -172,7 +175,7 @@ impl Memory for OfQuery<'_> {
     }
 }
 
-/// What is found out about series, by whoever asks.
+/// Charges remote data to the memory account of a series lookup.
 struct OfLookup<'a>(&'a Account);
 
 impl Memory for OfLookup<'_> {

@@ -1,4 +1,4 @@
-//! The partitions that this node has a replica of: reading them, and which of them it leads.
+//! The partitions that have a replica on this node: how to read them, and which of them the node leads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +18,14 @@ use pharos_storage::select::PartitionReader;
 
 use crate::node::replicas::stores::Stores;
 
-/// Longest wait until the leaders of the partitions say what a read has to see. An election takes 1 to 3 s.
+/// Timeout for getting the read index from the partitions' leaders. An election takes 1 to 3 s.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest wait until a replica here has applied that. One that takes longer catches up from far, and another one is read.
+/// Maximum time to wait for a local replica to apply the read index. A slower replica is far behind, and another
+/// replica is read instead.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// This node's partitions. Catalogs are there for all of the cluster's, for a partition may come at any time.
+/// This node's partitions. There is a catalog for every partition of the cluster, because a replica may be added at any
+/// time.
 #[derive(Debug)]
 pub(crate) struct LocalPartitions {
     pub cluster: Arc<cluster::RaftNode>,
@@ -31,7 +33,8 @@ pub(crate) struct LocalPartitions {
     pub catalogs: Vec<Arc<Catalog>>,
     pub cache: Arc<FileCache>,
     pub metrics: StorageMetrics,
-    /// Others may have taken samples that have not come here yet. A node alone has everything that it answered.
+    /// Whether other nodes may have accepted samples that have not arrived here yet. A standalone node has everything
+    /// that it acknowledged.
     pub is_clustered: bool,
 }
 
@@ -40,36 +43,38 @@ impl LocalPartitions {
         (0..self.cluster.cluster().partitions).map(PartitionId)
     }
 
-    /// Readers of all partitions that are here, as far as they have come.
+    /// Returns readers of all local partitions in their current state, without waiting for a read index.
     pub(crate) fn all(&self) -> Vec<PartitionReader> {
         self.stores.all().into_iter().map(|(id, store)| self.reader(id, store)).collect()
     }
 
-    /// Tenants with data files in any partition.
+    /// Returns the tenants that have data files in any partition.
     pub(crate) async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
         let tenants = try_join_all(self.catalogs.iter().map(|catalog| catalog.tenants())).await?;
         Ok(tenants.into_iter().flatten().collect())
     }
 
-    /// What heads and log take of the disk.
+    /// Returns the disk usage of the heads and the WAL, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let heads: u64 = self.stores.all().iter().map(|(_, store)| store.chunk_file_bytes()).sum();
         heads + self.cluster.log_bytes()
     }
 
-    /// Readers of the partitions that this node leads, and in whose name it may change their data files.
+    /// Returns readers of the partitions that this node leads, each with the term under which it may change their data
+    /// files.
     pub(crate) fn led_partitions(&self) -> Vec<(PartitionReader, WriterTerm)> {
         let led = |reader: PartitionReader| Some((self.owner(reader.catalog().partition())?, reader));
         self.all().into_iter().filter_map(led).map(|(owner, reader)| (reader, owner)).collect()
     }
 
-    /// The reader of a partition that this node leads.
+    /// Returns the reader and the term of a partition if this node leads it.
     pub(crate) fn led_partition(&self, partition: PartitionId) -> Option<(PartitionReader, WriterTerm)> {
         let owner = self.owner(partition)?;
         Some((self.reader(partition, self.stores.get(partition)?), owner))
     }
 
-    /// Has replicas with chunks that cannot be read made anew from the others, if there are any.
+    /// Reports the replicas with unreadable chunks, so that they are rebuilt from other replicas. Does nothing on a
+    /// standalone node.
     pub(crate) fn report_damage(&self) {
         if self.is_clustered {
             let damaged = self.stores.all().into_iter().filter(|(_, store)| store.is_damaged());
@@ -77,7 +82,7 @@ impl LocalPartitions {
         }
     }
 
-    /// Leaves what could not be done in partitions that others lead to them.
+    /// Leaves the unfinished work in partitions that this node does not lead to their leaders.
     pub(crate) fn resign(&self) {
         let others = self.catalogs.iter().filter(|catalog| self.owner(catalog.partition()).is_none());
         others.for_each(|catalog| catalog.resign());
@@ -96,13 +101,13 @@ impl LocalPartitions {
         self.cluster.replica(partition).ok_or_else(|| elsewhere(partition, "it has no replica here"))
     }
 
-    /// A reader of a replica that has applied the entry at `index`.
+    /// Returns a reader once the replica has applied the entry at `index`.
     async fn reader_at(&self, partition: PartitionId, index: u64) -> Result<PartitionReader, ReadError> {
         let group = self.replica(partition)?;
         let store = self.stores.get(partition).ok_or_else(|| elsewhere(partition, "it has no store here"))?;
         let applied = group.wait_applied(index, CATCH_UP_MAX).await;
         applied.map_err(|error| elsewhere(partition, error))?;
-        // A replica that was dropped and made anew meanwhile has another store.
+        // If the replica was dropped and recreated in the meantime, `store` is no longer its store.
         if !Arc::ptr_eq(&group, &self.replica(partition)?) {
             return Err(elsewhere(partition, "its replica on this node was replaced"));
         }

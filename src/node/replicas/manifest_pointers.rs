@@ -1,11 +1,11 @@
-//! Manifest pointers, kept by the metadata group.
+//! Stores manifest pointers in the metadata group.
 
 use async_trait::async_trait;
 use pharos_cluster::meta::{MetaClient, SwapError};
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
 
-/// The metadata group as the store of pointers. It keeps a version and one text, which holds checksum and key.
+/// A pointer store on the metadata group. Each pointer is a version and a string with the checksum and the key.
 #[derive(Debug)]
 pub(crate) struct MetaPointers(pub MetaClient);
 
@@ -47,7 +47,7 @@ fn pointer_error(error: impl std::fmt::Display) -> PointerError {
     PointerError(error.to_string())
 }
 
-/// `CHECKSUM KEY`, the checksum in hexadecimal.
+/// Encodes a pointer as `CHECKSUM KEY`, with the checksum in hexadecimal.
 fn write(pointer: &ManifestPointer) -> String {
     format!("{:08x} {}", pointer.checksum, pointer.key)
 }
@@ -58,7 +58,7 @@ fn read(version: u64, text: &str) -> Result<ManifestPointer, PointerError> {
             let checksum = u32::from_str_radix(checksum, 16).ok()?;
             Some(ManifestPointer { version, key: key.to_owned(), checksum })
         })
-        .ok_or_else(|| PointerError(format!("`{text}` is no checksum and key")))
+        .ok_or_else(|| PointerError(format!("`{text}` is not a checksum followed by a key")))
 }
 
 #[cfg(test)]

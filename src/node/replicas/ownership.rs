@@ -1,4 +1,4 @@
-//! Which targets this node scrapes and which rule groups it evaluates: those of the partitions that it leads.
+//! Ownership of scrape targets and rule groups. A node owns those of the partitions that it leads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +13,11 @@ use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often it is looked whether the others of a partition are still heard; changes of who leads are seen at once.
+/// Interval for checking that the other replicas of a partition are still reachable. Leadership changes are seen
+/// immediately.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The node's part of all targets and rule groups of a tenant, kept up to date as long as this lives.
+/// This node's share of a tenant's targets and rule groups. It is kept up to date until it is dropped.
 #[derive(Debug)]
 pub struct OwnedPartitions {
     tenant: TenantId,
@@ -42,7 +43,7 @@ impl OwnedPartitions {
 async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<BTreeSet<PartitionId>>>, changes: watch::Sender<u64>) {
     let mut statuses = cluster.statuses();
     loop {
-        // When no status comes any more, the node has ended.
+        // The status channel closes when the node has shut down.
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
             return;
         }

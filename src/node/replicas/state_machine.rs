@@ -1,5 +1,5 @@
-//! What the Raft group of a partition replicates: its samples, what rule groups are like that belong to it, what destinations of remote
-//! write have of it, and in one of them what batch jobs have pushed.
+//! The state machine of a partition's Raft group. It replicates the samples, the state of the partition's rule groups,
+//! the positions of remote write destinations and, in one partition, the metrics that batch jobs have pushed.
 
 mod auxiliary;
 
@@ -16,8 +16,8 @@ use pharos_storage::partition::{self, Partition};
 pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
-/// Hands committed commands to whom their first byte says: the store, the rule groups, what is known of destinations, or
-/// what was pushed.
+/// Dispatches each committed command by its first byte to the store, the rule groups, the remote write positions or the
+/// pushed metrics.
 #[derive(Debug)]
 pub(crate) struct PartitionStateMachine {
     partition: Arc<Partition>,
@@ -27,7 +27,7 @@ pub(crate) struct PartitionStateMachine {
 }
 
 impl PartitionStateMachine {
-    /// With what a checkpoint has; returns the state of the Raft group in it, too.
+    /// Restores the state machine from a checkpoint. Also returns the Raft group's state from the checkpoint.
     pub(crate) fn open(
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
@@ -40,22 +40,22 @@ impl PartitionStateMachine {
         Ok((Self { partition, rules, sent, pushed }, raft_state))
     }
 
-    /// As they are now and will be.
+    /// Returns a live handle to the state of the rule groups.
     pub(crate) fn rules(&self) -> &Arc<ReplicatedGroups> {
         &self.rules
     }
 
-    /// What destinations of remote write have, as it is now and will be.
+    /// Returns a live handle to the positions of the remote write destinations.
     pub(crate) fn sent(&self) -> &Arc<Positions> {
         &self.sent
     }
 
-    /// What batch jobs have pushed, as it is now and will be.
+    /// Returns a live handle to the pushed metrics.
     pub(crate) fn pushed(&self) -> &Arc<Groups> {
         &self.pushed
     }
 
-    /// Applies a command about samples. Notes those that rounds of remote write have passed.
+    /// Applies a sample command, and records the samples that are older than what remote write has already sent.
     fn apply_samples(&self, command: &Bytes) -> Vec<u8> {
         let Some(mut noting) = self.sent.noting() else { return self.partition.apply(command) };
         let (answer, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
@@ -65,13 +65,13 @@ impl PartitionStateMachine {
         answer
     }
 
-    /// What a checkpoint has beside samples.
+    /// Encodes the part of a checkpoint that is not samples.
     fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
         with_raft_state(auxiliary::encode(&self.rules, &self.sent, &self.pushed), raft_state)
     }
 }
 
-/// Of commands whose time does not follow from their length.
+/// Returns whether the time to apply a command can be long regardless of its size.
 fn may_take_long(command: &Bytes) -> bool {
     matches!(command.first(), Some(&(RULE_RECORD | PUSH_RECORD)))
 }
@@ -93,13 +93,13 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn applies_at_once(&self, commands: &[Bytes]) -> bool {
-        // A short record may copy, or complete, what is large.
+        // A short record may copy or complete a large state.
         !commands.iter().any(may_take_long) && self.partition.applies_at_once(commands)
     }
 
     fn does_without_lost_commands(&self) -> bool {
-        // Data files have what is older, and what comes is as good as ever. Rule groups go on as they were before what is lost, destinations
-        // get some samples again.
+        // Older samples are in data files, and new samples are unaffected. Rule groups resume from their state before
+        // the lost commands, and destinations receive some samples again.
         true
     }
 
@@ -111,7 +111,7 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
-        // The group's own state travels beside the export.
+        // The Raft group's own state is sent separately from the export.
         Ok(Box::new(Outgoing {
             beside: Bytes::from(auxiliary::encode(&self.rules, &self.sent, &self.pushed)),
             samples: self.partition.export(),
@@ -129,7 +129,7 @@ impl StateMachine for PartitionStateMachine {
     }
 }
 
-/// A copy for another node.
+/// A Raft snapshot that is being sent to another node.
 struct Outgoing {
     beside: Bytes,
     samples: partition::Export,
@@ -149,7 +149,7 @@ impl Export for Outgoing {
     }
 }
 
-/// A copy of another node's.
+/// A Raft snapshot that is being received from another node.
 struct Incoming {
     machine: Arc<PartitionStateMachine>,
     arriving: AuxiliaryReader,

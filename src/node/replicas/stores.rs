@@ -1,4 +1,5 @@
-//! The stores of this node's replicas, which the groups know as state machines only. They come and go with the replicas.
+//! The stores of this node's replicas, which the Raft groups see only as state machines. They are opened and removed
+//! together with the replicas.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,24 +17,24 @@ use pharos_storage::partition::{self, Partition, PartitionOptions};
 
 use crate::node::replicas::state_machine::PartitionStateMachine;
 
-/// What stores are opened with.
+/// The options for opening stores.
 #[derive(Debug)]
 pub struct StoreOptions {
-    /// Each partition has a folder below it.
+    /// The parent of each partition's directory.
     pub root: PathBuf,
     pub metrics: partition::Metrics,
-    /// Random.
+    /// A random seed for hashing.
     pub hash_seed: u64,
 }
 
-/// The stores that are open.
+/// The open stores.
 #[derive(Debug)]
 pub struct Stores {
     options: StoreOptions,
     open: RwLock<BTreeMap<PartitionId, Replica>>,
 }
 
-/// What a replica has, which its group knows as one state machine.
+/// The parts of a replica, which its Raft group sees as one state machine.
 #[derive(Debug)]
 struct Replica {
     store: Arc<Partition>,
@@ -51,17 +52,17 @@ impl Stores {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.store))
     }
 
-    /// What the log of a partition has said here of its rule groups.
+    /// Returns the state of a partition's rule groups, as applied on this node.
     pub fn rules(&self, partition: PartitionId) -> Option<Arc<ReplicatedGroups>> {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.rules))
     }
 
-    /// What destinations of remote write have of a partition, as its log has said here.
+    /// Returns the positions of the remote write destinations for a partition, as applied on this node.
     pub fn sent(&self, partition: PartitionId) -> Option<Arc<Positions>> {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.sent))
     }
 
-    /// What batch jobs have pushed, if that is in the log of this partition.
+    /// Returns the pushed metrics that this partition holds.
     pub fn pushed(&self, partition: PartitionId) -> Option<Arc<Groups>> {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.pushed))
     }
@@ -70,13 +71,13 @@ impl Stores {
         self.open.read().iter().map(|(id, replica)| (*id, Arc::clone(&replica.store))).collect()
     }
 
-    /// The time of the newest sample of all.
+    /// Returns the timestamp of the newest sample in any store.
     pub fn newest_ms(&self) -> Option<TimestampMs> {
         let newest = |store: &Partition| store.tenants().iter().filter_map(|tenant| store.extent(tenant)?.max_ts).max();
         self.all().iter().filter_map(|(_, store)| newest(store)).max()
     }
 
-    /// Opens the store of a replica that comes.
+    /// Returns the function that opens the store of a new replica.
     pub fn opener(self: &Arc<Self>) -> OpenPartition {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {
@@ -92,7 +93,8 @@ impl Stores {
         })
     }
 
-    /// Removes the store of a replica that goes. Queries that read it meanwhile have their files to the end.
+    /// Returns the function that removes the store of a dropped replica. Running queries keep its files open until they
+    /// finish.
     pub fn remover(self: &Arc<Self>) -> RemovePartition {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {

@@ -1,4 +1,4 @@
-//! Importing blocks of other stores: each part is written by the leader of its partition, whichever node it was sent to.
+//! Imports TSDB blocks. Each part is written by the leader of its partition, regardless of which node received it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,34 +19,34 @@ use crate::node::peers::client::{method, rejected};
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::write::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
-/// Longest search for a partition's leader.
+/// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
-/// Longest time in which another node takes a part in.
+/// Timeout for another node to import a part.
 const UPLOAD_MAX: Duration = Duration::from_secs(300);
-/// Longest wait for a node to say whether it knows imports.
+/// Timeout for probing whether a node supports imports.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
-/// How far a block has come, and what of it would be kept.
+/// The import progress of a block, and the time from which its samples would be retained.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ImportState {
-    /// For each partition, in their order.
+    /// The position in each partition, in partition order.
     #[serde(rename = "places")]
     pub positions: Vec<Option<ResumePosition>>,
-    /// Samples before are out of retention, which is `retention`.
+    /// Samples before this time are past the retention, which `retention` describes.
     pub keep_from_ms: Option<TimestampMs>,
     pub retention: String,
 }
 
-/// A part was not taken in.
+/// The error for a part that was not imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
 pub struct ImportRefused {
     pub reason: String,
-    /// Whether the same part may be taken the next time.
+    /// Whether a retry with the same part may succeed.
     pub is_temporary: bool,
 }
 
-/// What the leader's node has to know besides the part.
+/// The request header that accompanies a part to the leader.
 #[derive(Debug, Serialize, Deserialize)]
 struct ImportQuestion {
     tenant: String,
@@ -59,7 +59,7 @@ enum ImportAnswer {
     Done {
         samples: u64,
     },
-    /// It does not lead the partition.
+    /// The node is not the partition's leader.
     Elsewhere,
     Failed(ImportRefused),
 }
@@ -69,7 +69,8 @@ fn temporary(reason: impl Into<String>) -> ImportRefused {
 }
 
 impl Node {
-    /// `newest_ms` is the newest sample of all that is to be imported, `bytes` how much it is.
+    /// Returns the import state of a block. `newest_ms` is the newest sample of the whole import, and `bytes` is the
+    /// size of the data to import.
     pub async fn import_state(
         &self,
         tenant: &TenantId,
@@ -86,7 +87,8 @@ impl Node {
         Ok(ImportState { positions, keep_from_ms, retention: self.retention.text() })
     }
 
-    /// Results that older releases have cached would not notice what is imported.
+    /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
+    /// imported data.
     async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
@@ -95,7 +97,7 @@ impl Node {
                 Ok(_) => {}
                 Err(CallError::Rejected { .. }) => {
                     let reason =
-                        format!("node {node} runs a release that knows no imports: upgrade all nodes, then import");
+                        format!("node {node} runs a release that does not support imports: upgrade all nodes, then import");
                     return Err(ImportRefused { reason, is_temporary: false });
                 }
                 Err(error) => return Err(temporary(error.to_string())),
@@ -104,7 +106,7 @@ impl Node {
         Ok(())
     }
 
-    /// From when on samples stay: what is older, retention would delete with its next look.
+    /// Returns the time from which samples are retained. Retention would delete older samples at its next check.
     async fn kept_from(
         &self,
         tenant: &TenantId,
@@ -129,7 +131,7 @@ impl Node {
         Ok(by_time.max(excess.map(|excess| excess.until_ms)))
     }
 
-    /// Takes a part in; says how many samples it had, none where they were there already.
+    /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
     pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
         let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
         let question = ImportQuestion { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
@@ -150,10 +152,10 @@ impl Node {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
         let done = self.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
-        done.unwrap_or_else(|| Err(temporary(format!("nobody leads partition {partition}"))))
+        done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
     }
 
-    /// `None` where the node has certainly done nothing.
+    /// Sends a part to another node. Returns `None` if the node has certainly not imported anything.
     async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
         let pieces = client::to_stream(part);
         let sent = self.locator.peers().upload(node, method::IMPORT, client::encode(question), pieces);
@@ -161,7 +163,7 @@ impl Node {
             Ok(Ok(answer)) => client::decode(&answer).map_err(|error| error.to_string()),
             Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("node {node} has not taken a part in within {UPLOAD_MAX:?}")),
+            Err(_) => Err(format!("node {node} did not import the part within {UPLOAD_MAX:?}")),
         };
         Some(answer.unwrap_or_else(|reason| ImportAnswer::Failed(temporary(reason))))
     }
@@ -171,7 +173,8 @@ fn unreadable(error: &PartError) -> ImportRefused {
     ImportRefused { reason: with_causes(error), is_temporary: matches!(error, PartError::Checksum) }
 }
 
-/// Takes a part in where this node leads its partition. Goes on to its end when nobody waits any more, so that what it writes is named or deleted.
+/// Imports a part if this node leads its partition. The work continues even if the caller is cancelled, so that every
+/// object it writes is either added to the manifest or deleted.
 async fn run(local: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
     let tenant = match TenantId::new(&question.tenant) {
         Ok(tenant) => tenant,
@@ -205,7 +208,7 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     }
 }
 
-/// Answers another node.
+/// Handles an import request from a peer.
 pub(crate) async fn answer(
     local: &Arc<LocalPartitions>,
     header: &[u8],
@@ -215,7 +218,7 @@ pub(crate) async fn answer(
     let mut part = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if part.len() + piece.len() > PART_BYTES_MAX {
-            return Err(rejected(format!("a part of a block of more than {PART_BYTES_MAX} bytes")));
+            return Err(rejected(format!("the block part exceeds {PART_BYTES_MAX} bytes")));
         }
         part.extend_from_slice(&piece);
     }

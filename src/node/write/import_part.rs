@@ -1,6 +1,8 @@
-//! A part of a block on its way from whoever has the block to the leader of its partition. Layout: `docs/format/import-part.md`.
+//! The message that carries a part of a block from the importing client to the leader of its partition. The layout is
+//! in `docs/format/import-part.md`.
 //!
-//! Chunks travel as they are stored: a byte or two a sample. What they mean is read where they are written to data files.
+//! Chunks are sent in their stored encoding, at one or two bytes per sample. They are decoded on the node that writes
+//! them to data files.
 
 mod decode;
 mod encode;
@@ -13,29 +15,29 @@ use pharos_model::{BlockSpan, TimestampMs};
 use pharos_storage::manifest::ImportPosition;
 use serde::{Deserialize, Serialize};
 
-/// The layout that this version writes, and the only one it reads.
+/// The format version that this release writes, and the only one that it reads.
 const FORMAT: u32 = 1;
-/// Largest part that is taken.
+/// Maximum size of a part.
 pub const PART_BYTES_MAX: usize = 64 << 20;
-/// Bytes of the checksum at the end.
+/// Size of the trailing checksum.
 const CHECKSUM_BYTES: usize = 8;
 
-/// What is said before the series.
+/// The header that precedes the series.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartHeader {
     format: u32,
     /// See [`block_name`].
     pub block: String,
     pub partition: u16,
-    /// Up to where the block is imported before this part, and with it.
+    /// The import position before this part. `to` is the position after it.
     pub from: Option<ResumePosition>,
     pub to: ResumePosition,
-    /// Samples outside are not taken: start in, end out.
+    /// The time range of the part, including `start_ms` and excluding `end_ms`. Samples outside it are skipped.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
 }
 
-/// [`ImportPosition`] as a message has it.
+/// The wire format of [`ImportPosition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumePosition(TimestampMs, u64);
 
@@ -71,12 +73,13 @@ impl PartHeader {
     }
 }
 
-/// Whether it can be a block's name: that of [`block_name`].
+/// Returns whether `name` has the form that [`block_name`] produces.
 pub fn is_block_name(name: &str) -> bool {
     (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
 }
 
-/// A block and the labels that its series get: the same block from another source has other series.
+/// Returns the name that identifies a block together with its external labels. The same block with other external
+/// labels yields different series.
 pub fn block_name(ulid: &str, external_labels: &pharos_model::LabelSet) -> String {
     if external_labels.is_empty() { ulid.to_owned() } else { format!("{ulid}X{:016X}", external_labels.hash64()) }
 }

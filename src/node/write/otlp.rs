@@ -1,4 +1,4 @@
-//! How OpenTelemetry's metrics become series.
+//! The settings for converting OTLP metrics to series.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use pharos_ingest::otlp::Settings;
 
 use crate::flags::ServerFlags;
 
-/// How metrics become series by a configuration.
+/// Builds the conversion settings from the flags and the configuration.
 pub(crate) fn settings(flags: &ServerFlags, config: &OtlpConfig) -> Arc<Settings> {
     let (metadata_labels, takes_deltas) =
         (flags.feature("type-and-unit-labels"), flags.feature("otlp-native-delta-ingestion"));

@@ -1,4 +1,5 @@
-//! What batch jobs have pushed: in the log of one partition, so that all of it is checked together and lives as long as a majority of replicas.
+//! Stores the metrics that batch jobs push. They are in the Raft log of a single partition, so that all groups are
+//! validated together and survive as long as a quorum of its replicas does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,39 +21,40 @@ use crate::node::peers::client::{method, rejected};
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::stores::Stores;
 
-/// The protocol between nodes since which logs have pushed metrics.
+/// The first peer protocol version in which Raft logs carry pushed metrics.
 const RECORDS_SINCE: u32 = 6;
-/// The partition that has them. Each cluster has this one.
+/// The partition that holds pushed metrics. Every cluster has partition 0.
 const PARTITION: PartitionId = PartitionId(0);
-/// Longest wait for a record to be acknowledged. An election takes 1 to 3 s.
+/// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 
-/// Why it is not known what became of a request.
+/// The reason why a request has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum PushError {
-    #[error("not all nodes of the cluster know pushed metrics yet: upgrade them all to this release")]
+    #[error("not all nodes of the cluster support pushed metrics yet: upgrade them all to this release")]
     OldNodes,
     #[error("the metrics were not stored: {0}")]
     Propose(#[from] ProposeError),
-    #[error("the answer of the log cannot be read")]
+    #[error("cannot decode the result of the push")]
     Answer,
-    #[error("no node that answers has what was pushed: {0}")]
+    #[error("no reachable node has the pushed metrics: {0}")]
     Unreadable(String),
 }
 
 impl Node {
-    /// Has a command agreed on. When this returns, it is on disk on a majority of replicas, and any node that is asked knows it.
+    /// Commits a command. When this returns, the command is on disk on a quorum of replicas and is visible through
+    /// every node.
     pub async fn push(&self, command: &Command) -> Result<Answer, PushError> {
         if self.cluster.protocol() < RECORDS_SINCE {
             return Err(PushError::OldNodes);
         }
-        // The same metrics once more change nothing but the time.
+        // A retry is safe, because pushing the same metrics again changes only the push time.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let answer = self.cluster.propose(PARTITION, Bytes::from(command.encode()), sending).await?;
         Answer::decode(&answer).ok_or(PushError::Answer)
     }
 
-    /// All that was pushed before this is called, whichever node has it.
+    /// Returns everything that was pushed before this call, from a local or a remote replica.
     pub async fn pushed(&self) -> Result<Arc<Groups>, PushError> {
         let mut problem = match current(&self.local).await {
             Ok(groups) => return Ok(groups),
@@ -74,22 +76,22 @@ impl Node {
         let mut bytes = Vec::new();
         while let Some(piece) = pieces.try_next().await? {
             bytes.extend_from_slice(&piece);
-            // Labels of groups and lengths come on top.
+            // Allow extra space for group labels and length prefixes.
             if bytes.len() > 2 * GROUPS_BYTES_MAX {
-                return Err(rejected(format!("node {node} answers with more than was ever pushed")));
+                return Err(rejected(format!("node {node} returned more data than the limit of pushed metrics allows")));
             }
         }
         Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
     }
 }
 
-/// What the replica here has, once that is everything that was acknowledged.
+/// Returns the pushed metrics of the local replica, once it has applied everything that was acknowledged.
 pub(crate) async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
     local.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
     local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
 }
 
-/// How much was pushed, as the replica here knows it when somebody asks.
+/// A collector that reports the amount of pushed data in the local replica at collection time.
 struct PushedMetrics {
     stores: Arc<Stores>,
     groups: IntGauge,
@@ -100,8 +102,8 @@ struct PushedMetrics {
 pub(crate) fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
     let metrics = PushedMetrics {
         stores: Arc::clone(stores),
-        groups: IntGauge::new("pharos_pushgateway_groups", "Groups of pushed metrics, on a node that keeps them.")?,
-        bytes: IntGauge::new("pharos_pushgateway_bytes", "Size of all pushed metrics, on a node that keeps them.")?,
+        groups: IntGauge::new("pharos_pushgateway_groups", "Groups of pushed metrics, on a node that has a replica of them.")?,
+        bytes: IntGauge::new("pharos_pushgateway_bytes", "Size of all pushed metrics, on a node that has a replica of them.")?,
         bytes_max: IntGauge::new("pharos_pushgateway_limit_bytes", "Limit of pharos_pushgateway_bytes.")?,
     };
     metrics.bytes_max.set(GROUPS_BYTES_MAX as i64);

@@ -1,4 +1,5 @@
-//! The partitions of this node as remote write uses them: what it sends, and what their logs say about who has what.
+//! The adapter between remote write and this node's partitions. It provides the samples to send, and stores the
+//! position of each destination in the Raft logs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,17 +19,17 @@ use pharos_storage::select::{self, SampleColumns, SelectRequest};
 use crate::node::Node;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// The protocol between nodes since which logs of partitions have records of remote write.
+/// The first peer protocol version in which partition logs carry remote write records.
 const RECORDS_SINCE: u32 = 6;
-/// Longest wait for a record to be acknowledged. An election takes 1 to 3 s.
+/// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 
-/// What this node leads.
+/// The partitions that this node leads.
 #[derive(Debug)]
 pub struct LedPartitions(Arc<LocalPartitions>);
 
 impl Node {
-    /// Where remote write takes its samples.
+    /// Returns the source from which remote write reads samples.
     pub fn led_partitions(&self) -> Arc<LedPartitions> {
         Arc::new(LedPartitions(Arc::clone(&self.local)))
     }
@@ -45,7 +46,7 @@ impl Source for LedPartitions {
     }
 
     async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError> {
-        // Returns once the replica here has everything that was acknowledged.
+        // This returns once the local replica has applied everything that was acknowledged.
         self.0.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
         Ok(self.0.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
     }
@@ -71,10 +72,10 @@ impl Source for LedPartitions {
     }
 
     async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError> {
-        // A second time it would be outdated, which is found out.
+        // A retry is safe, because a duplicate record is detected as outdated.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let answer = self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
-        Verdict::decode(&answer).ok_or_else(|| SourceError("the answer to a record cannot be read".to_owned()))
+        Verdict::decode(&answer).ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
     }
 
     async fn select(
@@ -98,7 +99,7 @@ impl Source for LedPartitions {
     }
 }
 
-/// Holds for metrics with these names; there is none if none is named.
+/// Returns a matcher for these metric names, or `None` if the list is empty.
 fn named(metrics: &[String]) -> Result<Option<Matcher>, RegexError> {
     let pattern = metrics.iter().map(|name| regex::escape(name)).collect::<Vec<_>>().join("|");
     (!metrics.is_empty()).then(|| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern)).transpose()
@@ -109,7 +110,7 @@ fn failed(error: impl ToString) -> SourceError {
 }
 
 fn gone(partition: PartitionId) -> SourceError {
-    SourceError(format!("partition {partition} is no longer led here"))
+    SourceError(format!("this node no longer leads partition {partition}"))
 }
 
 struct Selected(select::Selection);

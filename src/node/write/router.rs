@@ -1,4 +1,4 @@
-//! Sends a batch of samples to the partitions they belong to, and joins the answers to one outcome.
+//! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
 mod limits;
 mod split;
@@ -27,23 +27,24 @@ use tenant_limit::TenantLimit;
 
 /// Samples may be this far ahead of the node's clock, as in Prometheus.
 const FUTURE_TOLERANCE: Duration = Duration::from_secs(600);
-/// The protocol between nodes since which append records may say their time.
+/// The first peer protocol version in which append records may carry their time.
 const TIMED_APPENDS_SINCE: u32 = 2;
-/// The one since which partitions add up differences.
+/// The first peer protocol version in which partitions accumulate delta samples.
 const DELTAS_SINCE: u32 = 6;
-/// How long a sender should wait after the node had to turn it away.
+/// How long a sender should wait after a retryable rejection.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Longest time that a batch is tried, a change of leader included. Senders of remote write give up after 30 s.
+/// Maximum time for which a batch is retried, including a change of leader. Remote write senders time out after 30 s.
 const WRITE_MAX: Duration = Duration::from_secs(25);
-/// Larger batches are split away from the async threads: these take less than half a millisecond.
+/// Batches above these limits are split on a blocking thread. Smaller ones take less than half a millisecond.
 const SPLIT_INLINE_MAX: usize = 2_000;
 const SPLIT_INLINE_LABEL_BYTES_MAX: usize = 256 << 10;
-/// Tenants that a node takes samples of: each has a head in some partitions for as long as the node has its data.
+/// Maximum number of tenants from which a node accepts samples. Each tenant has a head in some partitions for as long
+/// as the node has its data.
 const TENANTS_MAX: usize = 10_000;
-/// Parts of one batch that wait for one partition at a time: one is written while the next waits.
+/// Maximum number of parts of one batch in flight to one partition. One is written while the next one waits.
 const PARTS_OUTSTANDING_MAX: usize = 2;
 
-/// Sends samples to the partitions they belong to.
+/// Routes samples to the partitions that they belong to.
 #[derive(Debug)]
 pub struct WriteRouter {
     cluster: Arc<cluster::RaftNode>,
@@ -55,12 +56,12 @@ pub struct WriteRouter {
     tenants: TenantLimit,
 }
 
-/// What a node is told of the samples that it takes.
+/// The settings that apply to the samples that a node accepts.
 #[derive(Clone, Debug, Default)]
 pub struct WriteRules {
-    /// Series that tenants may have in a partition.
+    /// The per-partition series limits of tenants.
     pub limits: SeriesLimits,
-    /// What becomes of start timestamps.
+    /// How start timestamps are handled.
     pub start_timestamps: StartTimestampMode,
 }
 
@@ -83,12 +84,12 @@ impl WriteRouter {
         }
     }
 
-    /// How late a sample may be, from now on.
+    /// Sets the out-of-order window for subsequent appends.
     pub fn set_out_of_order_window(&self, window: Duration) {
         self.out_of_order_window_ms.store(window.as_millis() as i64, Ordering::Relaxed);
     }
 
-    /// How many series tenants may have, from now on.
+    /// Sets the series limits for subsequent appends.
     pub fn set_series_limits(&self, limits: SeriesLimits) {
         self.limits.store(Arc::new(limits));
     }
@@ -97,7 +98,7 @@ impl WriteRouter {
         self.out_of_order_window_ms.load(Ordering::Relaxed)
     }
 
-    /// What the samples of a batch are judged by.
+    /// Returns the rules by which the samples of a batch are accepted or rejected.
     fn terms_of(&self, batch: &SampleBatch) -> RecordRules {
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { self.out_of_order_window_ms() },
@@ -113,7 +114,7 @@ impl WriteRouter {
             return RecordTime::UNKNOWN;
         }
         let time = RecordTime::of(self.clock.now_ms(), settled_ms);
-        // A marker belongs behind the newest sample of its series, even if that is of the future.
+        // A staleness marker must follow the newest sample of its series, even if that sample is in the future.
         if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
     }
 
@@ -127,19 +128,20 @@ impl WriteRouter {
         parts.map_err(|panicked| unavailable(panicked.to_string()))
     }
 
-    /// Whether a replica here has no room for more. Of those elsewhere their log says so.
+    /// Returns whether the local replica has no space for more samples. A remote replica reports this when the proposal
+    /// fails.
     fn is_full(&self, partition: usize) -> bool {
         self.stores.get(PartitionId(partition as u16)).is_some_and(|store| store.check_writable().is_err())
     }
 
-    /// Proposes the parts of one partition in their order, a few at a time: all at once, a large batch would fill the queue by
-    /// itself, and again with every retry.
+    /// Proposes the parts of one partition in order, a few at a time. If they were sent all at once, a large batch
+    /// would fill the queue on its own, and again on every retry.
     async fn send(
         &self,
         PartitionParts { partition, parts }: PartitionParts,
         linger: Duration,
     ) -> Result<Vec<PartResponse>, AppendError> {
-        // What is sent again after an unknown outcome is answered as a duplicate.
+        // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
             let proposed = self.cluster.propose(PartitionId(partition as u16), command, sending).await;
@@ -156,7 +158,7 @@ fn is_small(batch: &SampleBatch) -> bool {
         && label_bytes() <= SPLIT_INLINE_LABEL_BYTES_MAX
 }
 
-/// What a partition said about a part.
+/// A partition's response to one part.
 struct PartResponse {
     partition: usize,
     positions: SamplePositions,
@@ -176,14 +178,15 @@ impl Sink for WriteRouter {
             return Err(AppendError::TooManyTenants { max: TENANTS_MAX });
         }
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
-            return Err(unavailable("nodes of an older release cannot add up differences: upgrade all nodes".into()));
+            return Err(unavailable("nodes of an older release cannot accumulate delta samples: upgrade all nodes".into()));
         }
         let partitions = self.split(&batch).await?;
-        // Full chunks that find no room on disk wait in memory, so no more may come before they are written.
+        // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
         if partitions.iter().any(|parts| self.is_full(parts.partition)) {
             return Err(AppendError::DiskFull { retry_after: RETRY_AFTER });
         }
-        // All are waited for, so that what a retry brings again is there and answered as such.
+        // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
+        // reported as duplicates.
         for answered in join_all(partitions.into_iter().map(|parts| self.send(parts, batch.linger))).await {
             for PartResponse { partition, positions, answer } in answered? {
                 merge(&mut outcome, partition, &positions, &answer)?;
@@ -204,7 +207,7 @@ fn merge(
         return Ok(());
     }
     let answer = AppendResponse::decode(answer)
-        .map_err(|error| unavailable(format!("partition {partition} answered an append with: {error}")))?;
+        .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
     for (&position, series) in fresh.iter().zip(&answer.fresh) {
         outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
     }
@@ -220,7 +223,7 @@ fn merge(
     Ok(())
 }
 
-/// The partition in the upper half, its series reference in the lower.
+/// Builds a handle with the partition in the upper 32 bits and the series reference in the lower 32 bits.
 fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
     SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
 }

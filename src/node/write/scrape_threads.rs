@@ -1,7 +1,8 @@
-//! Threads of their own for scraping, each with a runtime of its own.
+//! Dedicated threads for scraping, each with its own runtime.
 //!
-//! On the shared runtime a scrape wanders between threads and wakes one at each step, a third of what it costs, and a query that
-//! keeps all of them busy makes scrapes late. Here it meets another thread only where its commit is handed over.
+//! On the shared runtime a scrape migrates between threads and wakes one at every step, which is a third of its cost. A
+//! query that keeps all threads busy would also delay scrapes. Here a scrape involves another thread only when it hands
+//! over its commit.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -9,14 +10,14 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// Of so many cores one scrapes: that is a million samples a second.
+/// Number of cores per scrape thread. One thread handles a million samples per second.
 const CORES_PER_THREAD: usize = 4;
 
-/// The threads, as long as this lives. What runs on them is dropped with it.
+/// The scrape threads. Dropping this stops the threads and drops their tasks.
 #[derive(Debug)]
 pub struct ScrapeThreads {
     runtimes: Arc<[Handle]>,
-    /// Dropped, they end their threads.
+    /// Dropping these senders stops the threads.
     _running: Vec<oneshot::Sender<()>>,
 }
 
@@ -30,7 +31,7 @@ impl ScrapeThreads {
             runtimes.push(runtime.handle().clone());
             running.push(end);
             thread::Builder::new().name(format!("scrape-{at}")).spawn(move || {
-                // An error is the sender's end, which is what is waited for.
+                // The error means that the sender was dropped, which is the signal to stop.
                 let _ = runtime.block_on(ended);
             })?;
         }

@@ -1,4 +1,4 @@
-//! Discovery and scraping as one part of the server.
+//! Runs service discovery and scraping as one component of the server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,20 +20,20 @@ use prometheus::Registry;
 use crate::build_info;
 use crate::node::write::scrape_threads::ScrapeThreads;
 
-/// Scrapes that are under way when the node ends are waited for so long. Slower ones are missing, as if the target had been slow.
+/// Maximum time to wait for scrapes in progress on shutdown. Slower scrapes are lost, as if the target had timed out.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 
-/// What runs as long as the server scrapes; dropping it ends every loop.
+/// The running discovery and scrape loops. Dropping this stops all of them.
 #[derive(Debug)]
 pub struct Scraping {
     options: DiscoveryOptions,
     discovery: Discovery,
     manager: ScrapeManager,
-    /// After the manager, so that no loop outlives its runtime.
+    /// Declared after the manager, so that no loop outlives its runtime.
     _threads: ScrapeThreads,
 }
 
-/// What HTTP clients of this process share.
+/// Returns the context that the HTTP clients of this process share.
 pub fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
     ClientContext {
         fs: Arc::new(Disk),
@@ -43,32 +43,32 @@ pub fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
     }
 }
 
-/// How targets are found by a process on this machine.
+/// Returns the discovery options for a process on this machine.
 pub fn discovery_options(context: ClientContext, metrics: DiscoveryMetrics) -> DiscoveryOptions {
     let service_account = ServiceAccount::from_lookup(|name: &str| std::env::var(name).ok());
     DiscoveryOptions { context, resolver: system_resolver(), service_account, clouds: clouds(), metrics }
 }
 
-/// What the environment says of this process in a cloud.
+/// Returns the cloud settings from the environment of this process.
 pub fn clouds() -> Clouds {
     Clouds::of_process(|name| std::env::var(name).ok())
 }
 
-/// What scraping is started under.
+/// The inputs for starting to scrape.
 #[derive(Debug)]
 pub struct ScrapingContext {
-    /// Which targets this node scrapes.
+    /// Decides which targets this node scrapes.
     pub ownership: Arc<dyn Ownership>,
-    /// Shared by all nodes of the cluster, so that a target keeps its phase whoever scrapes it.
+    /// The seed of scrape offsets. All nodes share it, so that a target keeps its offset on whichever node scrapes it.
     pub seed: u64,
-    /// Random.
+    /// A random key for hashing series.
     pub secret: u128,
     pub features: ScrapeFeatures,
     pub threads: ScrapeThreads,
 }
 
 impl Scraping {
-    /// Starts without any job.
+    /// Starts scraping without any jobs.
     pub fn start(
         sink: Arc<dyn Sink>,
         clock: Arc<dyn Clock>,
@@ -96,16 +96,16 @@ impl Scraping {
         Ok(Self { options: discovery_options, discovery, manager, _threads: context.threads })
     }
 
-    /// How Alertmanagers are found: as targets are.
+    /// Returns the options for discovering Alertmanagers, which are those for targets with separate metrics.
     pub fn alertmanager_discovery(&self) -> DiscoveryOptions {
         DiscoveryOptions { metrics: self.options.metrics.of_alertmanagers(), ..self.options.clone() }
     }
 
-    /// Takes the jobs of a configuration, or none of them and says why.
+    /// Applies the jobs of a configuration. If their HTTP client settings are invalid, none is applied.
     pub async fn apply(&self, loaded: &Loaded) -> Result<(), String> {
         check_clients(loaded, &self.options.context).map_err(|error| error.to_string())?;
         self.discovery.apply(&loaded.scrape_configs).await;
-        // Only a file that changed since can fail here; the jobs that are named keep their old configuration.
+        // This can fail only if a file changed since the check. The jobs that fail keep their old configuration.
         let failed = self.manager.apply(&loaded.scrape_configs).await;
         if failed.is_empty() {
             return Ok(());
@@ -113,7 +113,7 @@ impl Scraping {
         Err(failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 
-    /// Ends when what is being scraped is stored, or soon after.
+    /// Stops scraping, and waits up to `FINISH_MAX` for the scrapes in progress to be stored.
     pub async fn finish(self) {
         let Self { manager, _threads: threads, .. } = self;
         manager.finish(FINISH_MAX).await;

@@ -1,4 +1,4 @@
-//! What all nodes tell of the targets that they scrape.
+//! Gathers the status of scrape targets from all nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,28 +19,28 @@ use crate::node::peers::broadcast::ClusterAnswer;
 use crate::node::peers::client::method;
 use crate::node::peers::partition_locator::worker_of;
 
-/// What this node has to tell.
+/// The sources of this node's own target status.
 #[derive(Debug)]
 pub struct LocalScrapes {
     pub status: ScrapeStatus,
-    /// Where users reach this node.
+    /// The address at which users reach this node.
     pub external: ExternalAddress,
-    /// Of metrics that came by remote write.
+    /// The metadata of metrics that were received by remote write.
     pub metadata: Arc<MetadataStore>,
 }
 
-/// What is asked of a node.
+/// A request about a node's targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TargetQuestion {
     Targets(TargetFilter),
-    /// Metadata of the targets with labels that match.
+    /// The metadata of the targets whose labels match.
     Metadata {
         matchers: Vec<MatcherText>,
         family: Option<String>,
         families_max: usize,
     },
-    /// Metadata of all targets, and of what came by remote write from a tenant.
+    /// The metadata of all targets, and of a tenant's metrics received by remote write.
     Families {
         tenant: String,
         family: Option<String>,
@@ -79,7 +79,7 @@ impl LocalScrapes {
         }
     }
 
-    /// Metadata of this node's targets, and of what came by remote write from a tenant.
+    /// Returns the metadata of this node's targets, and of a tenant's metrics received by remote write.
     pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
         let mut families = target_report::families(&self.status.pools(), family);
         let written = self.metadata.list(tenant).into_iter();
@@ -92,15 +92,15 @@ impl LocalScrapes {
 }
 
 impl Node {
-    /// Lets this node tell others of its targets, from now on.
+    /// Starts serving the status of this node's targets to its peers.
     ///
     /// # Panics
-    /// When it does already.
+    /// If it is called twice.
     pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
         self.peer_api.set_scrapes(scrapes);
     }
 
-    /// Targets of all nodes.
+    /// Returns the targets of all nodes.
     pub async fn targets(&self, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
         let gathered = self.ask_all(&TargetQuestion::Targets(choice.clone())).await;
         let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
@@ -110,7 +110,8 @@ impl Node {
         ClusterAnswer { merged: target_report::merge(pools), warnings: gathered.warnings }
     }
 
-    /// Metadata of the targets with labels that match, of one family or all, at most so many families.
+    /// Returns the metadata of the targets whose labels match, for one metric family or for all, up to `families_max`
+    /// families.
     pub async fn target_metadata(
         &self,
         matchers: &[Matcher],
@@ -127,7 +128,7 @@ impl Node {
         ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
     }
 
-    /// Metadata of all targets, and of what came by remote write from a tenant.
+    /// Returns the metadata of all targets, and of a tenant's metrics received by remote write.
     pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
         let question =
             TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
@@ -139,7 +140,8 @@ impl Node {
         ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
     }
 
-    /// Asks every node of the cluster. One that does not answer is named in a warning: its targets are soon another's.
+    /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move
+    /// to another node.
     async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let mut gathered =
@@ -147,7 +149,7 @@ impl Node {
         for (node, answer) in self.ask_others(method::TARGETS, question, &memory).await {
             match answer {
                 Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
-                    warn!(node = %worker_of(node), reason, "no targets from another node, the answer lacks them");
+                    warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
                     gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
                 }
                 Ok(answer) => gathered.merged.push(answer),

@@ -1,4 +1,4 @@
-//! Limits of tenants on all nodes: document [`LIMITS_DOCUMENT`].
+//! Applies the document [`LIMITS_DOCUMENT`], which sets the limits of tenants on all nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use tracing::{error, info};
 use crate::node::applied_version::AppliedVersion;
 use crate::node::{App, Node, SeriesLimits};
 
-/// The document that says what tenants may have.
+/// The name of the document with the limits of tenants.
 pub const LIMITS_DOCUMENT: &str = "limits.yml";
 
 /// The whole document.
@@ -22,11 +22,11 @@ struct Limits {
     tenants: BTreeMap<String, TenantLimits>,
 }
 
-/// What is not said is as for all tenants, and for those as the flags say.
+/// The limits of a tenant. An unset limit falls back to the document's default, and then to the flags.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct TenantLimits {
-    /// Most active series in one partition; 0 is no limit.
+    /// Maximum number of active series in one partition. 0 means no limit.
     series_limit: Option<u32>,
 }
 
@@ -43,13 +43,13 @@ impl Limits {
     }
 }
 
-/// What a document says, where the flags say this. An empty one says nothing.
+/// Parses the document, with `of_flags` as the fallback limit. An empty document sets no limits of its own.
 pub(crate) fn read(text: &str, of_flags: Option<u32>) -> Result<SeriesLimits, String> {
     let limits: Option<Limits> = parse(text).map_err(|error| error.to_string())?;
     limits.unwrap_or_default().series(of_flags)
 }
 
-/// Puts the newest version into force if it is not yet. One that cannot be read changes nothing.
+/// Applies the newest version of the document, unless it has already been tried. An invalid version changes nothing.
 pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, node: &Node, of_flags: Option<u32>) {
     let Some(current) = seen.take_new(documents, LIMITS_DOCUMENT) else { return };
     match read(&current.content, of_flags) {
@@ -65,14 +65,14 @@ pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, no
             error!(
                 version = current.version,
                 err = error,
-                "the cluster's document limits.yml is invalid, the previous limits stay in force"
+                "the cluster's document limits.yml is invalid, the previous limits stay in effect"
             );
         }
     }
 }
 
 impl App {
-    /// Puts another version of the limits into force, if there is one that was not tried yet.
+    /// Applies the newest version of the limits, unless it has already been tried.
     pub(crate) fn follow_limits(&self) {
         let documents = self.node.meta().documents().borrow().clone();
         apply_new_version(&self.limits, &documents, &self.node, self.flags.node.series_limit);

@@ -1,4 +1,5 @@
-//! `alertmanager_*` about the configuration, and what is counted when somebody asks: alerts, silences and groups as they are then.
+//! The `alertmanager_*` metrics for the configuration, and the counts of alerts, silences and groups, which are
+//! computed at collection time.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +10,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntGauge, IntGaugeVec, Opts, Registry};
 use twox_hash::XxHash64;
 
-/// Bits of a hash that its metric goes without: a float has 53.
+/// Number of low bits that are dropped from the hash, so that it fits the 53-bit mantissa of a float.
 const HASH_BITS_CUT: u32 = 16;
 
 #[derive(Debug)]
@@ -20,10 +21,10 @@ pub(super) struct Metrics {
     watched: Arc<OnceLock<Alertmanager>>,
 }
 
-/// A gauge, and what it shows.
+/// A gauge and the function that extracts its value.
 type Plain = (IntGauge, fn(&Counts) -> usize);
 
-/// Asks the Alertmanager when it is collected, once there is one.
+/// A collector that reads the Alertmanager's counts at collection time, once the Alertmanager is running.
 struct Now {
     alertmanager: Arc<OnceLock<Alertmanager>>,
     alerts: IntGaugeVec,
@@ -47,7 +48,7 @@ impl Metrics {
             )?,
             hash: gauge(
                 "alertmanager_config_hash",
-                "Hash of the configuration in force: where nodes differ in it, they go by different ones.",
+                "Hash of the configuration in effect. Nodes with different values use different configurations.",
             )?,
             watched,
         })
@@ -80,7 +81,7 @@ impl Now {
                 })?,
                 plain(
                     "pharos_notification_log_entries",
-                    "Entries of the notification log on this node: one for each group of alerts and integration. Nodes that hear each other have the same.",
+                    "Entries of the notification log on this node: one per alert group and integration. Nodes that can reach each other have the same entries.",
                     |it| it.log_entries,
                 )?,
                 plain("alertmanager_receivers", "Number of configured receivers.", |it| it.receivers)?,

@@ -1,5 +1,5 @@
-//! What another Alertmanager left in the storage path, taken over when a node starts there: its silences, and what it told. The files
-//! stay as they are, and taking them again changes nothing.
+//! Imports the silences and the notification log that another Alertmanager left in the storage path, when a node starts
+//! there. The files are not modified, and the import is idempotent.
 
 use std::io;
 use std::path::Path;
@@ -15,13 +15,13 @@ use super::OwnAlertmanager;
 
 const SILENCES: &str = "silences";
 const LOG: &str = "nflog";
-/// Longest wait for the metadata group to write silences while a node starts.
+/// Maximum time to wait at startup for the metadata group to write the silences.
 const WRITE_MAX: Duration = Duration::from_secs(60);
-/// Most lines in the log about what was left out of a file.
+/// Maximum number of log lines about the skipped entries of one file.
 const LINES_MAX: usize = 20;
 
 impl OwnAlertmanager {
-    /// Before anybody is told anything, so that nobody hears of what is silenced.
+    /// Imports the silences. This runs before any notification is sent, so that silenced alerts stay silent.
     pub async fn take_over_silences(&self) {
         let file = self.storage_path.join(SILENCES);
         let Some(Imported { items, mut left_out }) = read(&file).map(|bytes| silences::read(&bytes)) else { return };
@@ -30,7 +30,7 @@ impl OwnAlertmanager {
             let reason = match taken {
                 Ok(Ok(taken)) => {
                     if taken.written > 0 {
-                        info!(file = %file.display(), silences = taken.written, "took over silences of another Alertmanager");
+                        info!(file = %file.display(), silences = taken.written, "imported silences from another Alertmanager");
                     }
                     left_out.extend(taken.left_out);
                     None
@@ -40,32 +40,33 @@ impl OwnAlertmanager {
             };
             if let Some(error) = reason {
                 let again = format!("pharos silence import {}", file.display());
-                warn!(file = %file.display(), error, again, "silences of another Alertmanager were not taken over, or not all");
+                warn!(file = %file.display(), error, again, "failed to import some or all silences from another Alertmanager");
             }
         }
         warn_left_out(&file, &left_out);
     }
 
-    /// Receivers that know of an alert are not told again, and hear its end.
+    /// Imports the notification log, so that receivers are not notified again about known alerts and still get their
+    /// resolved notifications.
     pub(super) fn take_over_log(&self, alertmanager: &Alertmanager) {
         let file = self.storage_path.join(LOG);
         let Some(Imported { items, mut left_out }) = read(&file).map(|bytes| nflog::read(&bytes)) else { return };
         let (entries, not_placed) = alertmanager.import_log(items);
         if entries > 0 {
-            info!(file = %file.display(), entries, "took over what another Alertmanager has told");
+            info!(file = %file.display(), entries, "imported the notification log of another Alertmanager");
         }
         left_out.extend(not_placed);
         warn_left_out(&file, &left_out);
     }
 }
 
-/// `None` if there is no file.
+/// Reads a file. Returns `None` if it is missing or unreadable.
 fn read(file: &Path) -> Option<Vec<u8>> {
     match std::fs::read(file) {
         Ok(bytes) => Some(bytes),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
-            warn!(file = %file.display(), %error, "cannot read what another Alertmanager left");
+            warn!(file = %file.display(), %error, "cannot read the state file of another Alertmanager");
             None
         }
     }
@@ -73,9 +74,9 @@ fn read(file: &Path) -> Option<Vec<u8>> {
 
 fn warn_left_out(file: &Path, left_out: &[String]) {
     for reason in left_out.iter().take(LINES_MAX) {
-        warn!(file = %file.display(), reason, "not taken over from another Alertmanager");
+        warn!(file = %file.display(), reason, "skipped an entry while importing from another Alertmanager");
     }
     if let Some(more) = left_out.len().checked_sub(LINES_MAX).filter(|more| *more > 0) {
-        warn!(file = %file.display(), more, "more was not taken over");
+        warn!(file = %file.display(), more, "skipped more entries than were logged");
     }
 }

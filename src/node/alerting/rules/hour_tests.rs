@@ -1,7 +1,8 @@
-//! Rules over a whole node, beside what Prometheus' rule manager makes of the same rules and series in an hour of simulated time.
+//! Runs rules on a full node for an hour of simulated time, and compares the result with what the Prometheus rule
+//! manager produces from the same rules and series.
 //!
-//! Each folder of `hour_tests` is a scenario: the rules, those after a reload, the series that are scraped, and `expected.txt`, which
-//! `hour_tests/peer_test.go` has written.
+//! Each directory in `hour_tests` is a scenario. It has the rules, the rules after a reload, the scraped series, and
+//! `expected.txt`, which `hour_tests/peer_test.go` generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -34,20 +35,21 @@ use crate::flags::{self, ServerFlags};
 use crate::node::read::query_threads::QueryThreads;
 use crate::node::{Node, Retention};
 
-/// When the peer's simulated time begins: 2000-01-01.
+/// The start of Prometheus' simulated time, 2000-01-01.
 const BEGIN: TimestampMs = 946_684_800_000;
 const SCRAPE_INTERVAL_MS: i64 = 15_000;
 
-/// What can be compared of a sample.
+/// A sample value in comparable form.
 #[derive(Clone, Debug, PartialEq)]
 enum Value {
     Stale,
-    /// Any other NaN is the same one.
+    /// The bits of a float. All NaNs other than the staleness marker compare equal.
     Float(u64),
     Histogram(Box<FloatHistogram>),
 }
 
-/// `histogram_quantile` adds in another order than the peer's: the last bit may differ.
+/// Compares two values. The last bit may differ, because `histogram_quantile` sums in a different order than in
+/// Prometheus.
 fn are_equal(ours: Option<&Value>, theirs: Option<&Value>) -> bool {
     match (ours, theirs) {
         (Some(Value::Float(ours)), Some(Value::Float(theirs))) => ours.abs_diff(*theirs) <= 1,
@@ -76,7 +78,7 @@ impl Value {
     }
 }
 
-/// What the peer did, line by line.
+/// An event in the record of the Prometheus run.
 #[derive(Debug)]
 enum Event {
     Evaluated { at: TimestampMs, group: String, errors: BTreeMap<usize, String> },
@@ -108,7 +110,8 @@ impl Expected {
                 "reloaded" => expected.events.push(Event::Reloaded(number(second))),
                 _ => {
                     let SeriesDescription { labels, values } = described(rest);
-                    // A label whose template gives nothing has the template's text there, in `ALERTS` alone. The alert has no such label.
+                    // In `ALERTS` only, Prometheus keeps the template text of a label that expands to nothing. The
+                    // alert itself has no such label.
                     let is_expanded = |name: &str| !labels.get(name).is_some_and(|value| value.contains("{{"));
                     let labels = labels.filter(is_expanded);
                     let times = (0..).map(|index| number(first) + index * number(second));
@@ -138,7 +141,7 @@ fn value_of(value: &SequenceValue) -> Option<Value> {
     }
 }
 
-/// A node at simulated time.
+/// A node that runs on simulated time.
 struct Bench {
     clock: Arc<ManualClock>,
     node: Arc<Node>,
@@ -186,7 +189,7 @@ impl Bench {
         self.clock.advance(Duration::from_millis((to - self.clock.now_ms()).unsigned_abs()));
     }
 
-    /// Every sample there is, staleness markers too.
+    /// Returns all samples, including staleness markers.
     async fn samples(&self) -> Samples {
         let request = SelectRequest {
             tenant: TenantId::anonymous(),
@@ -217,7 +220,7 @@ impl Bench {
     }
 }
 
-/// Series that are scraped as time goes on.
+/// The input series, which are scraped as simulated time advances.
 struct Scrapes {
     series: Vec<SeriesDescription>,
     next: usize,
@@ -243,7 +246,7 @@ impl Scrapes {
     }
 }
 
-/// Groups at work, by name.
+/// The active groups, by name.
 type Groups = BTreeMap<String, (Group, GroupState)>;
 
 fn groups(file: &Path) -> Vec<Group> {
@@ -251,15 +254,15 @@ fn groups(file: &Path) -> Vec<Group> {
     read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups
 }
 
-/// Series of a group that is gone.
+/// The series of a group that was removed.
 struct Gone {
-    /// When their end is written, and the time it has.
+    /// The time at which their staleness markers are written. `ts` is the markers' timestamp.
     due: TimestampMs,
     ts: TimestampMs,
     series: Vec<LabelSet>,
 }
 
-/// Groups after a reload, and those that are gone, whose series end two intervals later.
+/// Returns the groups after a reload, and the removed groups, whose series are marked stale two intervals later.
 fn reloaded(mut old: Groups, new: Vec<Group>, at: TimestampMs) -> (Groups, Vec<Gone>) {
     let go_on = |group: Group| {
         let state = match old.remove(&group.name) {
@@ -310,7 +313,7 @@ async fn run(folder: &Path) -> Vec<String> {
         context.evaluate(group, state, at, &|_, _| {}).await.unwrap();
         for (index, (rule, state)) in group.rules.iter().zip(&state.rules).enumerate() {
             let theirs = errors.get(&index);
-            // Of a duplicate sample the peer says the values, too.
+            // For a duplicate sample, Prometheus also appends the values to the error.
             let is_theirs = |error: &String| theirs.is_some_and(|theirs| theirs.starts_with(error));
             if !state.error.as_ref().map_or(theirs.is_none(), is_theirs) {
                 differences.push(format!(
@@ -342,7 +345,7 @@ async fn run(folder: &Path) -> Vec<String> {
     differences
 }
 
-/// All scenarios here, or those of the folder that `PHAROS_RULE_HOURS` names.
+/// Returns the bundled scenarios, or those in the directory that `PHAROS_RULE_HOURS` names.
 fn scenarios() -> Vec<PathBuf> {
     let folder = std::env::var_os("PHAROS_RULE_HOURS").map(PathBuf::from);
     let folder =

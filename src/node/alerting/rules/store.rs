@@ -1,4 +1,4 @@
-//! The cluster's data as rules read and write it.
+//! The store through which rules query and write the cluster's data.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,19 +18,20 @@ use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
 
 use crate::node::{IndexRequest, Newest, NewestValue, Node};
 
-/// The series of one tenant.
+/// The rules' view of one tenant's series.
 #[derive(Clone, Debug)]
 pub struct ClusterStore {
     pub engine: Arc<Engine>,
     pub node: Arc<Node>,
     pub tenant: TenantId,
-    /// Pays for what is read of the time before.
+    /// The memory budget that reads of earlier samples are charged to.
     pub memory: MemoryBudget,
-    /// What rules that are asked together have read.
+    /// The scans that are shared by rules which are evaluated together.
     pub shared_scans: Option<Arc<SharedScans>>,
-    /// The group whose rules ask.
+    /// The rule group that issues the queries.
     pub origin: Option<Arc<QueryOrigin>>,
-    /// Its rules' expressions: each is evaluated again and again, and compiling patterns takes a while.
+    /// The parsed expressions of the group's rules. They are cached because each is evaluated repeatedly and compiling
+    /// regular expressions is slow.
     pub parsed: Arc<HashMap<String, Expr>>,
 }
 
@@ -53,7 +54,7 @@ impl Store for ClusterStore {
     fn of_group(&self, file: &str, group: &Group) -> Option<Arc<dyn Store>> {
         let origin = QueryOrigin::RuleGroup { file: file.to_owned(), name: group.name.clone() };
         let parser = &self.engine.options().parser;
-        // One that cannot be parsed says so when it is evaluated.
+        // An expression that does not parse reports its error when it is evaluated.
         let parsed = group
             .rules
             .iter()
@@ -95,7 +96,7 @@ impl ClusterStore {
             linger: Duration::ZERO,
             ..SampleBatch::default()
         };
-        // Of those in the batch.
+        // The index in `samples` of each sample in the batch.
         let mut indices = Vec::with_capacity(samples.len());
         let mut rejected = Vec::new();
         for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
@@ -106,7 +107,7 @@ impl ClusterStore {
                         batch.histograms.fresh.push((indices.len(), packed));
                         0.0
                     }
-                    // A difference may have negative buckets.
+                    // The difference of two histograms may have negative buckets, which cannot be stored.
                     Err(error) => {
                         rejected.push(RejectedSample { position: index, reason: error.to_string() });
                         continue;
@@ -127,7 +128,7 @@ impl ClusterStore {
     }
 }
 
-/// What a rule gets of a query's result.
+/// Converts a query result to the elements that a rule works with.
 pub fn elements(value: Value) -> Result<Vec<Element>, String> {
     match value {
         Value::Vector(elements) => Ok(elements.into_iter().map(element).collect()),

@@ -1,4 +1,4 @@
-//! Silences over the metadata group of one node.
+//! Tests of silences on the metadata group of a single node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -110,7 +110,7 @@ async fn changes_at_the_same_time_all_count() {
     node.shutdown().await;
 }
 
-/// Of another Alertmanager, changed an hour ago.
+/// Returns a silence from another Alertmanager that was last updated an hour ago.
 fn other(at: u8, ends_at: i64) -> Silence {
     Silence {
         id: uuid([at; 16]),
@@ -140,7 +140,7 @@ async fn silences_of_another_alertmanager_are_taken_as_they_are() {
 
     let taken = silences.take_over(others.clone()).await.unwrap();
     assert_eq!((taken.silences, taken.written, taken.left_out.len()), (25, 21, 3));
-    assert_eq!(taken.left_out[0], "silence \"one\": its id is no UUID");
+    assert_eq!(taken.left_out[0], "silence \"one\": its id is not a UUID");
     let here = || silences.read(|all| all.iter().cloned().collect::<Vec<_>>());
     assert_eq!(here(), kept);
 

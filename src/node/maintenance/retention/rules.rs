@@ -1,4 +1,4 @@
-//! What the cluster's document `retention.yml` says of tenants and of series.
+//! The retention rules for tenants and series, from the cluster's document `retention.yml`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ struct Document {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RuleText {
-    /// All, where it is missing.
+    /// The tenant. If it is missing, the rule applies to all tenants.
     tenant: Option<String>,
-    /// A series selector; without it the rule holds for what no selector chooses.
+    /// A series selector. Without one, the rule applies to the series that no selector matches.
     #[serde(rename = "match")]
     selector: Option<String>,
-    /// Zero is for ever.
+    /// The retention time. Zero means forever.
     keep: PromDuration,
 }
 
-/// The rules in their order.
+/// The retention rules, in document order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RetentionRules(Vec<Rule>);
 
@@ -41,7 +41,7 @@ struct Rule {
 }
 
 impl RetentionRules {
-    /// An empty text has no rules.
+    /// Parses the document. An empty text has no rules.
     pub fn read(text: &str, options: &ParserOptions) -> Result<Self, String> {
         let document: Option<Document> = parse(text).map_err(|error| error.to_string())?;
         let rule = |(at, text): (usize, RuleText)| {
@@ -62,7 +62,8 @@ impl RetentionRules {
         self.0.len()
     }
 
-    /// What holds for a tenant; `None` where no rule concerns it. What no rule says is as for all.
+    /// Returns the retention for a tenant, or `None` if no rule applies to it. Series that no rule covers get
+    /// `otherwise_ms`.
     pub fn of(&self, tenant: &TenantId, otherwise_ms: Option<i64>) -> Option<Arc<SeriesRetention>> {
         let concerns = |rule: &&Rule| rule.tenant.as_ref().is_none_or(|of| of == tenant);
         let rules: Vec<&Rule> = self.0.iter().filter(concerns).collect();
@@ -73,7 +74,7 @@ impl RetentionRules {
             |rule: &&Rule| Some(SelectorRetention { matchers: rule.matchers.clone()?, keep_ms: rule.keep_ms });
         let selectors = rules.iter().filter_map(of_selector).collect();
         let without = rules.iter().filter(|rule| rule.matchers.is_none());
-        // What is said of the tenant comes before what is said of all; of equals the longest holds.
+        // A rule for the tenant takes precedence over a rule for all tenants. Among equals, the longest retention wins.
         let default = without.min_by_key(|rule| (rule.tenant.is_none(), Reverse(rule.keep_ms.unwrap_or(i64::MAX))));
         Some(Arc::new(SeriesRetention { selectors, default_ms: default.map_or(otherwise_ms, |rule| rule.keep_ms) }))
     }

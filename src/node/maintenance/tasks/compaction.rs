@@ -1,4 +1,5 @@
-//! Compacts data files of the partitions that this node leads: one merge at a time, beside sealing, which does not wait for it.
+//! Compacts the data files of the partitions that this node leads. One merge runs at a time, concurrently with sealing,
+//! which does not wait for it.
 
 use std::sync::Arc;
 
@@ -15,22 +16,25 @@ use tracing::warn;
 
 use super::{Maintenance, look_pause, tenants};
 
-/// The protocol between nodes since which files are compacted. Older nodes that lead do not see that a block is in a compacted file.
+/// The first peer protocol version in which files are compacted. An older leader would not recognize that a block is
+/// part of a compacted file.
 const COMPACTED_FILES_SINCE: u32 = 5;
-/// The protocol since which there are downsampled files. Older nodes cannot read a list that names one.
+/// The first peer protocol version with downsampled files. Older nodes cannot read a manifest that lists one.
 const DOWNSAMPLED_FILES_SINCE: u32 = 6;
-/// A data file goes as a whole, so one has at most this part of what is kept. Prometheus has the same rule for its blocks.
+/// A data file is deleted as a whole, so it may cover at most this fraction of the retention. Prometheus has the same
+/// rule for its blocks.
 const RETENTION_PARTS: i64 = 10;
 
-/// What is compacted is there twice until no query reads it any more, and so is what was compacted just before.
+/// A merge may use at most this fraction of the available disk space. Its data exists twice until no query reads the
+/// inputs any more, and so does the data of the previous merge.
 const SPACE_PARTS: u64 = 4;
 
-/// Whether all nodes that speak this version of the protocol know downsampled files.
+/// Returns whether nodes with this protocol version support downsampled files.
 pub(crate) fn has_downsampled(protocol: u32) -> bool {
     protocol >= DOWNSAMPLED_FILES_SINCE
 }
 
-/// What is under way when it stops is given up, and begun anew by whoever leads next.
+/// Runs compaction until `stop` is cancelled. A merge in progress is abandoned, and the next leader starts it again.
 pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
     let pause = look_pause(maintenance.seal_interval);
     let work = async {
@@ -41,7 +45,7 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: Cancellati
             maintenance.metrics.compaction_paused.set(i64::from(!has_space));
             if had_space && !has_space {
                 warn!(
-                    "compaction is paused: less than a tenth of the disk with the data files is free. Nothing is lost, make room or shorten retention"
+                    "compaction is paused: less than a tenth of the disk with the data files is free. No data is lost. Free disk space or shorten the retention"
                 );
             }
             had_space = has_space;
@@ -54,7 +58,8 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: Cancellati
     }
 }
 
-/// `shares` is how many lists of files there are: retention by size takes the oldest of all of them at once. `available_bytes` is what is free on the disk.
+/// Returns the limits for merged files. `shares` is the number of manifests, because size-based retention deletes the
+/// oldest file of all of them at once. `available_bytes` is the free disk space.
 fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
     let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
     let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
@@ -67,8 +72,8 @@ fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_b
 }
 
 impl Maintenance {
-    /// Compacts files until there are none to compact, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
-    /// compact.
+    /// Compacts until no work is left, round-robin over all partitions and tenants. It sleeps for as long as it works,
+    /// because the backlog may span years of data.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.local.owner(partition).is_some());
         while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
@@ -80,15 +85,15 @@ impl Maintenance {
         }
     }
 
-    /// At most one merge for each tenant in each partition. Says how many there were.
+    /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
     async fn compact_in_turn(&self) -> usize {
         let mut compacted = 0;
         for (reader, _) in self.local.led_partitions() {
-            // Where they cannot be told, sealing says so.
+            // If the tenants cannot be listed, sealing logs the error.
             let tenants = tenants(&reader).await.unwrap_or_default();
             let shares = tenants.len() as u64 * u64::from(self.local.cluster.cluster().partitions);
             for tenant in tenants {
-                // A merge takes a while: the one before may have outlived this node's lead.
+                // Check leadership again, because the previous merge may have outlasted it.
                 let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
                 compacted += usize::from(self.compact_one(&reader, &tenant, shares, owner).await);
             }
@@ -122,13 +127,14 @@ impl Maintenance {
             },
         };
         let closed_until_ms = extent.map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms);
-        // A failure is in the log already, and is tried again.
+        // A failure has already been logged and is retried later.
         matches!(compactor.run(tenant, owner, closed_until_ms).await, Ok(Some(_)))
     }
 }
 
 impl Maintenance {
-    /// Drops files of which all is out of retention; says what files that are made lack, `None` where that is nothing for now.
+    /// Drops the files whose series have all expired. Returns the data to omit from newly written files, or `None` if
+    /// nothing is to be omitted for now.
     async fn expire_series(
         &self,
         reader: &PartitionReader,
@@ -156,7 +162,7 @@ impl Maintenance {
             Ok((plan, cutoff)) => (!plan.is_on_notice).then_some(LeftOut { cutoff, rewrite: plan.rewrite }),
             Err(error) => {
                 let (error, partition) = (&error as &dyn std::error::Error, catalog.partition());
-                warn!(error, %tenant, %partition, "cannot delete what is out of retention, retrying");
+                warn!(error, %tenant, %partition, "cannot delete expired data, retrying");
                 None
             }
         }

@@ -1,4 +1,4 @@
-//! How long a block with chunks that cannot be read waits before it is sealed without them.
+//! Decides how long a block with unreadable chunks waits before it is sealed without them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,15 +8,16 @@ use pharos_model::{PartitionId, TenantId};
 use pharos_storage::seal::{OnDamage, SealError, SealReport};
 use pharos_storage::select::ReadError;
 
-/// A disk may read again what it could not, and others may have what this node lost, and lead once its replica is made anew.
+/// The wait gives the disk a chance to read the chunks again. Other replicas may also have the lost data, and one of
+/// them takes over once this replica is rebuilt.
 const GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
-/// Since when blocks of heads are not sealed because of that.
+/// The time since which each head has failed to seal because of unreadable chunks.
 #[derive(Debug, Default)]
 pub(crate) struct Damage(Mutex<HashMap<(PartitionId, TenantId), Duration>>);
 
 impl Damage {
-    /// Takes note of how a run ended at the monotonic time `now`.
+    /// Records the result of a sealing run at the monotonic time `now`.
     pub(crate) fn note(&self, head: (PartitionId, TenantId), sealed: &Result<SealReport, SealError>, now: Duration) {
         if let Err(SealError::Read(ReadError::DamagedChunk { .. })) = sealed {
             self.0.lock().entry(head).or_insert(now);

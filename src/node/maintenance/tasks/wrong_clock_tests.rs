@@ -1,7 +1,8 @@
-//! A clock that is wrong for an hour deletes no sample and has none of now refused for good, on simulated time.
+//! Tests, on simulated time, that a clock which is wrong for an hour causes no sample to be deleted and no current
+//! sample to be rejected permanently.
 //!
-//! The first node has the wrong clock. It also does all the work: it scrapes, takes what a sender pushes, seals and deletes. The others say
-//! what time it is.
+//! The first node has the wrong clock. It also does all the work: it scrapes, accepts pushed samples, seals and
+//! deletes. The other nodes only report their time.
 
 use pharos_append::{FreshSample, SampleBatch, Sink};
 use pharos_cluster::agreed_clock::{AgreedClock, Answers, ClockMetrics, OtherClock};
@@ -30,9 +31,9 @@ use crate::node::write::router::WriteRules;
 const BEGAN_MS: i64 = 1_790_000_000_000;
 const MINUTE_MS: i64 = 60_000;
 pub(super) const HOUR_MS: i64 = 60 * MINUTE_MS;
-/// Not quite, so that samples of the wrong hour are not of the same moments as later ones.
+/// Slightly more than a day, so that samples from the wrong hour do not collide with later timestamps.
 const DAY_MS: i64 = 24 * HOUR_MS + MINUTE_MS;
-/// Between two samples.
+/// The interval between samples.
 const STEP_MS: i64 = 10 * MINUTE_MS;
 const STEPS_PER_HOUR: i64 = HOUR_MS / STEP_MS;
 const RETENTION: Duration = Duration::from_secs(48 * 3600);
@@ -40,11 +41,11 @@ const SAMPLE_AHEAD_MAX_MS: i64 = 10 * MINUTE_MS;
 
 pub(super) struct Cluster {
     true_clock: ManualClock,
-    /// The first node's own clock comes first.
+    /// The system clock and the agreed clock of each node, starting with the first node.
     pub(super) clocks: Vec<(Arc<ManualClock>, Arc<AgreedClock>)>,
     pub(super) first: Maintenance,
     engine: Engine,
-    /// What the sender keeps because it was told to come again.
+    /// The samples that the sender holds for a retry.
     kept: Vec<i64>,
     _dir: tempfile::TempDir,
 }
@@ -115,7 +116,7 @@ impl Cluster {
         Self { true_clock: ManualClock::at(BEGAN_MS), clocks, first: maintenance, engine, kept: Vec::new(), _dir: dir }
     }
 
-    /// Every node asks the others what time it is.
+    /// Lets every node compare its clock with those of the others.
     fn compare(&self) {
         let started_ms = self.true_clock.monotonic().as_millis() as i64;
         for (at, (_, clock)) in self.clocks.iter().enumerate().filter(|_| self.clocks.len() > 1) {
@@ -155,7 +156,8 @@ impl Cluster {
         }
     }
 
-    /// A sender whose clock is right. What the node would refuse it gives up, unless it is told to come again.
+    /// Pushes a sample from a sender with a correct clock. The sender drops rejected samples unless the error is
+    /// retryable.
     async fn push(&mut self, clock: &AgreedClock) {
         let now_ms = self.true_clock.now_ms();
         self.kept.push(now_ms);
@@ -167,7 +169,7 @@ impl Cluster {
         assert_eq!(self.append("pushed", &kept).await, 0, "samples of now are refused");
     }
 
-    /// How many samples the series has in the last hours.
+    /// Counts the samples of the series in the last `hours`.
     async fn count(&self, name: &str, hours: i64) -> i64 {
         let query = format!("count_over_time({name}[{hours}h])");
         let (tenant, at_ms) = (TenantId::anonymous(), self.true_clock.now_ms());

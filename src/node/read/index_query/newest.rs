@@ -1,4 +1,4 @@
-//! The newest sample of each series.
+//! Looks up the newest sample of each series.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub enum NewestValue {
     Histogram(Arc<FloatHistogram>),
 }
 
-/// Bytes of the newest samples with the labels of their series.
+/// Returns the memory usage of the samples and their labels, in bytes.
 pub(super) fn memory_bytes(found: &[(LabelSet, Newest)]) -> usize {
     let of_histogram = |newest: &Newest| match &newest.value {
         NewestValue::Float(_) => 0,
@@ -33,7 +33,7 @@ pub(super) fn memory_bytes(found: &[(LabelSet, Newest)]) -> usize {
 }
 
 impl Newest {
-    /// `None` when the series has ended.
+    /// Returns the newest sample, or `None` if there is none or it is a staleness marker.
     fn of(samples: &SampleSlices<'_>) -> Option<Self> {
         let float = samples.ts.last().zip(samples.values.last());
         let float = float.map(|(&ts, &value)| Self { ts, value: NewestValue::Float(value) });
@@ -49,7 +49,7 @@ impl Newest {
     }
 }
 
-/// Of all series of some partitions that are selected.
+/// Returns the newest sample of every selected series in the given partitions.
 pub(super) async fn of_all(
     readers: &[PartitionReader],
     select: &SelectRequest,
@@ -58,7 +58,7 @@ pub(super) async fn of_all(
     let mut found: Vec<(LabelSet, Newest)> = Vec::new();
     let mut scratch = SampleColumns::default();
     let mut left = readers;
-    // A selection of all partitions may be more than is held together.
+    // The selections of all partitions may be too large to hold at once.
     while !left.is_empty() {
         let selections = PartitionReader::select_some(left.to_vec(), select).await?;
         left = &left[selections.len()..];

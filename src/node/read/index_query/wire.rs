@@ -1,4 +1,5 @@
-//! Questions and answers of [`super::find`] on their way between nodes. Numbers are their bits: JSON has no NaN.
+//! The wire format of index queries and their results between nodes. Floats are sent as their bits, because JSON has no
+//! NaN.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries
 use crate::node::read::head_stats::HeadStats;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// [`find`] on its way to another node.
+/// An index query for another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireRequest {
     what: IndexQuery,
@@ -28,28 +29,28 @@ pub(crate) struct WireRequest {
     partitions: Vec<u16>,
 }
 
-/// The answer on its way: an error is one too.
+/// The response to an index query, which can also be an error.
 pub(crate) type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
 
-/// Until this version of the protocol is in force, all failures are words.
+/// The first protocol version with typed memory errors. Before it, all failures are strings.
 const MEMORY_SINCE: u32 = 3;
 
-/// Why there is no answer.
+/// The reason why an index query failed.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum FindFailure {
     Words(String),
-    /// Others have the node's memory, of so many bytes.
+    /// The node's memory budget, of this many bytes, is in use by other requests.
     Busy {
         memory_busy: usize,
     },
-    /// It needs more than these bytes, which one request may have there.
+    /// The query needs more than this many bytes, which is the node's limit per request.
     TooMuch {
         memory_max: usize,
     },
 }
 
-/// [`Found`] on its way.
+/// The wire format of `IndexResult`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum WireIndexResult {
@@ -62,7 +63,7 @@ pub(crate) enum WireIndexResult {
 
 type WireLabels = Vec<(String, String)>;
 type WireCounts = Vec<(String, u64)>;
-/// Labels, value, time.
+/// An exemplar's labels, value and timestamp.
 type WireExemplar = (WireLabels, u64, i64);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,7 +77,7 @@ pub enum WireValue {
 pub struct WireHistogram {
     hint: u8,
     schema: i32,
-    /// Zero threshold, zero count, count, sum.
+    /// The zero threshold, zero count, count and sum.
     numbers: [u64; 4],
     positive_spans: Vec<(i32, u32)>,
     negative_spans: Vec<(i32, u32)>,
@@ -103,7 +104,8 @@ pub(crate) struct WireStats {
     values_by_label: WireCounts,
     value_bytes_by_label: WireCounts,
     series_by_pair: WireCounts,
-    /// Name, number of values, hashes of some. Nodes before version 6 have none.
+    /// For each label, its name, its number of values and the hashes of some of them. Nodes older than protocol version
+    /// 6 omit this.
     #[serde(default)]
     label_values: Vec<(String, u64, Vec<u64>)>,
 }
@@ -136,7 +138,7 @@ impl WireRequest {
     }
 }
 
-/// Answers another node. `memory` pays for what is found.
+/// Handles an index query from a peer. The results are charged to `memory`.
 pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
     let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(local)) {
@@ -148,7 +150,7 @@ pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memor
 }
 
 impl FindFailure {
-    /// An error for nodes that read this version of the protocol.
+    /// Converts an error to a form that nodes with this protocol version can read.
     fn for_protocol(error: QueryError, protocol: u32) -> Self {
         match error {
             QueryError::Memory(error) if protocol >= MEMORY_SINCE => match error {
@@ -159,7 +161,8 @@ impl FindFailure {
         }
     }
 
-    /// Only a node's own trouble names it: another one may be asked then.
+    /// Converts the failure to a query error. Only failures of the node itself name the worker, so that another node
+    /// can be tried.
     pub(crate) fn of(self, worker: WorkerId) -> QueryError {
         match self {
             Self::Words(reason) => QueryError::Worker { worker, reason },

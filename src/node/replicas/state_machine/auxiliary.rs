@@ -1,8 +1,9 @@
-//! What the log says beside samples, on its way with those of its partition: what rule groups are like, what destinations of remote write
-//! have, and what batch jobs have pushed. In checkpoints it comes before the state of the Raft group, in copies for other nodes before all else. So it is durable together with
-//! both, or none of it.
+//! The replicated state of a partition other than its samples: the state of rule groups, the positions of remote write
+//! destinations, and pushed metrics. It precedes the Raft group's state in a checkpoint, and comes first in a Raft
+//! snapshot. It therefore becomes durable atomically with the rest.
 //!
-//! Layout: `docs/format/alert-state.md`, `docs/format/remote-write.md` and `docs/format/pushed-metrics.md`. What is empty is not there, as nodes have it that do not know it.
+//! The layout is in `docs/format/alert-state.md`, `docs/format/remote-write.md` and `docs/format/pushed-metrics.md`.
+//! Empty parts are omitted, which matches the format of nodes that do not know them.
 
 use bytes::Bytes;
 use pharos_cluster::CheckpointError;
@@ -11,12 +12,13 @@ use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 
 const MAGIC_BYTES: usize = 8;
-/// Neither the state of a Raft group nor the copy of a store begins like one of these. In the order in which the parts come.
+/// The magic numbers of the parts, in the order of the parts. Neither a Raft group's state nor a store's export starts
+/// with one of them.
 const MAGICS: [&[u8; MAGIC_BYTES]; 3] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01"];
 const LENGTH_BYTES: usize = 8;
 const HEADER_BYTES: usize = MAGIC_BYTES + LENGTH_BYTES;
 
-/// What there is beside samples.
+/// The state of a partition other than its samples.
 #[derive(Debug, Default)]
 pub(super) struct AuxiliaryState {
     pub(super) rules: ReplicatedGroups,
@@ -24,9 +26,9 @@ pub(super) struct AuxiliaryState {
     pub(super) pushed: Groups,
 }
 
-/// Bytes that cannot be read.
+/// The error for auxiliary state that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
-#[error("beside samples: {0}")]
+#[error("malformed auxiliary state: {0}")]
 pub(crate) struct Malformed(String);
 
 pub(super) fn encode(rules: &ReplicatedGroups, sent: &Positions, pushed: &Groups) -> Vec<u8> {
@@ -35,14 +37,14 @@ pub(super) fn encode(rules: &ReplicatedGroups, sent: &Positions, pushed: &Groups
     parts.flat_map(|(magic, part)| [&magic[..], &(part.len() as u64).to_le_bytes(), part].concat()).collect()
 }
 
-/// What is beside samples in a checkpoint, and the state of the Raft group after it.
+/// Splits a checkpoint into the auxiliary state and the Raft group's state that follows it.
 pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed> {
     let mut rest = bytes.clone();
     let mut parts = [const { Bytes::new() }; MAGICS.len()];
     for (magic, part) in MAGICS.iter().zip(&mut parts) {
         let Some(length) = length(&rest, magic) else { continue };
         let end = HEADER_BYTES.checked_add(length).filter(|end| *end <= rest.len());
-        let end = end.ok_or_else(|| Malformed("it is cut off".to_owned()))?;
+        let end = end.ok_or_else(|| Malformed("it is truncated".to_owned()))?;
         *part = rest.slice(HEADER_BYTES..end);
         rest = rest.slice(end..);
     }
@@ -52,13 +54,13 @@ pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed>
     Ok((AuxiliaryState { rules, sent, pushed }, rest))
 }
 
-/// Of the part that bytes begin with, if it is this one.
+/// Returns the length of the part at the start of `bytes`, if that part has this magic number.
 fn length(bytes: &[u8], magic: &[u8; MAGIC_BYTES]) -> Option<usize> {
     let length = bytes.strip_prefix(magic)?.first_chunk::<LENGTH_BYTES>()?;
     Some(usize::try_from(u64::from_le_bytes(*length)).unwrap_or(usize::MAX))
 }
 
-/// How many bytes are needed to split them; more once that is known better.
+/// Returns the number of bytes that `split` needs. The number can grow as more bytes arrive.
 fn needed(bytes: &[u8]) -> usize {
     let mut at = 0;
     for magic in MAGICS {
@@ -72,16 +74,16 @@ fn needed(bytes: &[u8]) -> usize {
     at
 }
 
-/// Takes what is beside samples off the front of a copy that comes in pieces.
+/// Extracts the auxiliary state from the start of a Raft snapshot that arrives in pieces.
 #[derive(Debug, Default)]
 pub(super) struct AuxiliaryReader {
-    /// Of the front, until it is whole.
+    /// The buffered start of the snapshot, until the auxiliary state is complete.
     bytes: Vec<u8>,
     beside: Option<AuxiliaryState>,
 }
 
 impl AuxiliaryReader {
-    /// Returns what is about samples, if that is known yet.
+    /// Consumes a piece. Returns the bytes that belong to the samples, once the auxiliary state is complete.
     pub(super) fn write(&mut self, piece: &[u8]) -> Result<Option<Bytes>, CheckpointError> {
         if self.beside.is_some() {
             return Ok(Some(Bytes::copy_from_slice(piece)));

@@ -54,7 +54,7 @@ fn checkpoints_have_rule_groups_and_the_position_in_the_log_together() {
     let dir = tempfile::tempdir().unwrap();
     let (machine, nothing) = open(dir.path());
     assert_eq!(nothing, None);
-    // As a released node writes it, which knows no rule groups.
+    // This is the checkpoint of an older release, which has no rule group state.
     machine.partition.checkpoint(b"\x01before").unwrap();
     let (machine, raft_state) = open(dir.path());
     assert_eq!((newest(&machine), raft_state.as_deref()), (None, Some(&b"\x01before"[..])));

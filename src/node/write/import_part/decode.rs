@@ -1,4 +1,4 @@
-//! Reads a part, which may come from anybody.
+//! Decodes a part, which is untrusted input.
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader};
@@ -9,24 +9,24 @@ use pharos_tsdb_block::{RawChunk, chunk};
 
 use super::{CHECKSUM_BYTES, FORMAT, PartHeader, is_block_name, samples};
 
-/// Why bytes are no part.
+/// The reason why a part is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum PartError {
-    #[error("a part of a block ends too early")]
+    #[error("the block part is truncated")]
     Truncated,
-    #[error("a part of a block has another checksum than it should")]
+    #[error("the block part has a checksum mismatch")]
     Checksum,
-    #[error("the header of a part of a block")]
+    #[error("the block part has an invalid header")]
     Header(#[from] serde_json::Error),
-    #[error("a part of a block has format {0}, known is {FORMAT}: use `pharos import` of the cluster's release")]
+    #[error("the block part has format {0}, but only format {FORMAT} is supported: use `pharos import` from the cluster's release")]
     Format(u32),
-    #[error("a part of a block has no name or no time")]
+    #[error("the block part has an invalid block name or an empty time range")]
     Name,
-    #[error("labels of a series in a part of a block")]
+    #[error("the block part has a series with invalid labels")]
     Labels(#[from] LabelsError),
 }
 
-/// A part as it came.
+/// A received part, with its chunks still encoded.
 #[derive(Debug)]
 pub struct Part {
     pub header: PartHeader,
@@ -47,7 +47,7 @@ impl From<Malformed> for PartError {
 }
 
 impl PartSeries {
-    /// Chunks are slices of `message`, which `reader` is in.
+    /// Reads one series. Its chunks are slices of `message`, which `reader` points into.
     fn read(reader: &mut Reader<'_>, message: &Bytes) -> Result<Self, PartError> {
         let labels = LabelSet::from_canonical(reader.prefixed32("labels")?)?;
         let deleted = reader.list32(16, |reader| Ok(TimeRange::new(reader.i64("start")?, reader.i64("end")?)))?;
@@ -58,7 +58,7 @@ impl PartSeries {
 }
 
 impl Part {
-    /// No more than the header: where a part goes.
+    /// Decodes only the header, which is enough to route the part.
     pub fn header(message: &[u8]) -> Result<PartHeader, PartError> {
         let header: PartHeader = serde_json::from_slice(Reader::new(message).prefixed32("header")?)?;
         if header.format != FORMAT {
@@ -93,7 +93,7 @@ impl Part {
         self.series[i].chunks.iter().map(|(encoding, data)| RawChunk { encoding: *encoding, data })
     }
 
-    /// As the store takes it.
+    /// Converts the part to the form that the storage imports.
     pub fn into_import(self) -> ImportPart {
         let PartHeader { block, from, to, start_ms, end_ms, .. } = self.header.clone();
         let has_start_timestamps =

@@ -1,4 +1,4 @@
-//! Puts a part together, series by series.
+//! Encodes a part, series by series.
 
 use bytes::Bytes;
 use pharos_model::{LabelSet, TimeRange};
@@ -6,16 +6,17 @@ use pharos_tsdb_block::RawChunk;
 
 use super::PartHeader;
 
-/// Series and chunks as they come.
+/// A builder that appends series and their chunks to a part.
 #[derive(Debug, Default)]
 pub struct PartBuilder {
     series: Vec<u8>,
-    /// Where the count of chunks of the last series is, and how many there are.
+    /// The offset of the last series' chunk count, and its current value.
     open: Option<(usize, u32)>,
 }
 
 impl PartBuilder {
-    /// Begins a series; labels ascend. Samples in the ranges are deleted.
+    /// Starts a series. Series must be added in ascending label order. Samples in the `deleted` ranges count as
+    /// deleted.
     pub fn begin_series(&mut self, labels: &LabelSet, deleted: &[TimeRange]) {
         self.put_bytes(labels.as_bytes());
         self.put(deleted.len() as u32);
@@ -27,7 +28,7 @@ impl PartBuilder {
         self.put(0);
     }
 
-    /// Adds a chunk of that series.
+    /// Adds a chunk to the current series.
     pub fn push_chunk(&mut self, chunk: &RawChunk<'_>) {
         self.series.push(chunk.encoding);
         self.put_bytes(chunk.data);
@@ -40,7 +41,7 @@ impl PartBuilder {
         self.series.len()
     }
 
-    /// The whole message. Another part can be begun.
+    /// Returns the complete message and resets the builder for another part.
     pub fn finish(&mut self, header: &PartHeader) -> Bytes {
         let header = serde_json::to_vec(header).expect("texts and numbers have a JSON form");
         let mut message = Vec::with_capacity(4 + header.len() + self.series.len() + super::CHECKSUM_BYTES);

@@ -1,4 +1,4 @@
-//! Samples of a series' chunks in the columns of the store.
+//! Decodes the chunks of a series into the storage's sample columns.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use pharos_storage::select::SampleColumns;
 use pharos_tsdb_block::RawChunk;
 use pharos_tsdb_block::chunk::{ChunkError, ChunkSample, Value, decode};
 
-/// Reads the samples in the window that are not deleted, ascending, one for each time.
+/// Reads the samples in the window that are not deleted, in ascending order and with one sample per timestamp.
 pub(super) fn read<'a>(
     chunks: impl Iterator<Item = RawChunk<'a>>,
     window: BlockSpan,
     deleted: &[TimeRange],
     out: &mut SampleColumns,
 ) -> Result<(), ChunkError> {
-    // Whether the sample before the next one is missing: then it is not known whether there was a reset between.
+    // Whether the previous sample was skipped, in which case a counter reset in between cannot be ruled out.
     let mut is_behind_gap = false;
     for chunk in chunks {
         decode(chunk.encoding, chunk.data, |sample| {
@@ -62,7 +62,8 @@ fn forget_before(hint: &mut CounterResetHint) {
     }
 }
 
-/// Sorts samples of overlapping chunks, which Thanos and Mimir may have. Of those at one time the first stays. Whether there was anything to do.
+/// Sorts the samples of overlapping chunks, which Thanos and Mimir blocks may have. For duplicate timestamps the first
+/// sample is kept. Returns whether anything had to be changed.
 fn order<V: Clone>(ts: &mut Vec<i64>, values: &mut Vec<V>, start_timestamps: &mut Vec<i64>) -> bool {
     if ts.is_sorted_by(|a, b| a < b) {
         return false;

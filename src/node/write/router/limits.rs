@@ -1,19 +1,19 @@
-//! How many series tenants may have in a partition.
+//! The per-partition series limits of tenants.
 
 use std::collections::HashMap;
 
 use pharos_model::TenantId;
 
-/// `None` is no limit.
+/// The series limits. `None` means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeriesLimits {
-    /// For tenants that are not named.
+    /// The limit for tenants that have none of their own.
     pub default: Option<u32>,
     pub tenants: HashMap<TenantId, Option<u32>>,
 }
 
 impl SeriesLimits {
-    /// The limit as records have it.
+    /// Returns a tenant's limit in the form used by append records, where `u32::MAX` means no limit.
     pub(super) fn of(&self, tenant: &TenantId) -> u32 {
         self.tenants.get(tenant).copied().unwrap_or(self.default).unwrap_or(u32::MAX)
     }

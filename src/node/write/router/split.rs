@@ -1,4 +1,4 @@
-//! From a batch of samples to append records: for each partition as many as its samples fill.
+//! Splits a batch of samples into append records, with as many records per partition as its samples need.
 
 use bytes::Bytes;
 use pharos_append::SampleBatch;
@@ -7,7 +7,7 @@ use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, Star
 
 use super::open_handle;
 
-/// What of a batch goes to one partition, in its order.
+/// The records of a batch for one partition, in batch order.
 #[derive(Debug)]
 pub(super) struct PartitionParts {
     pub partition: usize,
@@ -21,14 +21,14 @@ pub(super) struct Part {
     pub positions: SamplePositions,
 }
 
-/// The places in the batch of a record's samples.
+/// The positions of a record's samples in the batch.
 #[derive(Debug, Default)]
 pub(super) struct SamplePositions {
     pub known: Vec<usize>,
     pub fresh: Vec<usize>,
 }
 
-/// What every record of a batch says of its samples.
+/// The settings that every record of a batch carries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordRules {
     pub limits: AppendLimits,
@@ -36,7 +36,7 @@ pub(super) struct RecordRules {
     pub start_timestamps: StartTimestampMode,
 }
 
-/// The parts of each partition that the batch has something for.
+/// Returns the parts for each partition that the batch has data for.
 pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) -> Vec<PartitionParts> {
     let mut splitter = Splitter::new(batch, terms, partitions);
     splitter.expect_known();
@@ -78,11 +78,11 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
 struct Splitter<'a> {
     batch: &'a SampleBatch,
     terms: RecordRules,
-    /// By partition: the records that are full, the one that is not, and the known samples of all.
+    /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
     open: Vec<Option<OpenRecord>>,
     expected: Vec<usize>,
-    /// The last series and its partition: the samples of one come together.
+    /// The last series and its partition, cached because the samples of a series are adjacent.
     last: Option<(&'a LabelSet, usize)>,
 }
 

@@ -1,11 +1,12 @@
-//! Which tenants a node takes samples of: those that it has, and new ones up to a limit.
+//! Limits the number of tenants from which a node accepts samples. Existing tenants are always accepted, and new ones
+//! up to the limit.
 
 use std::collections::HashSet;
 
 use parking_lot::RwLock;
 use pharos_model::TenantId;
 
-/// The tenants that were let in.
+/// The set of admitted tenants.
 #[derive(Debug)]
 pub(super) struct TenantLimit {
     tenants: RwLock<HashSet<TenantId>>,
@@ -13,12 +14,13 @@ pub(super) struct TenantLimit {
 }
 
 impl TenantLimit {
-    /// `known` are let in whatever the limit: the node has samples of them.
+    /// Creates the limit. The `known` tenants are admitted regardless of it, because the node already has their
+    /// samples.
     pub(super) fn new(known: impl Iterator<Item = TenantId>, tenants_max: usize) -> Self {
         Self { tenants: RwLock::new(known.collect()), tenants_max }
     }
 
-    /// Whether the tenant's samples are taken.
+    /// Returns whether the tenant's samples are accepted, and admits a new tenant if the limit allows.
     pub(super) fn admit(&self, tenant: &TenantId) -> bool {
         if self.tenants.read().contains(tenant) {
             return true;

@@ -1,4 +1,4 @@
-//! The router over real groups of one node.
+//! Tests of the router on the real Raft groups of a single node.
 
 use pharos_append::{BatchHistograms, BatchStartTimestamps, FreshSample, KnownSample, RejectReason, SeriesExemplar};
 use pharos_cluster::checkpoint::CheckpointPolicy;
@@ -68,7 +68,7 @@ fn sample(labels: &LabelSet, ts: i64) -> FreshSample {
     FreshSample { labels: labels.clone(), sample: Sample { ts, value: 1.0 } }
 }
 
-/// Labels that do not compress, all of one target.
+/// Returns incompressible labels that all belong to one target.
 fn long_labels(i: u64) -> LabelSet {
     let mut state = i + 1;
     let mut letter = || {
@@ -160,7 +160,8 @@ async fn histograms_go_where_their_places_say() {
         let histogram = FloatHistogram { count, zero_count: count, ..FloatHistogram::default() };
         PackedHistogram::try_from(&histogram).unwrap()
     };
-    // Of eight series over two partitions each second one is a histogram: first with labels, then by handle.
+    // Of eight series in two partitions, every second one is a histogram. They are sent with labels first, then by
+    // handle.
     let positions = || (0..8).filter(|position| position % 2 == 1);
     let histograms =
         BatchHistograms { fresh: positions().map(|at| (at, histogram(at as f64))).collect(), ..Default::default() };
@@ -211,7 +212,8 @@ async fn start_timestamps_go_where_their_places_say() {
     let bench =
         Bench::taking(ProposerOptions::default(), WriteRules { start_timestamps, ..WriteRules::default() }).await;
     let series = |i: i64| LabelSet::from_pairs([("__name__", format!("m{i}"))]);
-    // Of eight series over two partitions each third one says when it began: first with labels, then by handle.
+    // Of eight series in two partitions, every third one has a start timestamp. They are sent with labels first, then
+    // by handle.
     let start_timestamps =
         |ts: i64| -> Vec<_> { (0..8).filter(|at| at % 3 == 1).map(|at| (at, ts - at as i64)).collect() };
     let fresh: Vec<_> = (0..8).map(|i| sample(&series(i), NOW_MS)).collect();

@@ -1,5 +1,6 @@
-// Writes what Prometheus' rules say in an hour of simulated time, for the test beside it: the whole rule manager runs in a bubble of
-// testing/synctest, over a real TSDB. To make a scenario's `expected.txt` anew, put this file into a folder `hour` of Prometheus' source and run
+// Records the output of Prometheus' rule manager over an hour of simulated time, as the fixture for hour_tests.rs. The
+// whole rule manager runs in a testing/synctest bubble, over a real TSDB. To regenerate a scenario's `expected.txt`,
+// put this file in a directory `hour` of the Prometheus source tree and run
 //
 //	SCENARIO=<folder> go test ./hour
 package hour
@@ -101,7 +102,7 @@ func run(t *testing.T, all []input, put func(string) error, out *strings.Builder
 		external := labels.FromStrings("zone", "eu")
 		require.NoError(t, manager.Update(time.Minute, files, external, "http://x.org", evaluate))
 	}
-	// After a start two evaluations go by before any alert is written. A reload has no such wait.
+	// After a start, two evaluations pass before any alert is written. A reload has no such delay.
 	update()
 	update("rules.yml")
 	go manager.Run()
@@ -138,7 +139,7 @@ func scrape(t *testing.T, db storage.AppendableV2, all []input, place int) {
 	require.NoError(t, app.Commit())
 }
 
-// Writes all series that were not in the input, in pieces with samples at the same distance: begin, distance, series and values.
+// Writes all series that were not in the input, as runs of evenly spaced samples: start, step, series and values.
 func write(t *testing.T, db *teststorage.TestStorage, all []input, out *strings.Builder) {
 	querier, err := db.Querier(math.MinInt64, math.MaxInt64)
 	require.NoError(t, err)

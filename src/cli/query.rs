@@ -22,7 +22,12 @@ const RANGE_ARGS: [&str; 3] = ["start", "end", "step"];
 pub fn command() -> Command {
     let common = |name: &'static str| {
         Command::new(name)
-            .arg(Arg::new("url").value_name("URL").required(true).help("URL of the server, such as http://localhost:9090."))
+            .arg(
+                Arg::new("url")
+                    .value_name("URL")
+                    .required(true)
+                    .help("URL of the server, such as http://localhost:9090."),
+            )
             .arg(Arg::new("expr").value_name("EXPR").required(true).help("PromQL expression."))
             .arg(
                 Arg::new("output")
@@ -42,7 +47,10 @@ pub fn command() -> Command {
                 .value_name("TIME")
                 .help("RFC 3339 or Unix seconds. Default: one hour before the end."),
             Arg::new("end").long("end").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now."),
-            Arg::new("step").long("step").value_name("DURATION").help("Query resolution step. Default: 1/250 of the range."),
+            Arg::new("step")
+                .long("step")
+                .value_name("DURATION")
+                .help("Query resolution step. Default: 1/250 of the range."),
         ]
     };
     Command::new("query")

@@ -37,12 +37,7 @@ const OWN_CLUSTER: &str = "Pharos nodes use their own membership and gossip prot
 pub(super) const ALERTMANAGER: &[Flag] = &[
     text("config.file", "FILE", "alertmanager.yml", "Alertmanager configuration file."),
     text("storage.path", "DIR", "data/", "Directory for silences, alerts and the notification log."),
-    text(
-        "data.retention",
-        "DURATION",
-        "120h",
-        "How long to keep expired silences and notification log entries.",
-    ),
+    text("data.retention", "DURATION", "120h", "How long to keep expired silences and notification log entries."),
     text(ALERTS_GC_INTERVAL, "DURATION", "30m", "Interval at which resolved alerts are removed."),
     text(ALERTS_PER_NAME, "N", "0", "Maximum number of firing alerts per alertname; 0 is no limit."),
     text(SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
@@ -50,7 +45,12 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     switch(SILENCES_LOGGED, "Log each change of a silence."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
-        ..text("web.listen-address", "", ":9093", "Address to listen on for the API, the web UI and telemetry. Repeatable.")
+        ..text(
+            "web.listen-address",
+            "",
+            ":9093",
+            "Address to listen on for the API, the web UI and telemetry. Repeatable.",
+        )
     },
     text("web.config.file", "FILE", "", "File that configures TLS, passwords and headers for all HTTP endpoints."),
     text(
@@ -83,9 +83,19 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
         "1m",
         "Maximum time that a starting node waits for other nodes before it sends notifications.",
     ),
-    text(TLS_CERT, "FILE", "", "Certificate (PEM) for connections between nodes. It must be valid for the advertised host."),
+    text(
+        TLS_CERT,
+        "FILE",
+        "",
+        "Certificate (PEM) for connections between nodes. It must be valid for the advertised host.",
+    ),
     text("cluster.tls-key-file", "FILE", "", "Private key (PEM) of the certificate."),
-    text("cluster.tls-ca-file", "FILE", "", "Certificate authorities (PEM) that sign the certificates of the cluster's nodes."),
+    text(
+        "cluster.tls-ca-file",
+        "FILE",
+        "",
+        "Certificate authorities (PEM) that sign the certificates of the cluster's nodes.",
+    ),
     text(
         "cluster.gossip-secret-file",
         "FILE",
@@ -101,7 +111,11 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     text(TLS_CONFIG, "FILE", "", "Not supported. Use --cluster.tls-cert-file and the related flags instead."),
     ignored("data.maintenance-interval", "15m", AT_ONCE),
     ignored("dispatch.maintenance-interval", "30s", "an alert group is removed together with its last alert"),
-    ignored("dispatch.start-delay", "0s", "alerts are persisted, so a starting node need not wait for them to be resent"),
+    ignored(
+        "dispatch.start-delay",
+        "0s",
+        "alerts are persisted, so a starting node need not wait for them to be resent",
+    ),
     ignored("web.get-concurrency", "0", "concurrent requests are queued"),
     ignored("web.timeout", "0", "each request has its own limit"),
     ignored_switch("web.systemd-socket", "false", "the server always listens on --web.listen-address"),

@@ -33,7 +33,10 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
     if flags.text(LISTEN).is_empty() {
         let set = |flag: &&&str| !matches!(flags.text(flag), "" | "false");
         return match OF_MEMBERS.iter().find(set) {
-            Some(flag) => Err(flags.error(flag, format!("needs --{LISTEN}, the address on which this node listens for other nodes"))),
+            Some(flag) => {
+                Err(flags
+                    .error(flag, format!("needs --{LISTEN}, the address on which this node listens for other nodes")))
+            }
             None => Ok(None),
         };
     }
@@ -51,7 +54,9 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
     };
     let name = flags.text("cluster.name");
     if name.is_empty() {
-        return Err(flags.error("cluster.name", "is required in a multi-node cluster and must be the same on all nodes"));
+        return Err(
+            flags.error("cluster.name", "is required in a multi-node cluster and must be the same on all nodes")
+        );
     }
     if flags.text("object-store").is_empty() {
         let reason = "is required in a multi-node cluster: all nodes must reach the same data files, at s3://BUCKET/PREFIX or at file:///DIR on a shared file system; if this node ran standalone before, the store must contain the contents of objects/ from its storage path";

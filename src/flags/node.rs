@@ -55,6 +55,9 @@ fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {
     match read.duration_unless_zero(DELETE_DELAY)? {
         None => Ok(DELETE_DELAY_MIN.max(query_timeout.saturating_add(QUERY_MARGIN))),
         Some(given) if given > query_timeout => Ok(given),
-        Some(_) => Err(read.error(DELETE_DELAY, "must be above --query.timeout, because running queries may still read the files")),
+        Some(_) => {
+            Err(read
+                .error(DELETE_DELAY, "must be above --query.timeout, because running queries may still read the files"))
+        }
     }
 }

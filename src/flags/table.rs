@@ -87,7 +87,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "config.auto-reload",
         "Reload the configuration when the file changes, or when a scrape config file or rule file that it references changes.",
     ),
-    text("config.auto-reload-interval", "DURATION", "30s", "Interval at which --config.auto-reload checks for changes."),
+    text(
+        "config.auto-reload-interval",
+        "DURATION",
+        "30s",
+        "Interval at which --config.auto-reload checks for changes.",
+    ),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
         ..text(
@@ -143,7 +148,10 @@ pub(super) const FLAGS: &[Flag] = &[
             "Accept OpenTelemetry (OTLP) metrics. On unless --no-web.enable-otlp-receiver is given.",
         )
     },
-    switch("web.enable-pushgateway", "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics."),
+    switch(
+        "web.enable-pushgateway",
+        "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics.",
+    ),
     text("web.page-title", "TITLE", "Pharos", "Page title of the web UI."),
     text("web.cors.origin", "REGEX", ".*", "Regular expression for the allowed CORS origins. It is fully anchored."),
     Flag {
@@ -264,7 +272,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "Certificate (PEM) for connections between nodes. It must be valid for the advertised host.",
     ),
     text("cluster.tls-key-file", "FILE", "", "Private key (PEM) of the certificate."),
-    text("cluster.tls-ca-file", "FILE", "", "Certificate authorities (PEM) that sign the certificates of the cluster's nodes."),
+    text(
+        "cluster.tls-ca-file",
+        "FILE",
+        "",
+        "Certificate authorities (PEM) that sign the certificates of the cluster's nodes.",
+    ),
     text(
         "cluster.gossip-secret-file",
         "FILE",
@@ -321,7 +334,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "32MB",
         "Memory for cached results of range queries, so that a refreshed dashboard computes only its newest steps; 0 disables the results cache. Units as for --storage.tsdb.retention.size.",
     ),
-    text("query.max-memory", "BYTES", "1GB", "Maximum memory of one query. Units as for --storage.tsdb.retention.size."),
+    text(
+        "query.max-memory",
+        "BYTES",
+        "1GB",
+        "Maximum memory of one query. Units as for --storage.tsdb.retention.size.",
+    ),
     text(
         "query.max-total-memory",
         "BYTES",
@@ -426,9 +444,21 @@ pub(super) const FLAGS: &[Flag] = &[
     ignored("web.console.templates", "consoles", NO_UI_SETTING),
     ignored("web.console.libraries", "console_libraries", NO_UI_SETTING),
     ignored("web.search.max-limit", "10000", NO_SEARCH),
-    ignored("scrape.timestamp-tolerance", "2ms", "timestamps are always aligned to the interval, with a tolerance of 2 ms"),
-    ignored_switch("scrape.adjust-timestamps", "true", "timestamps are always aligned to the interval, with a tolerance of 2 ms"),
-    ignored("scrape.discovery-reload-interval", "5s", "discovery updates are applied immediately, with a fixed minimum interval between them"),
+    ignored(
+        "scrape.timestamp-tolerance",
+        "2ms",
+        "timestamps are always aligned to the interval, with a tolerance of 2 ms",
+    ),
+    ignored_switch(
+        "scrape.adjust-timestamps",
+        "true",
+        "timestamps are always aligned to the interval, with a tolerance of 2 ms",
+    ),
+    ignored(
+        "scrape.discovery-reload-interval",
+        "5s",
+        "discovery updates are applied immediately, with a fixed minimum interval between them",
+    ),
     ignored("scrape.name-escaping-scheme", "", "use metric_name_escaping_scheme in the configuration file"),
     Flag {
         kind: Kind::Repeated("MESSAGE"),

@@ -21,7 +21,8 @@ pub(crate) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
     for (name, version) in
         [("prometheus_build_info", build_info::PROMETHEUS_VERSION), ("pharos_build_info", build_info::VERSION)]
     {
-        let help = "A metric with a constant '1' value labeled by the version, revision, branch and platform of the build.";
+        let help =
+            "A metric with a constant '1' value labeled by the version, revision, branch and platform of the build.";
         let info = IntGaugeVec::new(Opts::new(name, help), &BUILD_LABELS)?;
         let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
         info.with_label_values(&[build_info::BRANCH, arch, os, "", build_info::REVISION, "", version]).set(1);

@@ -216,7 +216,8 @@ impl Alertmanager {
         let message = PeerMessage::Posted(posted.accepted.clone());
         let copies: Vec<_> = ctx.alive_peers.iter().map(|to| self.0.enqueue(*to, message.clone(), true)).collect();
         let copied = async {
-            let is_elsewhere = copies.is_empty() || matches!(timeout(REPLICATION_WAIT_MAX, select_ok(copies)).await, Ok(Ok(_)));
+            let is_elsewhere =
+                copies.is_empty() || matches!(timeout(REPLICATION_WAIT_MAX, select_ok(copies)).await, Ok(Ok(_)));
             if !is_elsewhere {
                 debug!("no other node has the posted alerts yet");
             }

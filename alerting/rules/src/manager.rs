@@ -197,7 +197,11 @@ impl RuleManager {
             }
             let series: Vec<LabelSet> = state.open_series().into_iter().collect();
             if let Err(error) = ports.store.end(series, configured.group.samples_at(now)).await {
-                warn!(group = configured.group.name, err = error, "Series of a removed group could not be marked stale");
+                warn!(
+                    group = configured.group.name,
+                    err = error,
+                    "Series of a removed group could not be marked stale"
+                );
             }
             let key = (configured.file_key.clone(), configured.group.name.clone());
             if running.lock().contains_key(&key) {

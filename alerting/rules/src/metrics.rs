@@ -70,8 +70,14 @@ impl RuleMetrics {
             group_duration: summary("group", "The duration of rule group evaluations.", &GROUP_QUANTILES)?,
             evaluations: counter("evaluations", "The total number of rule evaluations.")?,
             failures: counter("evaluation_failures", "The total number of rule evaluation failures.")?,
-            iterations: counter("group_iterations", "The total number of scheduled rule group evaluations, whether executed or missed.")?,
-            missed: counter("group_iterations_missed", "The total number of rule group evaluations missed because an earlier evaluation was still running.")?,
+            iterations: counter(
+                "group_iterations",
+                "The total number of scheduled rule group evaluations, whether executed or missed.",
+            )?,
+            missed: counter(
+                "group_iterations_missed",
+                "The total number of rule group evaluations missed because an earlier evaluation was still running.",
+            )?,
             interval: gauge("interval_seconds", "The interval of a rule group.")?,
             rules: gauge("rules", "The number of rules.")?,
             last_evaluation: gauge("last_evaluation_timestamp_seconds", "When the last evaluation of a group began.")?,
@@ -81,7 +87,10 @@ impl RuleMetrics {
                 "The sum of the rule durations in the last evaluation, whether or not the rules ran concurrently.",
             )?,
             last_samples: gauge("last_evaluation_samples", "The number of samples of the last rule group evaluation.")?,
-            last_restore: gauge("last_restore_duration_seconds", "The duration of the last restore of a rule group's state.")?,
+            last_restore: gauge(
+                "last_restore_duration_seconds",
+                "The duration of the last restore of a rule group's state.",
+            )?,
         })
     }
 

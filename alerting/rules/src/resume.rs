@@ -13,7 +13,7 @@ use super::changes::alerts;
 use super::configured_group::ConfiguredGroup;
 use super::group::Rule;
 use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
-use super::restore::{RESUME_INTERVALS, OutageOptions, after_outage, pause_max};
+use super::restore::{OutageOptions, RESUME_INTERVALS, after_outage, pause_max};
 use super::state::{GroupState, RuleState};
 
 /// A slot that is further in the future than this was evaluated before the clock was set back. The group does not wait

@@ -125,7 +125,9 @@ impl GroupLog<'_> {
             match self.log.write(self.file_key, self.group, record).await {
                 Ok(ApplyResult::Applied) => newest = Some(record_id),
                 Ok(ApplyResult::Rejected) => return Err(LogError::Overtaken),
-                Ok(ApplyResult::Malformed) => return Err("the partition's leader cannot decode the record".to_owned().into()),
+                Ok(ApplyResult::Malformed) => {
+                    return Err("the partition's leader cannot decode the record".to_owned().into());
+                }
                 Err(WriteError::DiskFull(reason)) => return Err(LogError::DiskFull { reason, newest }),
                 Err(WriteError::Unanswered(reason)) => return Err(reason.into()),
             }

@@ -83,7 +83,9 @@ impl AlertingSection {
                 match find(&target, &config.scheme, &config.path_prefix, &*relabel_targets.0) {
                     TargetUrl::Active(url) => urls.push(url),
                     TargetUrl::Dropped(url) => dropped.push(url),
-                    TargetUrl::Invalid(problem) => error!(%target, err = problem, "skipping an Alertmanager with an invalid address"),
+                    TargetUrl::Invalid(problem) => {
+                        error!(%target, err = problem, "skipping an Alertmanager with an invalid address")
+                    }
                 }
             }
             sets.push(RecipientSet { relabel: relabel_alerts.clone(), post: post.clone(), urls });

@@ -50,7 +50,8 @@ impl Metrics {
     pub(super) fn register(registry: &Registry, queue_capacity: usize) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| metrics::counters(registry, name, help, &[LABEL]);
         let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
-        let queue_length = Opts::new("prometheus_notifications_queue_length", "Alerts in the queue, waiting to be sent.");
+        let queue_length =
+            Opts::new("prometheus_notifications_queue_length", "Alerts in the queue, waiting to be sent.");
         let queue_length = metrics::register(registry, IntGaugeVec::new(queue_length, &[LABEL])?)?;
         let latency = "prometheus_notifications_latency_seconds";
         let latency = metrics::register(

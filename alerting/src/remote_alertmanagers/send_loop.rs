@@ -152,7 +152,11 @@ impl SendLoop {
             let dropped = state.queue.take(usize::MAX).len() + state.in_flight;
             self.metrics.queue_length.set(0);
             if dropped > 0 {
-                warn!(alertmanager = self.url, count = dropped, "dropped alerts that were still queued when sending stopped");
+                warn!(
+                    alertmanager = self.url,
+                    count = dropped,
+                    "dropped alerts that were still queued when sending stopped"
+                );
                 self.metrics.dropped.inc_by(dropped as u64);
             }
         }
@@ -196,11 +200,7 @@ impl SendLoop {
         batch.retain(|alert| !alert.is_outdated(now));
         let dropped = before - batch.len();
         if dropped > 0 {
-            warn!(
-                alertmanager = self.url,
-                count = dropped,
-                "dropped firing alerts that expired in the queue"
-            );
+            warn!(alertmanager = self.url, count = dropped, "dropped firing alerts that expired in the queue");
             self.metrics.dropped.inc_by(dropped as u64);
         }
         batch

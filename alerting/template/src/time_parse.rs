@@ -31,7 +31,7 @@ enum TimeParseError {
     OutOfRange(&'static str),
 }
 
-use TimeParseError::{OutOfRange, Mismatch};
+use TimeParseError::{Mismatch, OutOfRange};
 
 pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
     let mut reader = Reader {

@@ -40,7 +40,12 @@ pub fn command() -> Command {
         .subcommand(
             Command::new("add")
                 .about("Add an alert")
-                .arg(Arg::new("generator-url").long("generator-url").value_name("URL").help("URL of the source that generated the alert"))
+                .arg(
+                    Arg::new("generator-url")
+                        .long("generator-url")
+                        .value_name("URL")
+                        .help("URL of the source that generated the alert"),
+                )
                 .arg(time("start", "Start time, in RFC 3339. Default: now"))
                 .arg(time("end", "End time, in RFC 3339. Default: after the configured resolve_timeout"))
                 .arg(repeated("annotation").help("An annotation. Repeatable"))

@@ -22,7 +22,9 @@ pub struct Api {
 pub enum ApiError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
-    #[error("{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url")]
+    #[error(
+        "{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url"
+    )]
     Unauthorized { url: String },
     /// The server rejected the request. `answer` starts with the HTTP status.
     #[error("{method} {url}: {answer}")]

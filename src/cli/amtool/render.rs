@@ -29,9 +29,16 @@ pub fn command() -> Command {
                     .action(ArgAction::Append)
                     .help("Template files to load in addition to the default templates. Repeatable"),
             )
-            .arg(arg(TEXT, "TEMPLATE").required(true).help("The template to render, such as '{{ template \"mine\" . }}'"))
+            .arg(
+                arg(TEXT, "TEMPLATE")
+                    .required(true)
+                    .help("The template to render, such as '{{ template \"mine\" . }}'"),
+            )
             .arg(arg(TYPE, "TYPE").value_parser(["text", "html"]).help("text (default) or html, which escapes values"))
-            .arg(arg(DATA, "FILE").help("JSON file with the alerts, in the webhook payload format. Default: two example alerts")),
+            .arg(
+                arg(DATA, "FILE")
+                    .help("JSON file with the alerts, in the webhook payload format. Default: two example alerts"),
+            ),
     )
 }
 

@@ -63,6 +63,7 @@ pub fn after(start: Time, text: &str) -> anyhow::Result<Time> {
     if span.is_zero() {
         anyhow::bail!("silence duration must be greater than 0");
     }
-    let end = start.0.checked_add_signed(span).ok_or_else(|| anyhow::anyhow!("{text}: the end time is out of range"))?;
+    let end =
+        start.0.checked_add_signed(span).ok_or_else(|| anyhow::anyhow!("{text}: the end time is out of range"))?;
     Ok(Time(end))
 }

@@ -15,12 +15,11 @@ use super::super::eprint_line;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn commands() -> [Command; 2] {
-    [("healthy", "Check whether a server is alive"), ("ready", "Check whether a server is ready to serve requests")].map(
-        |(name, about)| {
+    [("healthy", "Check whether a server is alive"), ("ready", "Check whether a server is ready to serve requests")]
+        .map(|(name, about)| {
             let url = Arg::new("url").long("url").value_name("URL").default_value("http://localhost:9090");
             Command::new(name).about(about).arg(url.help("URL of the server")).arg(config_file_arg())
-        },
-    )
+        })
 }
 
 /// Requests `/-/healthy` or `/-/ready`, depending on the name of the command.

@@ -170,7 +170,9 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
         Some((version, _)) => ExpectedConfig::Document(version),
         None => ExpectedConfig::Files,
     };
-    let after = "the nodes still apply the change: pharos cluster status shows which nodes use a different configuration".to_owned();
+    let after =
+        "the nodes still apply the change: pharos cluster status shows which nodes use a different configuration"
+            .to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
     Wait { client, timeout, revision: 0, after }
         .until_done(|status, status_json| uptake(status, status_json, wanted))
@@ -192,7 +194,8 @@ async fn current(client: &Client, matches: &ArgMatches) -> anyhow::Result<Option
     match client.get(&path(matches, "", &[])).await {
         Ok(answer) => {
             let (version, content) = (answer["data"]["version"].as_u64(), answer["data"]["content"].as_str());
-            let (version, content) = version.zip(content).context("the response lacks the version or content of the document")?;
+            let (version, content) =
+                version.zip(content).context("the response lacks the version or content of the document")?;
             Ok(Some((version, content.to_owned())))
         }
         Err(ClientError::Refused { status, .. }) if status == http::StatusCode::NOT_FOUND => Ok(None),

@@ -59,10 +59,7 @@ impl BlockSource {
             let open = |path: PathBuf| {
                 Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
             };
-            return Ok((
-                Self::Folder,
-                blocks_below(location).context("list blocks")?.into_iter().map(open).collect(),
-            ));
+            return Ok((Self::Folder, blocks_below(location).context("list blocks")?.into_iter().map(open).collect()));
         };
         install_crypto();
         let metrics = ObjectMetrics::register(&Registry::new())?;

@@ -148,8 +148,9 @@ impl Transfer {
 }
 
 fn older_release(reason: impl std::fmt::Display) -> ClientError {
-    let text =
-        format!("the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release");
+    let text = format!(
+        "the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release"
+    );
     ClientError::Refused { status: http::StatusCode::NOT_FOUND, kind: "not_found".to_owned(), text }
 }
 

@@ -94,5 +94,7 @@ fn existing(folder: &Path) -> anyhow::Result<PathBuf> {
     if !folder.is_dir() {
         bail!("no such directory");
     }
-    bail!("the directory contains neither {ROOT} nor {OBJECTS_DIR}/{ROOT}: pass the directory of --object-store or --storage.path")
+    bail!(
+        "the directory contains neither {ROOT} nor {OBJECTS_DIR}/{ROOT}: pass the directory of --object-store or --storage.path"
+    )
 }

@@ -60,8 +60,9 @@ pub async fn remove(State(app): State<Arc<App>>, params: Params) -> Result<Respo
 /// Checks that the admin API is enabled, and resolves the request's `node` parameter.
 async fn named_node(app: &App, params: &Params) -> Result<NodeId, ApiError> {
     allowed(app)?;
-    let name =
-        params.get("node").ok_or_else(|| ApiError::bad_data("no node parameter provided: specify which node to change"))?;
+    let name = params
+        .get("node")
+        .ok_or_else(|| ApiError::bad_data("no node parameter provided: specify which node to change"))?;
     Ok(app.node.meta().read_topology().await?.resolve_node(name)?)
 }
 

@@ -93,8 +93,8 @@ pub async fn roll_back(
 ) -> Result<Response, ApiError> {
     allowed(&app)?;
     let expected = expected(&params)?;
-    let to =
-        number(&params, "to")?.ok_or_else(|| ApiError::bad_data("no to parameter provided: specify the version to roll back to"))?;
+    let to = number(&params, "to")?
+        .ok_or_else(|| ApiError::bad_data("no to parameter provided: specify the version to roll back to"))?;
     let documents = app.node.meta().read_documents().await?;
     // Validate the old version again, because files that it references may have been deleted since.
     let warnings = checked(&app, &name, &kept(&name, document(&documents, &name)?, to)?.content)?;
@@ -143,8 +143,11 @@ fn with_name(name: &str, version: &DocumentVersion, content: Option<&str>) -> Va
 fn document<'a>(documents: &'a Documents, name: &str) -> Result<&'a Document, ApiError> {
     documents.get(name).ok_or_else(|| {
         let names: Vec<&str> = documents.iter().map(|(name, _)| name).collect();
-        let others =
-            if names.is_empty() { "no documents exist".to_owned() } else { format!("existing documents: {}", names.join(", ")) };
+        let others = if names.is_empty() {
+            "no documents exist".to_owned()
+        } else {
+            format!("existing documents: {}", names.join(", "))
+        };
         ApiError::new(ErrorType::NotFound, format!("there is no document {name}; {others}"))
     })
 }
@@ -152,8 +155,10 @@ fn document<'a>(documents: &'a Documents, name: &str) -> Result<&'a Document, Ap
 fn kept<'a>(name: &str, document: &'a Document, version: u64) -> Result<&'a DocumentVersion, ApiError> {
     document.version(version).ok_or_else(|| {
         let oldest = document.versions().next().map_or(0, |oldest| oldest.version);
-        let text =
-            format!("version {version} of document {name} is not available, the retained versions are {oldest} to {}", document.current().version);
+        let text = format!(
+            "version {version} of document {name} is not available, the retained versions are {oldest} to {}",
+            document.current().version
+        );
         ApiError::new(ErrorType::NotFound, text)
     })
 }
@@ -167,7 +172,8 @@ fn expected(params: &Params) -> Result<u64, ApiError> {
 }
 
 fn number(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
-    let read =
-        |text: &str| text.parse().map_err(|_| ApiError::invalid_parameter(name, format!("{text:?} is not a version number")));
+    let read = |text: &str| {
+        text.parse().map_err(|_| ApiError::invalid_parameter(name, format!("{text:?} is not a version number")))
+    };
     params.get(name).map(read).transpose()
 }

@@ -18,7 +18,8 @@ use crate::node::{App, ImportRefused};
 
 /// Checks that the remote-write receiver is enabled, because an import also ingests samples.
 fn enabled(app: &App) -> Result<(), ApiError> {
-    let reason = "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, which imports also require";
+    let reason =
+        "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, which imports also require";
     if app.flags.web_remote_write { Ok(()) } else { Err(ApiError::new(ErrorType::NotFound, reason)) }
 }
 

@@ -25,7 +25,9 @@ pub async fn check(State(app): State<Arc<App>>, params: Params) -> Result<Respon
 pub async fn repair(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
     let given = |name: &str| {
-        params.get(name).ok_or_else(|| ApiError::bad_data(format!("no {name} parameter provided: use the value from the result of a check")))
+        params.get(name).ok_or_else(|| {
+            ApiError::bad_data(format!("no {name} parameter provided: use the value from the result of a check"))
+        })
     };
     let tenant = TenantId::new(given("tenant")?).map_err(|error| ApiError::invalid_parameter("tenant", error))?;
     let partition = given("partition")?.parse::<u16>();

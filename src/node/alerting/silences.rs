@@ -170,7 +170,11 @@ impl Follower {
                 Ok(silence) => silences.put(silence),
                 Err(error) => {
                     silences.remove(id);
-                    error!(id, error = &error as &dyn std::error::Error, "cannot decode a silence, so it mutes nothing");
+                    error!(
+                        id,
+                        error = &error as &dyn std::error::Error,
+                        "cannot decode a silence, so it mutes nothing"
+                    );
                 }
             }
         }

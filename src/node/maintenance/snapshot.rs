@@ -27,7 +27,9 @@ pub enum SnapshotError {
     Copy(#[from] SealError),
     #[error("cannot name the snapshot: {0}")]
     Name(String),
-    #[error("partition {0} has no replica on this node: a snapshot copies only this node's data and would be incomplete")]
+    #[error(
+        "partition {0} has no replica on this node: a snapshot copies only this node's data and would be incomplete"
+    )]
     NoLocalReplica(PartitionId),
 }
 

@@ -229,7 +229,9 @@ impl Maintenance {
         };
         let catalogs: Vec<_> = self.local.catalogs.iter().collect();
         let tenants = self.local.tenants_with_files().await;
-        let tenants = tenants.inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused")).ok()?;
+        let tenants = tenants
+            .inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused"))
+            .ok()?;
         let mut manifests = Vec::new();
         for tenant in tenants {
             // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files are not counted.

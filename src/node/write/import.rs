@@ -96,8 +96,9 @@ impl Node {
             match self.locator.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
                 Ok(_) => {}
                 Err(CallError::Rejected { .. }) => {
-                    let reason =
-                        format!("node {node} runs a release that does not support imports: upgrade all nodes, then import");
+                    let reason = format!(
+                        "node {node} runs a release that does not support imports: upgrade all nodes, then import"
+                    );
                     return Err(ImportRefused { reason, is_temporary: false });
                 }
                 Err(error) => return Err(temporary(error.to_string())),

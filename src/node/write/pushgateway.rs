@@ -78,7 +78,9 @@ impl Node {
             bytes.extend_from_slice(&piece);
             // Allow extra space for group labels and length prefixes.
             if bytes.len() > 2 * GROUPS_BYTES_MAX {
-                return Err(rejected(format!("node {node} returned more data than the limit of pushed metrics allows")));
+                return Err(rejected(format!(
+                    "node {node} returned more data than the limit of pushed metrics allows"
+                )));
             }
         }
         Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
@@ -102,8 +104,14 @@ struct PushedMetrics {
 pub(crate) fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
     let metrics = PushedMetrics {
         stores: Arc::clone(stores),
-        groups: IntGauge::new("pharos_pushgateway_groups", "Groups of pushed metrics, on a node that has a replica of them.")?,
-        bytes: IntGauge::new("pharos_pushgateway_bytes", "Size of all pushed metrics, on a node that has a replica of them.")?,
+        groups: IntGauge::new(
+            "pharos_pushgateway_groups",
+            "Groups of pushed metrics, on a node that has a replica of them.",
+        )?,
+        bytes: IntGauge::new(
+            "pharos_pushgateway_bytes",
+            "Size of all pushed metrics, on a node that has a replica of them.",
+        )?,
         bytes_max: IntGauge::new("pharos_pushgateway_limit_bytes", "Limit of pharos_pushgateway_bytes.")?,
     };
     metrics.bytes_max.set(GROUPS_BYTES_MAX as i64);

@@ -75,7 +75,8 @@ impl Source for LedPartitions {
         // A retry is safe, because a duplicate record is detected as outdated.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let answer = self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
-        Verdict::decode(&answer).ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
+        Verdict::decode(&answer)
+            .ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
     }
 
     async fn select(

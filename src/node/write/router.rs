@@ -178,7 +178,9 @@ impl Sink for WriteRouter {
             return Err(AppendError::TooManyTenants { max: TENANTS_MAX });
         }
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
-            return Err(unavailable("nodes of an older release cannot accumulate delta samples: upgrade all nodes".into()));
+            return Err(unavailable(
+                "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
+            ));
         }
         let partitions = self.split(&batch).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.

@@ -173,7 +173,9 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
     match number(&header[8..]) {
         VERSION => {}
         other => {
-            return Err(format!("format version {other} was written by a newer release; this binary reads version {VERSION}"));
+            return Err(format!(
+                "format version {other} was written by a newer release; this binary reads version {VERSION}"
+            ));
         }
     }
     let (mut records, mut damage): (_, Option<Damage>) = (Vec::new(), None);

@@ -72,7 +72,9 @@ fn warning_for(text: &str, (line, _): Position, warning: &GrammarWarning) -> Str
             )
         }
         GrammarWarning::Ambiguous => {
-            format!("line {line}: the matcher {text} has a different meaning in utf8-strict-mode; the classic meaning is used")
+            format!(
+                "line {line}: the matcher {text} has a different meaning in utf8-strict-mode; the classic meaning is used"
+            )
         }
     }
 }

@@ -11,7 +11,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::peer_message::Read;
 use super::{Command, Context, Dispatcher, GOSSIP_INTERVAL, PeerMessage, RuleGroupHealth};
 use crate::alerts::Validity;
-use crate::alerts::store::{RESOLVED_RETENTION_NODE_DOWN_MS, RESOLVED_RETENTION_MS};
+use crate::alerts::store::{RESOLVED_RETENTION_MS, RESOLVED_RETENTION_NODE_DOWN_MS};
 use crate::deliver::NodeId;
 
 /// A node that has not ticked for this long has stalled. Its peers considered it dead, and messages to it were lost.

@@ -83,8 +83,9 @@ impl Dispatcher {
 
     fn unevaluated(&self, name: &str, labels: LabelSet, group: RuleGroupHealth, ctx: &Context) -> Alert {
         let minutes = (ctx.monotonic - group.last_contact).as_secs() / 60;
-        let summary =
-            format!("Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state.");
+        let summary = format!(
+            "Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state."
+        );
         // All nodes must use the same start time, so that they treat this as the same alert.
         let from_slot = || Some(group.slot? + group.timeout().as_millis() as i64);
         let starts_at = self.notified_start(&labels).or_else(from_slot).unwrap_or(ctx.now);

@@ -90,7 +90,8 @@ impl MeshSilence {
             (Some(only), true) => only.matchers,
             (Some(_), false) => {
                 return Err(
-                    "silences with several sets of matchers are not supported: create one silence for each set".to_owned()
+                    "silences with several sets of matchers are not supported: create one silence for each set"
+                        .to_owned(),
                 );
             }
         };

@@ -80,7 +80,8 @@ impl HttpSender {
     ) -> Result<Response, SendResult> {
         let Request { method, url, mut headers, body, step } = request;
         let url = Url::parse(url.expose()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url = url.ok_or_else(|| SendResult::rejected(FailureReason::Other, "the address is not a valid HTTP URL"))?;
+        let url =
+            url.ok_or_else(|| SendResult::rejected(FailureReason::Other, "the address is not a valid HTTP URL"))?;
         renderer.hide_address(&url);
         if method != Method::GET {
             let key = &renderer.message.idempotency_key;

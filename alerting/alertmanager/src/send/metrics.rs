@@ -28,11 +28,9 @@ impl Metrics {
     /// Creates and registers the metrics. Fails if they are already registered.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str, labels: &[&str]| metrics::counters(registry, name, help, labels);
-        let latency = HistogramOpts::new(
-            "alertmanager_notification_latency_seconds",
-            "Duration of notification attempts.",
-        )
-        .buckets(vec![1.0, 5.0, 10.0, 15.0, 20.0]);
+        let latency =
+            HistogramOpts::new("alertmanager_notification_latency_seconds", "Duration of notification attempts.")
+                .buckets(vec![1.0, 5.0, 10.0, 15.0, 20.0]);
         let latency = metrics::register(registry, HistogramVec::new(latency, &[LABEL])?)?;
         let recipients_rejected = metrics::counter(
             registry,

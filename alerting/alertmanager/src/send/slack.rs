@@ -24,7 +24,8 @@ const CHANNEL: &str = "channelId";
 const LOST: [&str; 5] =
     ["message_not_found", "cant_update_message", "edit_window_closed", "channel_not_found", "is_inactive"];
 /// Transient errors on Slack's side, which are retried.
-const TRANSIENT_ERRORS: [&str; 5] = ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
+const TRANSIENT_ERRORS: [&str; 5] =
+    ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
 
 impl Service for Slack {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {

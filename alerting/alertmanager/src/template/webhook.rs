@@ -6,7 +6,7 @@ use pharos_template::time::Time;
 use pharos_template::value::collection::Set;
 use serde::{Serialize, Serializer};
 
-use super::data::{TemplateAlert, common_annotations, common_labels, fingerprint, reason, status, escape_regex};
+use super::data::{TemplateAlert, common_annotations, common_labels, escape_regex, fingerprint, reason, status};
 use crate::alerts::{Annotations, wire};
 use crate::message::Message;
 

@@ -82,7 +82,9 @@ impl<'a> TemplateExpander<'a> {
                 }
                 Err(Stop::Unanswered(query)) => {
                     let result = match self.query_results.count() {
-                        QUERIES_MAX.. => Err(format!("templates may run at most {QUERIES_MAX} queries in one evaluation")),
+                        QUERIES_MAX.. => {
+                            Err(format!("templates may run at most {QUERIES_MAX} queries in one evaluation"))
+                        }
                         _ => store.query(&query, self.at).await,
                     };
                     self.query_results.put(query, result);

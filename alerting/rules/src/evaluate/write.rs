@@ -127,7 +127,9 @@ impl EvaluationContext<'_> {
         let (unknown, ended): (Vec<LabelSet>, Vec<LabelSet>) = left.partition(is_unknown);
         match self.end_some(ended, now.samples()).await {
             Ok(()) => state.stale_series = unknown.into_iter().collect(),
-            Err(error) => warn!(group = group.name, err = error, "Series of removed rules could not be marked stale yet"),
+            Err(error) => {
+                warn!(group = group.name, err = error, "Series of removed rules could not be marked stale yet")
+            }
         }
     }
 }

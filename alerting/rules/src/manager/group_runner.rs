@@ -176,7 +176,10 @@ impl GroupRunner {
                 self.remember(&state, true);
                 warned_of_clock = false;
             } else if last - now > ahead_max {
-                warn!(group = group.name, "the clock was set back: restoring the group's state and continuing from the current time");
+                warn!(
+                    group = group.name,
+                    "the clock was set back: restoring the group's state and continuing from the current time"
+                );
                 *self.known.lock() = None;
                 return;
             } else {
@@ -184,7 +187,8 @@ impl GroupRunner {
                     let seconds = (last - now) / 1000;
                     warn!(
                         group = group.name,
-                        seconds, "the clock was set back: the group waits until the clock reaches its last evaluation time"
+                        seconds,
+                        "the clock was set back: the group waits until the clock reaches its last evaluation time"
                     );
                 }
                 self.wait(until(self.slots.next(now), now), changes).await;

@@ -18,7 +18,9 @@ pub enum PartError {
     Checksum,
     #[error("the block part has an invalid header")]
     Header(#[from] serde_json::Error),
-    #[error("the block part has format {0}, but only format {FORMAT} is supported: use `pharos import` from the cluster's release")]
+    #[error(
+        "the block part has format {0}, but only format {FORMAT} is supported: use `pharos import` from the cluster's release"
+    )]
     Format(u32),
     #[error("the block part has an invalid block name or an empty time range")]
     Name,

@@ -92,6 +92,12 @@ pub(crate) fn copy_key(manifest_key: &str) -> String {
     manifest_key.replacen("/manifests/", "/copies/", 1)
 }
 
+/// Returns whether a key, which may start with the prefix of the store, is that of a manifest or of its second copy.
+pub(crate) fn is_manifest_key(key: &str) -> bool {
+    let mut parts = key.rsplit('/');
+    matches!(parts.nth(1), Some("manifests" | "copies")) && parts.nth(2) == Some(ROOT)
+}
+
 pub(crate) fn pointer_key(tenant: &TenantId, partition: PartitionId, version: u64) -> String {
     format!("{}/pointers/{version:020}.json", folder(tenant, partition))
 }

@@ -307,7 +307,7 @@ async fn two_leaders_join_the_same_files_once() {
 async fn a_list_that_is_made_anew_has_the_joined_file_in_place_of_its_parts() {
     let mut node = TestNode::new();
     let expected = sealed(&node, 1).await;
-    node.bucket.claim("aa", "m").await.unwrap();
+    node.bucket.force_claim().await;
     node.compact(owner(1)).await.unwrap();
     for part in ["manifests", "copies"] {
         for key in node.bucket.list(&format!("v1/anonymous/{PARTITION:05}/{part}")).await.unwrap() {

@@ -232,7 +232,7 @@ async fn a_list_that_is_made_anew_has_the_imported_files() {
     let mut node = TestNode::new();
     import(&node, first_day(), owner(1)).await.unwrap();
     import(&node, second_day(), owner(1)).await.unwrap();
-    node.bucket.claim("aa", "m").await.unwrap();
+    node.bucket.force_claim().await;
     for folder in ["manifests", "copies"] {
         for key in node.bucket.list(&format!("v1/{}/{:05}/{folder}", tenant(), PARTITION.0)).await.unwrap() {
             node.bucket.delete(&key).await.unwrap();

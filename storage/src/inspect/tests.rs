@@ -9,7 +9,7 @@ use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 /// A store with two data files, in which `large` has ten times the samples of `small`.
 async fn store() -> TestNode {
     let node = TestNode::new();
-    node.bucket.claim("aa", "m").await.unwrap();
+    node.bucket.force_claim().await;
     for ts in (0..4 * BLOCK_MS).step_by(1_000) {
         node.append(&labels(&[("__name__", "large"), ("job", "a")]), ts, (ts as f64).sin());
         if ts % 10_000 == 0 {

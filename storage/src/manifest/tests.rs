@@ -249,7 +249,7 @@ async fn a_manifest_of_a_later_release_is_not_replaced() {
     let whole = String::from_utf8(empty().apply(&Edit::AddFile(entry(0, 0)), 0).unwrap().encode()).unwrap();
     for later in [whole.replace("\"format\":1", "\"format\":2"), whole.replacen('{', "{\"unknown\":1,", 1)] {
         let node = TestNode::new();
-        node.bucket.claim("aa", "m").await.unwrap();
+        node.bucket.force_claim().await;
         let checksum = crc32fast::hash(later.as_bytes());
         let key = manifest_key(&tenant(), PARTITION, 1, checksum, owner(1));
         for key in [copy_key(&key), key.clone()] {
@@ -286,7 +286,7 @@ fn of_two_leaders_in_one_term_the_greater_node_is_the_later() {
 async fn a_commit_that_fails_anywhere_leaves_nothing_for_good() {
     for (working, takes_effect) in (0..8).flat_map(|working| [(working, false), (working, true)]) {
         let node = TestNode::new();
-        node.bucket.claim("aa", "m").await.unwrap();
+        node.bucket.force_claim().await;
         let commit = async |start_ms, now_ms| {
             node.catalog
                 .begin_change(&tenant())

@@ -4,10 +4,13 @@
 //! bootstrapped a new cluster.
 
 use bytes::Bytes;
+use futures::TryStreamExt;
+use pharos_model::causes::with_causes;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{Bucket, ObjectError, PutOutcome};
+use crate::keys::{ROOT, is_manifest_key};
 
 /// The key of the claim. It cannot collide with a tenant directory, because tenant ids contain no dot.
 const CLAIM_KEY: &str = "v1/cluster.json";
@@ -23,6 +26,12 @@ pub enum ClaimError {
          give it a store of its own, or start it with the storage path that belongs to the data"
     )]
     OtherCluster { found: String, ours: String },
+    #[error(
+        "the object store holds the data of a cluster (for example {manifest}), but its {CLAIM_KEY} is missing or \
+         corrupt. A cluster that claimed the store would delete that data: restore {CLAIM_KEY}, or use another \
+         --object-store and copy the data with `pharos store export` and `pharos import`"
+    )]
+    UnclaimedData { manifest: String },
     #[error(
         "the object store ignores `If-None-Match: *` and overwrites objects, so two clusters could claim it at once: use one with conditional writes"
     )]
@@ -56,6 +65,7 @@ impl Bucket {
         // Read first, because a node with a full disk must still start and an attempt to create needs space.
         let found = match self.get(CLAIM_KEY).await {
             Err(ObjectError::NotFound { .. }) => {
+                self.ensure_no_manifests().await?;
                 let created = self.create(CLAIM_KEY, bytes.clone()).await;
                 if created.map_err(|error| self.claim_error(error))? == PutOutcome::New {
                     if !self.supports_conditional_writes(bytes).await? {
@@ -83,8 +93,12 @@ impl Bucket {
                 }
                 Ok(claim.mark)
             }
-            // The claim is from a release without tokens, or a power loss tore it before any node could rely on it.
-            Ok(_) | Err(_) => {
+            // The claim is from a release without tokens, or it is corrupt. A power loss can tear a new claim, but only
+            // before any node has relied on it.
+            unmarked => {
+                if unmarked.is_err() {
+                    self.ensure_no_manifests().await?;
+                }
                 self.put(CLAIM_KEY, bytes).await?;
                 Ok(claim.mark)
             }
@@ -99,6 +113,21 @@ impl Bucket {
 }
 
 impl Bucket {
+    /// Fails if the store has a manifest. A new cluster would treat the files of its predecessor as garbage.
+    async fn ensure_no_manifests(&self) -> Result<(), ClaimError> {
+        let mut manifests = self
+            .store
+            .list(Some(&self.path(ROOT)))
+            .try_filter(|object| std::future::ready(is_manifest_key(object.location.as_ref())));
+        match self.record_result("list", ROOT, manifests.try_next().await) {
+            Ok(None) => Ok(()),
+            Ok(Some(object)) => Err(ClaimError::UnclaimedData { manifest: object.location.to_string() }),
+            // `object_store` has no error variant for listing a bucket that does not exist.
+            Err(error) if with_causes(&error).contains("404 Not Found") => Err(ClaimError::NoBucket),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     fn claim_error(&self, error: ObjectError) -> ClaimError {
         match error {
             error if self.is_local() => ClaimError::Object(error),
@@ -110,6 +139,14 @@ impl Bucket {
     /// Returns whether the store honors conditional writes. `claim` is the current content of the claim object.
     async fn supports_conditional_writes(&self, claim: Bytes) -> Result<bool, ObjectError> {
         Ok(self.is_local() || self.create(CLAIM_KEY, claim).await? == PutOutcome::Existed)
+    }
+}
+
+#[cfg(test)]
+impl Bucket {
+    /// Writes a claim into a store that a test has already filled.
+    pub(crate) async fn force_claim(&self) {
+        self.put(CLAIM_KEY, Bytes::from_static(br#"{"format":1,"cluster":"aa","mark":"m"}"#)).await.unwrap();
     }
 }
 
@@ -162,6 +199,29 @@ mod tests {
         bucket.put(CLAIM_KEY, Bytes::from_static(b"{\"form")).await.unwrap();
         bucket.claim("aa", "m").await.unwrap();
         assert!(bucket.claim("bb", "m").await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_store_with_manifests_is_not_claimed_when_its_claim_is_missing_or_corrupt() {
+        for key in ["v1/a/00003/manifests/1.json", "v1/a/00003/copies/1.json"] {
+            let bucket = memory_bucket(Arc::new(InMemory::new()));
+            bucket.put(key, Bytes::new()).await.unwrap();
+            assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
+            assert_eq!(bucket.list("v1").await.unwrap(), [key], "nothing is written");
+
+            bucket.put(CLAIM_KEY, Bytes::from_static(b"{\"form")).await.unwrap();
+            assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
+            assert_eq!(bucket.get(CLAIM_KEY).await.unwrap(), "{\"form");
+        }
+    }
+
+    #[tokio::test]
+    async fn unrelated_objects_do_not_prevent_a_claim() {
+        let bucket = memory_bucket(Arc::new(InMemory::new()));
+        for key in ["backups/a/00003/manifests/1.json", "v1/manifests/notes.txt"] {
+            bucket.put(key, Bytes::new()).await.unwrap();
+        }
+        bucket.claim("aa", "m").await.unwrap();
     }
 
     #[tokio::test]

@@ -179,7 +179,7 @@ async fn what_cannot_be_deleted_listed_or_published_stops_nothing_and_is_tried_a
 async fn a_list_of_files_that_is_lost_is_made_anew_from_the_files() {
     let mut node = TestNode::new();
     let expected = fill(&node);
-    node.bucket.claim("aa", "m").await.unwrap();
+    node.bucket.force_claim().await;
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let whole = node.manifest().await;
     lose_lists(&node).await;
@@ -195,7 +195,7 @@ async fn a_list_of_files_that_is_lost_is_made_anew_from_the_files() {
 async fn a_list_that_is_made_anew_has_files_whose_index_is_lost() {
     let mut node = TestNode::new();
     let expected = fill(&node);
-    node.bucket.claim("aa", "m").await.unwrap();
+    node.bucket.force_claim().await;
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let whole = entries(&*node.manifest().await);
     node.bucket.delete(&whole[0].index_key()).await.unwrap();
@@ -233,7 +233,7 @@ async fn a_list_that_is_made_anew_has_both_parts_of_a_block_that_a_cluster_from_
         node.append(&steady, *ts, *ts as f64);
     }
     after.append(&steady, 4 * BLOCK_MS, 0.0);
-    before.bucket.claim("aa", "m").await.unwrap();
+    before.bucket.force_claim().await;
     before.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let sealed =
         |dump: Dump| dump[&steady].iter().map(|(ts, _)| *ts).filter(|ts| *ts < 3 * BLOCK_MS).collect::<Vec<_>>();

@@ -237,6 +237,10 @@ impl LeaderRouter {
                 Err(error @ ProposeError::OutcomeUnknown { .. }) if sending.repeat == OnUnknownOutcome::Retry => {
                     unknown = Some(error);
                 }
+                Err(ProposeError::DiskFull { reason }) => {
+                    let reason = format!("node {node} leads {group}: {reason}");
+                    return Err(unknown.unwrap_or(ProposeError::DiskFull { reason }));
+                }
                 Err(error) => return Err(unknown.unwrap_or(error)),
             }
         }

@@ -25,6 +25,7 @@ mod read_index;
 pub mod agreed_clock;
 pub mod bootstrap;
 pub mod controller;
+pub mod health;
 pub mod liveness;
 pub mod member;
 pub mod placement;

@@ -5,6 +5,7 @@
 //!   -> RaftNode::open -> background tasks:
 //!     replicas         opens the replicas that the placement assigns to this node
 //!     controller_loop  runs on the leader of the metadata group
+//!     handover         transfers leaderships while the disk is full
 //!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
 //!     clocks           compares this node's clock with those of other nodes
 //!     gossip           exchanges liveness and load
@@ -17,6 +18,7 @@ mod address_book;
 mod announce;
 mod clocks;
 mod controller_loop;
+mod handover;
 mod messages;
 mod options;
 mod peer_service;
@@ -31,36 +33,31 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream;
 use pharos_fs::FileSystem;
 use pharos_gossip::{Gossip, LocalNode};
+use pharos_model::Clock;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, NodeId};
 use pharos_rpc::peers::Peers;
 use pharos_rpc::{Network, StartError};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::agreed_clock::AgreedClock;
 use crate::controller::ControllerLimits;
-use crate::group::Group;
 use crate::liveness::Liveness;
 use crate::meta::{MemberChange, MemberState, MetaError, Topology};
 use crate::node::{DirError, NodeError, OpenPartition, RaftNode};
 use crate::status::ClusterStatus;
 use address_book::{AddressBook, addresses};
 use clocks::ClockPoller;
-use pharos_wal::entry::partition_of;
+use handover::Handover;
 use report_collector::ReportCollector;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
 
 /// Timeout for transferring all leaderships. Any that remain are left to elections.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
-/// Maximum number of concurrent leadership transfers.
-const HANDOVERS_AT_ONCE: usize = 8;
 
 /// The reason why a node cannot start as a member.
 #[derive(Debug, thiserror::Error)]
@@ -184,6 +181,11 @@ impl Member {
             lead_silence: options.node.cluster.times.election_max * 2,
         });
         self.spawn(supervisor.run("controller", Need::Vital, move || Arc::clone(&rounds).run(times.round)));
+        let handover = self.handover();
+        self.spawn(
+            supervisor.run("disk-handover", Need::Optional, move || handover.clone().while_disk_is_full(times.round)),
+        );
+
         if let Some(gossip) = &self.gossip {
             let (watching, speaking, gossip) = (Arc::clone(gossip), Arc::clone(node), Arc::clone(gossip));
             self.spawn(supervisor.run("gossip-secrets", Need::Optional, move || Arc::clone(&watching).watch_secrets()));
@@ -269,7 +271,7 @@ impl Member {
     /// Returns in bounded time.
     pub async fn resign(&self) {
         self.node.set_shutting_down();
-        if tokio::time::timeout(HANDOVER_MAX, self.transfer_leaderships()).await.is_err() {
+        if tokio::time::timeout(HANDOVER_MAX, self.handover().before_shutdown()).await.is_err() {
             info!(
                 "not all leadership was transferred before the stop: elections follow, writes to these partitions pause for about 2 s"
             );
@@ -285,32 +287,12 @@ impl Member {
         self.network.close().await;
     }
 
-    async fn transfer_leaderships(&self) {
-        let groups = self.node.groups();
-        let handed = stream::iter(groups.iter().map(|group| self.transfer_leadership(group)));
-        handed.for_each_concurrent(HANDOVERS_AT_ONCE, |handed| handed).await;
-    }
-
-    async fn transfer_leadership(&self, group: &Group) {
-        if let Some(to) = self.successor(group)
-            && let Err(error) = group.transfer(to).await
-        {
-            warn!(group = %group.id(), %error, "leadership not transferred: an election follows, writes pause for about 2 s");
+    fn handover(&self) -> Handover {
+        Handover {
+            node: Arc::clone(&self.node),
+            peers: Arc::clone(&self.network) as _,
+            reports: Arc::clone(&self.gatherer),
+            limits: self.limits.clone(),
         }
-    }
-
-    /// Chooses the next leader of a group that this node leads: a reachable voter, in order of preference.
-    fn successor(&self, group: &Group) -> Option<NodeId> {
-        let status = group.status();
-        if !status.is_leader {
-            return None;
-        }
-        let topology = Arc::clone(&self.node.meta().topology().borrow());
-        let placed = partition_of(group.id()).and_then(|at| topology.placement.get(usize::from(at.0)));
-        let preferred = placed.into_iter().flat_map(|placed| placed.replicas.iter().copied());
-        let own = self.node.node_id();
-        let is_reachable = |node| self.network.is_reachable(node, self.limits.alive_silence_max);
-        let mut candidates = preferred.chain(status.all_voters());
-        candidates.find(|&node| node != own && status.is_voter(node) && is_reachable(node))
     }
 }

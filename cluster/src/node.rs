@@ -40,6 +40,7 @@ use crate::election_gate::{ElectionGateTimes, has_quorum};
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
+use crate::health::NodeHealth;
 use crate::leader_router::{LeaderRouter, Replicas, SendOptions};
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
 use crate::metrics::Metrics;
@@ -205,6 +206,7 @@ pub struct RaftNode {
     moving: tokio::sync::Mutex<()>,
     /// The replicas whose stores have lost data; see [`RaftNode::set_unreadable`].
     unreadable: Mutex<BTreeSet<PartitionId>>,
+    object_store_error: Mutex<Option<String>>,
     recovery: RecoveryReport,
     statuses: watch::Receiver<GroupStatuses>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -368,6 +370,19 @@ impl RaftNode {
 
     pub(crate) fn is_leaving(&self) -> bool {
         self.shutting_down.load(Ordering::Relaxed)
+    }
+
+    /// Returns the faults that this node reports to the others.
+    pub fn health(&self) -> NodeHealth {
+        NodeHealth {
+            disk_error: self.context.log.space().shortage(),
+            object_store_error: self.object_store_error.lock().clone(),
+        }
+    }
+
+    /// Records the result of the application's latest check of the object store.
+    pub fn set_object_store_error(&self, error: Option<String>) {
+        *self.object_store_error.lock() = error;
     }
 
     /// Returns the open groups, including the metadata group.

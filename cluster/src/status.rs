@@ -13,6 +13,7 @@ use pharos_model::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
+use crate::health::NodeHealth;
 use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
 
 /// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
@@ -75,6 +76,8 @@ pub struct NodeStatus {
     /// seconds. Missing if there is no agreed time.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
+    #[serde(flatten)]
+    pub health: NodeHealth,
     /// The node's gossip state, as seen by the node that served the request. Missing without gossip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gossip: Option<GossipStatus>,
@@ -259,6 +262,7 @@ impl View<'_> {
             coming: self.count(|placed| placed.replica_move.is_some_and(|moving| moving.add == Some(id))),
             protocol: report.and_then(|report| report.protocol),
             clock_ahead_ms: report.and_then(|report| report.clock_ahead_ms),
+            health: report.map(|report| report.health.clone()).unwrap_or_default(),
             gossip: None,
         }
     }

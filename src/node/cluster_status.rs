@@ -43,7 +43,16 @@ impl Node {
         let damaged = self.cluster.damaged_replicas();
         let (silence, revision) = (Duration::ZERO, topology.revision);
         let protocol = Some(self.cluster.protocol());
-        let own = NodeReport { silence, revision, replicas, damaged, leaving: false, protocol, clock_ahead_ms: None };
+        let own = NodeReport {
+            silence,
+            revision,
+            replicas,
+            damaged,
+            leaving: false,
+            protocol,
+            clock_ahead_ms: None,
+            health: self.cluster.health(),
+        };
         let nodes = BTreeMap::from([(self.cluster.node_id(), own)]);
         let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes };
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())

@@ -13,7 +13,7 @@ const FILLER_BYTES: usize = 100 << 20;
 const REQUESTS_MAX: usize = 100;
 
 /// A separate in-memory file system, which is unmounted when this value is dropped.
-struct SmallDisk(PathBuf);
+pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     /// Mounts the file system. If this process may not mount one, prints the reason and returns `None`.
@@ -36,11 +36,17 @@ impl Drop for SmallDisk {
 
 /// Starts a node whose disk has little room until the filler is removed.
 fn start(folder: &Path, config: &str, flags: &[&str]) -> Option<(SmallDisk, PathBuf, Node)> {
+    let (disk, filler) = nearly_full_disk(folder)?;
+    Some((disk, filler, Node::start_in(folder, config, flags)))
+}
+
+/// Mounts the data folder of a node on a disk that has little room. Also returns the path of the filler.
+pub fn nearly_full_disk(folder: &Path) -> Option<(SmallDisk, PathBuf)> {
     let data = folder.join("data");
     let disk = SmallDisk::mount(&data)?;
     let filler = data.join("filler");
     std::fs::File::create(&filler).unwrap().write_all(&vec![1; FILLER_BYTES]).unwrap();
-    Some((disk, filler, Node::start_in(folder, config, flags)))
+    Some((disk, filler))
 }
 
 /// Writes until the node rejects a request, and returns that response.
@@ -54,7 +60,7 @@ fn fill(node: &Node, series: usize) -> (String, Vec<u8>) {
 }
 
 /// Returns a request of new series, each with a kilobyte of incompressible labels.
-fn large_request(number: usize, series: usize) -> Vec<u8> {
+pub fn large_request(number: usize, series: usize) -> Vec<u8> {
     let mut state = (number * 1024 + series) as u64;
     let mut noise = || {
         state ^= state << 13;

@@ -1,6 +1,7 @@
 //! Tests of multi-node clusters. Any node accepts writes and queries for all data, and the loss of one of three nodes
 //! is tolerated.
 
+mod bad_day;
 mod deltas;
 mod notifications;
 mod object_store;
@@ -69,6 +70,13 @@ impl Cluster {
 
     /// Starts a cluster in which `besides` supplies additional flags for each node.
     fn with(own: TempDir, count: usize, config: &str, besides: impl Fn(usize) -> Vec<String>) -> Self {
+        let cluster = Self::launch(own, count, config, besides);
+        cluster.wait_at_rest(&cluster.nodes[0], count.min(3));
+        cluster
+    }
+
+    /// Returns as soon as all nodes are ready.
+    fn launch(own: TempDir, count: usize, config: &str, besides: impl Fn(usize) -> Vec<String>) -> Self {
         let peers: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let start = |(at, port): (usize, &u16)| {
             let mut flags = flags(own.path(), *port, "test");
@@ -81,7 +89,6 @@ impl Cluster {
         for node in &cluster.nodes {
             cluster.wait_ready(node);
         }
-        cluster.wait_at_rest(&cluster.nodes[0], count.min(3));
         cluster
     }
 

@@ -7,6 +7,7 @@ use pharos_model::{NodeId, PartitionId};
 
 use super::limits::ControllerLimits;
 use crate::group::GroupReport;
+use crate::health::NodeHealth;
 
 /// The controller's inputs other than the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,13 +30,14 @@ pub struct NodeReport {
     pub replicas: BTreeSet<PartitionId>,
     /// The replicas that have lost data that other nodes rely on. They do not participate in their groups.
     pub damaged: BTreeSet<PartitionId>,
-    /// The node is shutting down and is transferring its leaderships.
+    /// The node is transferring its leaderships and accepts none, because it is shutting down or its disk is full.
     pub leaving: bool,
     /// The newest protocol version that the node supports. `None` if it has not reported.
     pub protocol: Option<u32>,
     /// How far the node's clock is ahead of the agreed time. `None` if there is no agreement or the node has not
     /// reported.
     pub clock_ahead_ms: Option<i64>,
+    pub health: NodeHealth,
 }
 
 impl Observed {

@@ -55,6 +55,7 @@ impl Scene {
                     replicas,
                     damaged: BTreeSet::new(),
                     leaving: false,
+                    health: Default::default(),
                     protocol: Some(1),
                     clock_ahead_ms: None,
                 },

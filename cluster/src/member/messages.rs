@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::{GroupKey, GroupReport, Guard, Step};
 use crate::group::MembershipChange;
+use crate::health::NodeHealth;
 use crate::meta::Cluster;
 use pharos_wal::entry::{META_GROUP, group_of};
 
@@ -24,7 +25,7 @@ pub(super) struct Report {
     pub damaged: Vec<u16>,
     /// The reports of the groups that the node leads, by group number.
     pub leads: Vec<(u32, GroupReport)>,
-    /// The node is shutting down.
+    /// The node accepts no leadership, because it is shutting down or its disk is full.
     #[serde(default)]
     pub leaving: bool,
     /// The newest protocol version that the node supports. A report without this field means version 1.
@@ -33,6 +34,8 @@ pub(super) struct Report {
     /// How far the node's clock is ahead of the agreed time, if there is an agreement.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
+    #[serde(default)]
+    pub health: NodeHealth,
 }
 
 fn first_protocol() -> u32 {

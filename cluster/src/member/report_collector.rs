@@ -40,7 +40,10 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let damaged = node.damaged_replicas().into_iter().map(|partition| partition.0).collect();
     let protocol = node.spoken().newest;
     let clock_ahead_ms = clock.ahead_ms();
-    Report { revision, replicas, damaged, leads, leaving: node.is_leaving(), protocol, clock_ahead_ms }
+    let health = node.health();
+    // Controllers of older releases do not know `health`, but they transfer no leadership to a node that is leaving.
+    let leaving = node.is_leaving() || health.disk_error.is_some();
+    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health }
 }
 
 impl ReportCollector {
@@ -66,6 +69,7 @@ impl ReportCollector {
                     leaving: report.leaving,
                     protocol,
                     clock_ahead_ms: report.clock_ahead_ms,
+                    health: report.health,
                 },
             );
         }

@@ -96,6 +96,7 @@ impl RaftNode {
             remove: options.cluster.remove,
             moving: tokio::sync::Mutex::new(()),
             unreadable: Mutex::default(),
+            object_store_error: Mutex::default(),
             recovery,
             statuses,
             tasks: Mutex::new(vec![monitor, checkpointer]),

@@ -45,6 +45,7 @@ fn observed() -> Observed {
         replicas: BTreeSet::new(),
         damaged: BTreeSet::new(),
         leaving: false,
+        health: Default::default(),
         protocol: Some(2),
         clock_ahead_ms: Some(7),
     };

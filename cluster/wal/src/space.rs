@@ -93,8 +93,14 @@ impl LogSpace {
 
     /// Returns whether the disk has no space for another segment, or even for the current write.
     pub fn is_short(&self) -> bool {
+        self.shortage().is_some()
+    }
+
+    /// Returns the error that makes [`Self::is_short`] true. It appears while the current segment still has room, which
+    /// leaves the node time to transfer its leaderships.
+    pub fn shortage(&self) -> Option<String> {
         let state = self.state.lock();
-        state.prepare_error.is_some() || state.write_error.is_some()
+        state.write_error.clone().or_else(|| state.prepare_error.clone())
     }
 
     fn check_open(&self, state: &State) -> Result<(), SpaceError> {

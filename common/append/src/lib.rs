@@ -133,8 +133,8 @@ pub struct AppendOutcome {
 pub enum AppendError {
     #[error("too many samples are waiting to be stored ({limit}): retry later")]
     Overloaded { limit: &'static str, retry_after: Duration },
-    #[error("no space on disk")]
-    DiskFull { retry_after: Duration },
+    #[error("no space on disk: {reason}")]
+    DiskFull { reason: String, retry_after: Duration },
     #[error("cannot store samples now: {reason}")]
     Unavailable { reason: String, retry_after: Duration },
     #[error("the samples were not stored on a quorum within {0:?}: retry later")]

@@ -130,7 +130,7 @@ impl WriteError {
             Self::OwnSender => CONFIG_RETRY_AFTER,
             Self::Append(
                 AppendError::Overloaded { retry_after, .. }
-                | AppendError::DiskFull { retry_after }
+                | AppendError::DiskFull { retry_after, .. }
                 | AppendError::Unavailable { retry_after, .. },
             ) => *retry_after,
             _ => return None,

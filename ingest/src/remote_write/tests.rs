@@ -410,7 +410,7 @@ async fn a_store_without_room_makes_the_sender_come_again() {
     let wait = Duration::from_millis(1500);
     for (error, seconds) in [
         (AppendError::Overloaded { limit: "queue", retry_after: wait }, 2),
-        (AppendError::DiskFull { retry_after: wait }, 2),
+        (AppendError::DiskFull { reason: "node 1".to_owned(), retry_after: wait }, 2),
         (AppendError::Unavailable { reason: "no leader".into(), retry_after: Duration::ZERO }, 1),
         (AppendError::Timeout(wait), 1),
         (AppendError::TooManyTenants { max: 3 }, 1),

@@ -211,7 +211,7 @@ impl Appender {
             };
             let wait = match &error {
                 AppendError::Overloaded { retry_after, .. }
-                | AppendError::DiskFull { retry_after }
+                | AppendError::DiskFull { retry_after, .. }
                 | AppendError::Unavailable { retry_after, .. } => (*retry_after).max(RETRY_AFTER_MIN),
                 AppendError::Timeout(_) => RETRY_AFTER_MIN,
                 AppendError::TooManyTenants { .. } | AppendError::TooLarge { .. } => return Err(error),

@@ -22,7 +22,10 @@ const REMARKABLE_MAX: usize = 10;
 /// Formats the whole status. Lists every partition if `all_partitions` is set, and otherwise only those with a problem
 /// or a move.
 pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: bool) -> String {
-    let mut parts = vec![headline(status), summary(status), nodes(status)];
+    let mut parts = vec![headline(status), summary(status)];
+    let faults: Vec<String> = status.nodes.iter().flat_map(|node| faults(status, node)).collect();
+    parts.extend((!faults.is_empty()).then(|| faults.join("\n")));
+    parts.push(nodes(status));
     parts.extend(gossip(status));
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();
     parts.extend((!differences.is_empty()).then(|| format!("configuration differs:\n{}", differences.join("\n"))));
@@ -79,7 +82,9 @@ fn summary(status: &ClusterStatus) -> String {
     let silent = status.nodes.iter().filter(|node| !node.alive).count();
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some()).count();
     let (partitions, nodes, left) = (status.partitions.len(), status.nodes.len(), status.left);
-    let is_well = in_state(PartitionState::Ok) == partitions && silent == 0;
+    let is_well = in_state(PartitionState::Ok) == partitions
+        && silent == 0
+        && status.nodes.iter().all(|node| node.health.is_healthy());
     if is_well && moving + left.replicas + left.leaders == 0 {
         return format!("all well: {} on {}, at rest", count(partitions, "partition"), count(nodes, "node"));
     }
@@ -111,6 +116,14 @@ fn wrong_clock(status: &ClusterStatus, node: &NodeStatus) -> Option<String> {
     let by = duration::format_ms(ahead_ms.abs() / 1000 * 1000);
     let side = if ahead_ms > 0 { "ahead" } else { "behind" };
     Some(format!("{}: its clock is {by} {side}, it goes by the others", short(status, &node.id)))
+}
+
+/// Describes the faults that a node reports about itself.
+fn faults(status: &ClusterStatus, node: &NodeStatus) -> Vec<String> {
+    let name = short(status, &node.id);
+    let disk = node.health.disk_error.iter().map(|error| format!("{name}: its disk is full or failing: {error}"));
+    let store = node.health.object_store_error.iter();
+    disk.chain(store.map(|error| format!("{name}: it cannot use the object store: {error}"))).collect()
 }
 
 fn nodes(status: &ClusterStatus) -> String {

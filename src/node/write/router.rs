@@ -134,6 +134,10 @@ impl WriteRouter {
         self.stores.get(PartitionId(partition as u16)).is_some_and(|store| store.check_writable().is_err())
     }
 
+    fn leads(&self, partition: usize) -> bool {
+        self.cluster.replica(PartitionId(partition as u16)).is_some_and(|group| group.status().is_leader)
+    }
+
     /// Proposes the parts of one partition in order, a few at a time. If they were sent all at once, a large batch
     /// would fill the queue on its own, and again on every retry.
     async fn send(
@@ -184,8 +188,9 @@ impl Sink for WriteRouter {
         }
         let partitions = self.split(&batch).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
-        if partitions.iter().any(|parts| self.is_full(parts.partition)) {
-            return Err(AppendError::DiskFull { retry_after: RETRY_AFTER });
+        if partitions.iter().any(|parts| self.is_full(parts.partition) && self.leads(parts.partition)) {
+            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
+            return Err(AppendError::DiskFull { reason, retry_after: RETRY_AFTER });
         }
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
@@ -242,7 +247,7 @@ fn append_error(partition: usize, error: ProposeError) -> AppendError {
         ProposeError::ForwardLimit { .. } => {
             AppendError::Overloaded { limit: "writes in flight to other nodes", retry_after: RETRY_AFTER }
         }
-        ProposeError::DiskFull { .. } => AppendError::DiskFull { retry_after: RETRY_AFTER },
+        ProposeError::DiskFull { reason } => AppendError::DiskFull { reason, retry_after: RETRY_AFTER },
         ProposeError::TimedOut { waited } => AppendError::Timeout(waited),
         ProposeError::TooLarge { .. } => AppendError::TooLarge { reason: error.to_string() },
         other => unavailable(format!("partition {partition}: {other}")),

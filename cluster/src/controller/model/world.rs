@@ -300,6 +300,7 @@ impl World {
                     replicas,
                     damaged,
                     leaving: false,
+                    health: Default::default(),
                     protocol: Some(1),
                     clock_ahead_ms: None,
                 },

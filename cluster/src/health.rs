@@ -1,0 +1,20 @@
+//! Faults that a node detects in itself and reports to the others.
+
+use serde::{Deserialize, Serialize};
+
+/// The faults of a node that is running. Nodes of older releases report none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeHealth {
+    /// Why the WAL cannot be written or has no room for another segment. Such a node does not lead if another can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_error: Option<String>,
+    /// Why the node's last check of the object store failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_store_error: Option<String>,
+}
+
+impl NodeHealth {
+    pub fn is_healthy(&self) -> bool {
+        self.disk_error.is_none() && self.object_store_error.is_none()
+    }
+}

@@ -1,0 +1,45 @@
+//! Clusters in which a node is running but sick, or that are not complete yet.
+
+use serde_json::Value;
+
+use super::{Cluster, write};
+use crate::full_disk::{large_request, nearly_full_disk};
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, binary, eventually, now_ms};
+
+/// Runs `pharos cluster …` against a node. Returns whether it succeeded, and all that it printed.
+fn cluster_command(node: &Node, arguments: &[&str]) -> (bool, String) {
+    let output = binary().arg("cluster").args(arguments).arg(format!("--url={}", node.url(""))).output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn nodes_with_a_full_disk(node: &Node) -> Vec<Value> {
+    let status = node.data("/api/v1/status/cluster");
+    status["nodes"].as_array().unwrap().iter().filter(|node| node["disk_error"].is_string()).cloned().collect()
+}
+
+#[test]
+fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
+    let own = tempfile::tempdir().unwrap();
+    let Some((_disk, filler)) = nearly_full_disk(&own.path().join("0")) else { return };
+    let cluster = Cluster::launch(own, 3, NO_SCRAPES, |_| Vec::new());
+    let healthy = &cluster.nodes[1];
+    eventually(
+        "the node reports its disk and leads nothing",
+        || matches!(&nodes_with_a_full_disk(healthy)[..], [full] if full["leaders"] == 0),
+    );
+    let (_, status) = cluster_command(healthy, &["status"]);
+    assert!(status.contains("its disk is full") && !status.contains("all well"), "{status}");
+
+    // This is more than the node's WAL segment can hold.
+    for number in 0..12 {
+        let (node, body) = (&cluster.nodes[number % 3], large_request(number, 1000));
+        eventually("a write succeeds", || node.post("/api/v1/write", &WRITE_HEADERS, &body).0 == 204);
+    }
+    assert_eq!(healthy.number("count(filling)", None), Some(12_000.0));
+
+    std::fs::remove_file(filler).unwrap();
+    eventually("the disk recovers", || nodes_with_a_full_disk(healthy).is_empty());
+    cluster.wait_at_rest(healthy, 3);
+    write(&cluster.nodes[0], "after", now_ms());
+    assert_eq!(cluster.nodes[0].number("count(filling)", None), Some(12_000.0));
+}

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
 use crate::health::NodeHealth;
 use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
+use crate::placement::replication_factor;
 
 /// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
 const SHORT_DIGITS: usize = 8;
@@ -269,12 +270,18 @@ impl View<'_> {
 
     fn partitions(self) -> Vec<PartitionStatus> {
         let lost: BTreeSet<usize> = self.topology.partitions_without_quorum().into_iter().collect();
+        let wanted = replication_factor(self.topology.active().count());
         let partition = |(at, placed): (u16, &PartitionPlacement)| {
             let report = self.observed.partitions.get(&PartitionId(at)).filter(|report| self.has_live_quorum(report));
             let state = match report {
                 None if lost.contains(&usize::from(at)) => PartitionState::Lost,
                 None => PartitionState::NoLeader,
-                Some(report) if placed.replicas.iter().all(|node| self.works(report, *node)) => PartitionState::Ok,
+                Some(report)
+                    if placed.replicas.len() >= wanted
+                        && placed.replicas.iter().all(|node| self.works(report, *node)) =>
+                {
+                    PartitionState::Ok
+                }
                 Some(_) => PartitionState::Degraded,
             };
             let replica =

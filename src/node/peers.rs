@@ -2,6 +2,7 @@
 
 pub mod broadcast;
 pub mod client;
+pub mod formation;
 pub mod load;
 pub mod membership;
 pub mod partition_locator;

@@ -104,6 +104,10 @@ pub enum Phase {
     },
     /// The node is reading its directory and catching up with the metadata.
     Opening,
+    /// The cluster is new, and its partitions do not all have `replicas` replicas yet.
+    Forming {
+        replicas: usize,
+    },
     Member,
 }
 
@@ -133,6 +137,10 @@ impl fmt::Display for Phase {
             }
             Self::Joining { through, reason: None } => write!(f, "joining the cluster through {through}"),
             Self::Opening => f.write_str("opening the data of this node"),
+            Self::Forming { replicas } => write!(
+                f,
+                "waiting until each partition of the new cluster has {replicas} replicas: all of --cluster.initial-nodes must be running"
+            ),
             Self::Member => f.write_str("member of the cluster"),
         }
     }

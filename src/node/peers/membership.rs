@@ -31,6 +31,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use crate::flags::node_config::{ClusterConfig, NodeConfig, TlsFiles};
+use crate::node::peers::formation::Formation;
 use crate::node::replicas::stores::Stores;
 use crate::node::{OpenError, random_bytes};
 
@@ -72,7 +73,11 @@ impl ClusterOpener<'_> {
             return Ok(OpenedCluster { cluster, member: None });
         };
         let options = self.member_options(of_cluster)?;
+        let formation = Formation::begin(self.dir, of_cluster.initial_nodes.len());
         let member = Member::start(Arc::new(Disk), self.dir, open, options).await?;
+        if let Some(formation) = formation {
+            formation.wait(member.node(), &self.phase).await;
+        }
         Ok(OpenedCluster { cluster: Arc::clone(member.node()), member: Some(member) })
     }
 

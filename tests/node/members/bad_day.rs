@@ -43,3 +43,16 @@ fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
     write(&cluster.nodes[0], "after", now_ms());
     assert_eq!(cluster.nodes[0].number("count(filling)", None), Some(12_000.0));
 }
+
+#[test]
+fn the_first_write_to_a_new_cluster_survives_the_loss_of_a_node() {
+    let mut cluster = Cluster::launch(tempfile::tempdir().unwrap(), 3, NO_SCRAPES, |_| Vec::new());
+    write(&cluster.nodes[0], "first", now_ms());
+    for partition in cluster.nodes[0].data("/api/v1/status/cluster")["partitions"].as_array().unwrap() {
+        assert_eq!(partition["replicas"].as_array().unwrap().len(), 3, "{partition}");
+    }
+    cluster.nodes[0].kill();
+    let survivor = &cluster.nodes[1];
+    eventually("the others serve queries", || survivor.get("/api/v1/query?query=first").0 == 200);
+    assert_eq!(survivor.number("count(first)", None), Some(12.0));
+}

@@ -8,4 +8,5 @@ pub mod retention;
 pub mod retention_preview;
 pub mod retention_rules;
 pub mod snapshot;
+pub mod store_monitor;
 pub mod tasks;

@@ -24,11 +24,11 @@ use pharos_storage::retention::SeriesExpiry;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tracing::warn;
 
 use crate::flags::node_config::NodeConfig;
 use crate::node::maintenance::retention::Retention;
 use crate::node::maintenance::snapshot::SnapshotDir;
+use crate::node::maintenance::store_monitor::StoreMonitor;
 use crate::node::maintenance::tasks::{Damage, Maintenance, Tasks};
 use crate::node::peer_api::{PeerApi, PeerApiState};
 use crate::node::peers::load;
@@ -45,7 +45,7 @@ use crate::node::{Node, OpenError, disk_space, random_bytes};
 /// The directories in the storage path.
 const CLUSTER_DIR: &str = "cluster";
 const HEAD_DIR: &str = "head";
-const OBJECTS_DIR: &str = "objects";
+const MANIFESTS_DIR: &str = "manifests";
 const SNAPSHOTS_DIR: &str = "snapshots";
 
 /// The resources that a node shares with the rest of the process.
@@ -77,7 +77,8 @@ impl Node {
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
         let object_metrics = ObjectMetrics::register(&context.registry)?;
-        let bucket = open_bucket(config, &opened.cluster, object_metrics.clone()).await?;
+        let store_monitor = StoreMonitor::open(config, opened.cluster.clone(), object_metrics.clone()).await?;
+        let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context.registry, &stores, &opened, &bucket)?;
         let OpenedCluster { cluster, member } = opened;
@@ -108,7 +109,7 @@ impl Node {
         };
         Ok(Arc::new(Self {
             locator: locator(&cluster, member.as_ref()),
-            tasks: Tasks::start(maintenance, &supervisor),
+            tasks: Tasks::start(maintenance, store_monitor, &supervisor),
             seal_interval: config.seal_interval,
             snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics),
             cluster,
@@ -156,18 +157,6 @@ async fn open_groups(
     Ok((stores, opened))
 }
 
-/// Opens the object store and verifies that it belongs to this cluster.
-async fn open_bucket(config: &NodeConfig, cluster: &RaftNode, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
-    let bucket = Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?;
-    let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
-    let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
-    // A node that accepts no samples has no data files to share.
-    if !config.is_only_alertmanager {
-        check_object_store(cluster, mark).await?;
-    }
-    Ok(bucket)
-}
-
 fn local_partitions(
     config: &NodeConfig,
     registry: &Registry,
@@ -178,7 +167,11 @@ fn local_partitions(
     let metrics = StorageMetrics::register(registry)?;
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
     let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
-    let catalog = |id| Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms));
+    let catalog = |id: PartitionId| {
+        let catalog = Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms);
+        let dir = config.storage_path.join(MANIFESTS_DIR).join(id.0.to_string());
+        Arc::new(if config.has_bucket() { catalog.with_local_cache(Arc::new(Disk), dir) } else { catalog })
+    };
     let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
@@ -206,36 +199,4 @@ fn locator(cluster: &RaftNode, member: Option<&Member>) -> PartitionLocator {
     let (own, topology) = (cluster.node_id(), cluster.meta().topology());
     let liveness = member.map_or_else(|| Liveness::alone(own, topology.clone()), Member::liveness);
     PartitionLocator { own, topology, liveness }
-}
-
-/// Checks that this node uses the same object store as its peers. Other nodes could not read the data files in a
-/// directory that is not shared.
-async fn check_object_store(cluster: &RaftNode, mark: String) -> Result<(), OpenError> {
-    let meta = cluster.meta();
-    let in_force = match meta.store() {
-        Some(known) => known,
-        None => match meta.mark_store(mark.clone()).await {
-            Ok(in_force) => in_force,
-            Err(error) => {
-                // No mark is recorded yet, so the check is repeated at the next start.
-                warn!(
-                    error = &error as &dyn std::error::Error,
-                    "could not check that all nodes use the same --object-store, the next start checks again"
-                );
-                return Ok(());
-            }
-        },
-    };
-    if in_force == mark { Ok(()) } else { Err(OpenError::OtherStore) }
-}
-
-/// Returns the URL from `--object-store`, or else the URL of a directory in the storage path.
-fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
-    if let Some(url) = &config.object_store {
-        return Ok(url.clone());
-    }
-    let path = config.storage_path.join(OBJECTS_DIR);
-    let absolute =
-        std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
-    Ok(format!("file://{}", absolute.display()))
 }

@@ -20,7 +20,7 @@ mod upload;
 mod url;
 mod url_error;
 
-pub use claim::ClaimError;
+pub use claim::{ClaimError, UnverifiedBucket};
 pub use metrics::ObjectMetrics;
 pub use profile::ProfileError;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
@@ -32,6 +32,7 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -66,6 +67,8 @@ pub enum ObjectError {
     },
     #[error("object {key}: no response within {after:?}")]
     Timeout { key: String, after: Duration },
+    #[error("object {key}: the object store has been unavailable since this node started")]
+    Unverified { key: String },
     #[error("object {key} is being written by another client")]
     Conflict { key: String },
     #[error("object {key} cannot be made durable")]
@@ -110,6 +113,8 @@ pub struct Bucket {
     local: Option<LocalRoot>,
     /// The configuration for listing multipart uploads, if the store is S3.
     multipart: Option<Arc<MultipartConfig>>,
+    /// False while requests are held back because the store is not known to belong to this cluster.
+    is_verified: Arc<AtomicBool>,
     pub(crate) metrics: ObjectMetrics,
 }
 
@@ -133,7 +138,15 @@ impl Bucket {
 
     /// Wraps any store, such as an in-memory one, under a key prefix.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: &str, metrics: ObjectMetrics) -> Self {
-        Self { writes: Arc::clone(&store), store, prefix: Path::from(prefix), local: None, multipart: None, metrics }
+        Self {
+            writes: Arc::clone(&store),
+            store,
+            prefix: Path::from(prefix),
+            local: None,
+            multipart: None,
+            is_verified: Arc::new(AtomicBool::new(true)),
+            metrics,
+        }
     }
 
     /// Returns whether the objects are files in a file system.
@@ -141,15 +154,20 @@ impl Bucket {
         self.local.is_some()
     }
 
-    fn path(&self, key: &str) -> Path {
-        self.prefix.parts().chain(Path::from(key).parts()).collect()
+    /// Returns the location of an object. Every request needs one, so this is where unverified stores are held back.
+    fn path(&self, key: &str) -> Result<Path, ObjectError> {
+        if !self.is_verified.load(Ordering::Acquire) {
+            return Err(ObjectError::Unverified { key: key.to_owned() });
+        }
+        Ok(self.prefix.parts().chain(Path::from(key).parts()).collect())
     }
 
     /// Reads a whole object. A large object is read in parts, each with its own timeout.
     pub async fn get(&self, key: &str) -> Result<Bytes, ObjectError> {
         // Drop the response at the end of this block, before any parts are fetched.
+        let path = self.path(key)?;
         let read = async {
-            let response = self.store.get(&self.path(key)).await?;
+            let response = self.store.get(&path).await?;
             let size = response.meta.size;
             let is_whole = self.is_local() || size <= UPLOAD_PART_BYTES as u64;
             Ok((size, if is_whole { Some(response.bytes().await?) } else { None }))
@@ -170,13 +188,14 @@ impl Bucket {
     /// Reads several byte ranges of one object. Nearby ranges are coalesced into one request.
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         if self.is_local() {
-            let parts = self.record_result("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
+            let parts = self.record_result("get_ranges", key, self.store.get_ranges(&self.path(key)?, ranges).await)?;
             self.metrics.read("get_ranges", key, parts.iter().map(Bytes::len).sum());
             return Ok(parts);
         }
         // Count as the service does: once per request, including the bytes between coalesced ranges.
+        let path = &self.path(key)?;
         let request = |range| async move {
-            let bytes = self.record_result("get_ranges", key, self.store.get_range(&self.path(key), range).await)?;
+            let bytes = self.record_result("get_ranges", key, self.store.get_range(path, range).await)?;
             self.metrics.read("get_ranges", key, bytes.len());
             Ok(bytes)
         };
@@ -185,14 +204,14 @@ impl Bucket {
 
     /// Reads one byte range of an object.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
-        let bytes = self.record_result("get_range", key, self.store.get_range(&self.path(key), range).await)?;
+        let bytes = self.record_result("get_range", key, self.store.get_range(&self.path(key)?, range).await)?;
         self.metrics.read("get_range", key, bytes.len());
         Ok(bytes)
     }
 
     /// Returns the size of an object in bytes.
     pub async fn size(&self, key: &str) -> Result<u64, ObjectError> {
-        Ok(self.record_result("head", key, self.store.head(&self.path(key)).await)?.size)
+        Ok(self.record_result("head", key, self.store.head(&self.path(key)?).await)?.size)
     }
 
     /// Durably writes an object, replacing any object with the same key. A large object is written in parts.
@@ -206,7 +225,7 @@ impl Bucket {
 
     async fn put_small(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         let len = bytes.len();
-        let put = self.writes.put(&self.path(key), PutPayload::from_bytes(bytes)).await;
+        let put = self.writes.put(&self.path(key)?, PutPayload::from_bytes(bytes)).await;
         self.record_result("put", key, put)?;
         self.metrics.written("put", key, len);
         self.sync(key).await
@@ -217,7 +236,7 @@ impl Bucket {
         let (mut pause, mut may_be_ours) = (CONFLICT_PAUSE, false);
         for _ in 0..CONFLICTS_MAX {
             let payload = PutPayload::from_bytes(bytes.clone());
-            let put = self.writes.put_opts(&self.path(key), payload, PutMode::Create.into()).await;
+            let put = self.writes.put_opts(&self.path(key)?, payload, PutMode::Create.into()).await;
             match &put {
                 // S3 also returns this (409) while another client is writing the key, and that write may still fail.
                 Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {}
@@ -250,7 +269,7 @@ impl Bucket {
 
     /// Deletes an object. Deleting a missing object succeeds.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
-        match self.store.delete(&self.path(key)).await {
+        match self.store.delete(&self.path(key)?).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             other => self.record_result("delete", key, other),
         }
@@ -264,7 +283,7 @@ impl Bucket {
     /// Returns the keys under a directory, with the size of each object in bytes.
     pub async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
         let own = self.prefix.parts().count();
-        let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder))).try_collect().await;
+        let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder)?)).try_collect().await;
         let key = |path: Path| path.parts().skip(own).collect::<Path>().to_string();
         let listed = self.record_result("list", folder, listed)?;
         Ok(listed.into_iter().map(|meta| (key(meta.location), meta.size)).collect())
@@ -273,7 +292,7 @@ impl Bucket {
     /// Syncs the file of a local object and its parent directories, which may be new.
     async fn sync(&self, key: &str) -> Result<(), ObjectError> {
         let Some(LocalRoot { dir, files }) = self.local.clone() else { return Ok(()) };
-        let relative = self.path(key);
+        let relative = self.path(key)?;
         let work = move || {
             let path = dir.join(relative.as_ref());
             files.open_or_create(&path)?.sync_data()?;

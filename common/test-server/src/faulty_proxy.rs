@@ -54,6 +54,7 @@ pub struct FaultyProxy {
 struct State {
     service: SocketAddr,
     is_faulty: AtomicBool,
+    is_down: AtomicBool,
     requests: AtomicU64,
     faults: [AtomicU64; Fault::ALL.len()],
 }
@@ -71,7 +72,13 @@ impl FaultyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let (is_faulty, requests) = (AtomicBool::new(true), AtomicU64::new(0));
-        let state = Arc::new(State { service, is_faulty, requests, faults: Default::default() });
+        let state = Arc::new(State {
+            service,
+            is_faulty,
+            is_down: AtomicBool::new(false),
+            requests,
+            faults: Default::default(),
+        });
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -88,6 +95,11 @@ impl FaultyProxy {
         self.state.is_faulty.store(false, Ordering::SeqCst);
     }
 
+    /// Starts or ends an outage, during which every request gets a 503.
+    pub fn set_down(&self, is_down: bool) {
+        self.state.is_down.store(is_down, Ordering::SeqCst);
+    }
+
     /// Returns how often each fault has been injected.
     pub fn faults(&self) -> Vec<(Fault, u64)> {
         let counts = self.state.faults.iter().map(|count| count.load(Ordering::SeqCst));
@@ -100,6 +112,9 @@ impl State {
         let mut reader = BufReader::new(client);
         let request = read_request(&mut reader)?;
         let mut client = reader.into_inner();
+        if self.is_down.load(Ordering::SeqCst) {
+            return refuse(&mut client, "503 Slow Down", "");
+        }
         let fault = self.fault(&request);
         match fault {
             Some(Fault::Cut) => return client.shutdown(Shutdown::Both),

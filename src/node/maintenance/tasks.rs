@@ -31,6 +31,7 @@ pub(crate) use self::damage::Damage;
 use crate::flags::node_config::Downsampling;
 use crate::node::Retention;
 use crate::node::WriteRouter;
+use crate::node::maintenance::store_monitor::StoreMonitor;
 use crate::node::read::disk_cache;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
@@ -94,7 +95,7 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    pub(crate) fn start(maintenance: Maintenance, supervisor: &Supervisor) -> Self {
+    pub(crate) fn start(maintenance: Maintenance, store_monitor: StoreMonitor, supervisor: &Supervisor) -> Self {
         let stop = CancellationToken::new();
         let maintenance = Arc::new(maintenance);
         let keeping = (maintenance.clock_file.clone(), stop.clone());
@@ -115,7 +116,11 @@ impl Tasks {
         });
         let aborting = supervisor
             .run("uploads", Need::Optional, move || abort_uploads_loop(aborting.0.clone(), aborting.1.clone()));
+        let checking = stop.clone();
+        let checking =
+            supervisor.run("object-store", Need::Optional, move || store_monitor.clone().run(checking.clone()));
         let running = vec![
+            tokio::spawn(checking),
             tokio::spawn(sealing),
             tokio::spawn(flushing),
             tokio::spawn(compacting),

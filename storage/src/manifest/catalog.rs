@@ -3,20 +3,25 @@
 mod change;
 mod compaction;
 mod garbage;
+mod local_cache;
 mod orphan_gc;
 mod publish;
 mod rebuild;
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
+use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
 use self::garbage::Garbage;
+use self::local_cache::LocalCache;
 use self::orphan_gc::Leadership;
 use self::publish::Published;
 use super::{Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
@@ -81,6 +86,7 @@ pub struct Catalog {
     /// One lock for each tenant.
     changes: Mutex<HashMap<TenantId, Arc<tokio::sync::Mutex<()>>>>,
     cached: Mutex<HashMap<TenantId, Arc<Manifest>>>,
+    local_cache: Option<Arc<LocalCache>>,
     change_log: ChangeLog,
 }
 
@@ -97,8 +103,15 @@ impl Catalog {
             bucket,
             changes: Mutex::default(),
             cached: Mutex::default(),
+            local_cache: None,
             change_log: ChangeLog::default(),
         }
+    }
+
+    /// Also keeps the newest manifests in `dir`, and reads them from there while the object store is unavailable.
+    #[must_use]
+    pub fn with_local_cache(self, fs: Arc<dyn FileSystem>, dir: PathBuf) -> Self {
+        Self { local_cache: Some(Arc::new(LocalCache::new(fs, dir))), ..self }
     }
 
     /// Waits for and returns the exclusive right to change a tenant's manifest.
@@ -172,9 +185,19 @@ impl Catalog {
         if let Some(known) = known {
             return Ok(known);
         }
-        let manifest = Arc::new(self.read(pointer).await?);
+        let manifest = match (self.read(pointer).await, &self.local_cache) {
+            (Err(CommitError::Object(error)), Some(cache)) => cache.load(tenant, pointer).await.ok_or(error)?,
+            (read, _) => read?,
+        };
+        let manifest = Arc::new(manifest);
         self.cache_manifest(tenant, &manifest);
         Ok(manifest)
+    }
+
+    async fn cache_on_disk(&self, manifest: &Manifest, bytes: Bytes) {
+        if let Some(cache) = &self.local_cache {
+            cache.store(&manifest.tenant, bytes).await;
+        }
     }
 
     fn cache_manifest(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {

@@ -54,7 +54,7 @@ impl Bucket {
 
     async fn abort_uploads(&self, config: &MultipartConfig, now_ms: TimestampMs) -> Result<(), ObjectError> {
         let client = config.connect().map_err(|source| ObjectError::Store { key: ROOT.to_owned(), source })?;
-        let prefix = format!("{}/", self.path(ROOT));
+        let prefix = format!("{}/", self.path(ROOT)?);
         let mut marker = None;
         for _ in 0..PAGES_MAX {
             let page = self.record_result("list_multipart", ROOT, client.list(&prefix, marker.as_ref()).await)?;

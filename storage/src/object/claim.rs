@@ -3,6 +3,10 @@
 //! Two clusters that shared a store would overwrite each other's manifests. So would a node that lost its disk and
 //! bootstrapped a new cluster.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_model::causes::with_causes;
@@ -44,6 +48,46 @@ pub enum ClaimError {
         "{CLAIM_KEY} in the object store has format {format}, this release knows {FORMAT}: start the newer release again"
     )]
     Format { format: u32 },
+}
+
+impl ClaimError {
+    /// Returns whether a remote store failed to respond, as opposed to rejecting the credentials or being the wrong one.
+    pub fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Self::Object(
+                ObjectError::Timeout { .. } | ObjectError::Store { source: object_store::Error::Generic { .. }, .. }
+            )
+        )
+    }
+}
+
+/// A store that may belong to another cluster. Its guarded handles fail every request until it is released.
+#[derive(Clone, Debug)]
+pub struct UnverifiedBucket {
+    direct: Bucket,
+    guarded: Bucket,
+}
+
+impl UnverifiedBucket {
+    pub fn new(direct: Bucket) -> Self {
+        Self { guarded: Bucket { is_verified: Arc::new(AtomicBool::new(false)), ..direct.clone() }, direct }
+    }
+
+    pub fn guarded(&self) -> &Bucket {
+        &self.guarded
+    }
+
+    /// Runs [`Bucket::claim`] with a timeout.
+    pub async fn claim(&self, cluster: &str, fresh_mark: &str, timeout: Duration) -> Result<String, ClaimError> {
+        let claimed = tokio::time::timeout(timeout, self.direct.claim(cluster, fresh_mark)).await;
+        claimed.map_err(|_| ObjectError::Timeout { key: CLAIM_KEY.to_owned(), after: timeout })?
+    }
+
+    /// Lets the guarded handles use the store.
+    pub fn release(&self) {
+        self.guarded.is_verified.store(true, Ordering::Release);
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,7 +151,7 @@ impl Bucket {
 
     /// Fails if the claim is missing. The whole store is then unavailable, like a shared directory that is not mounted,
     /// and missing objects must not be treated as lost.
-    pub(crate) async fn check_claim(&self) -> Result<(), ObjectError> {
+    pub async fn check_claim(&self) -> Result<(), ObjectError> {
         self.size(CLAIM_KEY).await.map(drop)
     }
 }
@@ -117,7 +161,7 @@ impl Bucket {
     async fn ensure_no_manifests(&self) -> Result<(), ClaimError> {
         let mut manifests = self
             .store
-            .list(Some(&self.path(ROOT)))
+            .list(Some(&self.path(ROOT)?))
             .try_filter(|object| std::future::ready(is_manifest_key(object.location.as_ref())));
         match self.record_result("list", ROOT, manifests.try_next().await) {
             Ok(None) => Ok(()),
@@ -152,8 +196,6 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use object_store::memory::InMemory;
 
     use super::*;
@@ -213,6 +255,19 @@ mod tests {
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
             assert_eq!(bucket.get(CLAIM_KEY).await.unwrap(), "{\"form");
         }
+    }
+
+    #[tokio::test]
+    async fn a_store_is_not_used_until_it_is_released() {
+        let bucket = memory_bucket(Arc::new(InMemory::new()));
+        bucket.put("v1/a", Bytes::new()).await.unwrap();
+        let unverified = UnverifiedBucket::new(bucket);
+        let guarded = unverified.guarded().clone();
+        assert!(matches!(guarded.get("v1/a").await, Err(ObjectError::Unverified { .. })));
+        assert!(matches!(guarded.delete("v1/a").await, Err(ObjectError::Unverified { .. })));
+        assert!(matches!(guarded.put("v1/b", Bytes::new()).await, Err(ObjectError::Unverified { .. })));
+        unverified.release();
+        assert_eq!(guarded.list("v1").await.unwrap(), ["v1/a"]);
     }
 
     #[tokio::test]

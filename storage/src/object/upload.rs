@@ -40,7 +40,7 @@ impl Upload {
 
     async fn send(&mut self, part: Bytes) -> Result<(), ObjectError> {
         if self.parts.is_none() {
-            let started = self.bucket.writes.put_multipart(&self.bucket.path(&self.key)).await;
+            let started = self.bucket.writes.put_multipart(&self.bucket.path(&self.key)?).await;
             self.parts = Some(self.bucket.record_result("put_multipart", &self.key, started)?);
         }
         let Some(parts) = &mut self.parts else { return Ok(()) };

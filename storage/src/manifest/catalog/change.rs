@@ -89,7 +89,7 @@ impl<'a> Change<'a> {
         let checksum = crc32fast::hash(&bytes);
         let key = manifest_key(tenant, catalog.partition, next.version, checksum, owner);
         catalog.garbage.add_uncertain(tenant, [key.clone()]);
-        catalog.bucket.put(&key, bytes).await?;
+        catalog.bucket.put(&key, bytes.clone()).await?;
         let pointer = ManifestPointer { version: next.version, key: key.clone(), checksum };
         catalog.leadership.begin_swap(tenant);
         let swapped = catalog.pointers.compare_and_swap(tenant, catalog.partition, expected, pointer).await?;
@@ -101,6 +101,7 @@ impl<'a> Change<'a> {
         catalog.garbage.settle(tenant, &key, &next);
         let next = Arc::new(next);
         catalog.cache_manifest(tenant, &next);
+        catalog.cache_on_disk(&next, bytes).await;
         Ok(Some(next))
     }
 

@@ -81,7 +81,10 @@ impl Catalog {
     /// Reads a manifest. If its object is lost or corrupt, reads the copy and restores the object from it.
     pub(super) async fn read(&self, pointer: &ManifestPointer) -> Result<Manifest, CommitError> {
         let reason = match self.read_object(&pointer.key, pointer.checksum).await {
-            Ok((manifest, _)) => return Ok(manifest),
+            Ok((manifest, bytes)) => {
+                self.cache_on_disk(&manifest, bytes).await;
+                return Ok(manifest);
+            }
             // The store is unreachable or the manifest is from a later release, so reading the copy would not help.
             Err(error) if !self.bucket.is_local() && !is_loss(&error) => return Err(error),
             Err(error) => error,

@@ -5,6 +5,7 @@
 
 mod config;
 mod progress;
+mod safety;
 mod table;
 mod uptake;
 mod wait_state;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_cluster::status::{ClusterStatus, NodeName};
+use pharos_model::causes::with_causes;
 use serde_json::Value;
 
 use super::client::{Client, config_file_arg};
@@ -97,6 +99,24 @@ pub fn command() -> Command {
                     "A cluster balances itself when a node joins, is drained or is removed, so this command starts nothing. It shows the remaining work and exits when that is done.",
                 ),
         )
+        .subcommand(
+            Command::new("can-stop")
+                .about("Wait until the node at --url can stop without costing a quorum")
+                .arg(timeout())
+                .after_help(
+                    "Run it before you stop each node in a rolling restart. A node that is not ready can always stop, \
+                     so that a broken node does not block its own repair.",
+                ),
+        )
+        .subcommand(
+            Command::new("can-shrink").about("Fail if more than this number of nodes hold replicas").arg(
+                Arg::new("nodes")
+                    .value_name("NODES")
+                    .required(true)
+                    .value_parser(clap::value_parser!(usize))
+                    .help("The number of nodes that will keep running."),
+            ).arg(timeout()),
+        )
         .subcommand(config::command())
         .after_help(
             "Exit codes: 0 success; 1 rejected, failed or not finished within --timeout; 2 invalid usage.\n\n\
@@ -126,6 +146,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "drain" => drain(&client, matches).await,
             "undrain" => undrain(&client, matches).await,
             "remove" => remove(&client, matches).await,
+            "can-stop" => can_stop(&client, matches).await,
+            "can-shrink" => can_shrink(&client, matches).await,
             "config" => config::run(&client, matches).await,
             _ => rebalance(&client, matches).await,
         }
@@ -178,6 +200,27 @@ async fn remove(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
 async fn rebalance(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let after = "the cluster continues by itself: pharos cluster status shows the progress".to_owned();
     wait(client, matches, 0, after, wait_state::rebalance).await
+}
+
+async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let node = match client.get("status/cluster").await {
+        Ok(mut response) => response["data"]["node"].take(),
+        Err(error) if error.is_transient() => {
+            print_line(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let node: NodeName =
+        serde_json::from_value(node).context("the server is of an older release: use `pharos cluster status`")?;
+    let after = "stopping the node now would cost a quorum".to_owned();
+    wait(client, matches, 0, after, move |status| safety::can_stop(status, &node)).await
+}
+
+async fn can_shrink(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let nodes = *matches.get_one::<usize>("nodes").expect("clap requires it");
+    let after = "the cluster did not report its status".to_owned();
+    wait(client, matches, 0, after, move |status| safety::can_shrink(status, nodes)).await
 }
 
 /// The node that was changed, and the first status revision that includes the change.

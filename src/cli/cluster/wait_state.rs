@@ -80,7 +80,8 @@ pub fn rebalance(status: &ClusterStatus) -> WaitState {
     let (in_flight, left) = (moving.clone().count(), status.left);
     let draining = status.drains.iter().filter(|drain| !drain.done).count();
     let leaderless = leaderless(status);
-    if in_flight + left.replicas + left.leaders + draining + leaderless == 0 {
+    let down = status.nodes.iter().filter(|node| !node.alive && node.replicas > 0).count();
+    if in_flight + left.replicas + left.leaders + draining + leaderless + down == 0 {
         let held: Vec<usize> = status.nodes.iter().map(|node| node.replicas).collect();
         let (fewest, most) =
             (held.iter().min().copied().unwrap_or_default(), held.iter().max().copied().unwrap_or_default());
@@ -260,6 +261,9 @@ pub(super) mod tests {
         let WaitState::Waits { left, .. } = rebalance(&unbalanced) else { panic!() };
         assert_eq!(left, "3 replicas and 1 leader left, 0 moving");
         assert!(matches!(rebalance(&drained(1, false)), WaitState::Waits { .. }));
+        let mut down = status();
+        down.nodes[2].alive = false;
+        assert!(matches!(rebalance(&down), WaitState::Waits { .. }));
         let mut silent = status();
         silent.partitions[0].state = PartitionState::NoLeader;
         assert!(matches!(rebalance(&silent), WaitState::Waits { .. }));

@@ -22,7 +22,9 @@ use crate::node::config::{ConfigReport, differences};
 
 pub async fn status(State(app): State<Arc<App>>) -> Response {
     let (status, configs) = tokio::join!(app.node.cluster_status(), app.config_reports());
-    success(&with_configs(&status, &configs))
+    let mut response = with_configs(&status, &configs);
+    response["node"] = json!(NodeName::from(app.node.id()));
+    success(&response)
 }
 
 /// Returns the status with each node's configuration report, and with `config_differences` for nodes whose

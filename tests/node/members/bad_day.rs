@@ -56,3 +56,18 @@ fn the_first_write_to_a_new_cluster_survives_the_loss_of_a_node() {
     eventually("the others serve queries", || survivor.get("/api/v1/query?query=first").0 == 200);
     assert_eq!(survivor.number("count(first)", None), Some(12.0));
 }
+
+#[test]
+fn a_second_node_cannot_stop_while_one_is_down() {
+    let mut cluster = Cluster::of(3);
+    assert!(cluster_command(&cluster.nodes[0], &["can-stop", "--timeout=1m"]).0);
+
+    cluster.nodes[2].kill();
+    eventually("the node is seen to be down", || cluster_command(&cluster.nodes[0], &["status"]).1.contains("silent"));
+    let (can_stop, printed) = cluster_command(&cluster.nodes[0], &["can-stop", "--timeout=3s"]);
+    assert!(!can_stop && printed.contains("would cost a quorum"), "{printed}");
+    assert!(cluster_command(&cluster.nodes[2], &["can-stop"]).0, "the node that is down does not wait");
+
+    cluster.nodes[2].restart();
+    assert!(cluster_command(&cluster.nodes[0], &["can-stop", "--timeout=1m"]).0);
+}

@@ -87,6 +87,8 @@ is pods 5
 echo "five nodes run; shrinking"
 chart upgrade --reuse-values --set replicas=3 --wait
 is pods 3
+is pvc 5
+k delete pvc data-try-pharos-3 data-try-pharos-4 >/dev/null
 is pvc 3
 echo "three nodes and their volumes are left; another version"
 chart upgrade --reuse-values --set image.tag=next --wait

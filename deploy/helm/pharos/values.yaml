@@ -82,7 +82,7 @@ resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 4Gi}
 
-# Before a node shuts down, it waits up to this long for all replicas to be in sync.
+# Before a node shuts down, it waits up to this long until the other nodes have a quorum without it.
 drainTimeoutSeconds: 300
 
 service:

@@ -1,4 +1,4 @@
-{{- /* Fewer nodes than before: those that go are emptied first, and removed from the cluster afterwards. */}}
+{{- /* When scaling down, the departing nodes are drained first and removed from the cluster afterwards. */}}
 {{- $before := int (include "pharos.replicasBefore" .) }}
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}

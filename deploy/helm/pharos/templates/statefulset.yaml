@@ -1,6 +1,5 @@
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
-{{- $shrinks := lt (int .Values.replicas) (int (include "pharos.replicasBefore" .)) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,14 +8,14 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # The first node creates the cluster once the others answer, so none may wait for another to be ready.
+  # The first node creates the cluster once the others respond, so no pod may wait for another to be ready.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
-  # A node that shrink.yaml has emptied and removed never comes back with its volume. Otherwise volumes stay.
+  # Volumes are never deleted automatically. A rollback applies this manifest again without draining any node.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
-    whenScaled: {{ $shrinks | ternary "Delete" "Retain" }}
+    whenScaled: Retain
   selector:
     matchLabels: {{- include "pharos.selector" . | nindent 6 }}
   template:
@@ -34,13 +33,15 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       securityContext: {{- include "pharos.podSecurity" . | nindent 8 }}
-      # Waiting for whole replicas, then 10 s for load balancers, then handing over.
+      # The time for the preStop hook, 10 s for load balancers, and the transfer of leaderships.
       terminationGracePeriodSeconds: {{ add .Values.drainTimeoutSeconds 90 }}
       topologySpreadConstraints:
         {{- range $key, $skew := dict "topology.kubernetes.io/zone" "ScheduleAnyway" "kubernetes.io/hostname" "DoNotSchedule" }}
         - maxSkew: 1
           topologyKey: {{ $key }}
           whenUnsatisfiable: {{ $skew }}
+          # Otherwise a tainted machine, such as a control plane, counts as empty and leaves pods pending.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "pharos.selector" $ | nindent 14 }}
         {{- end }}
@@ -121,9 +122,9 @@ spec:
             timeoutSeconds: 4
           lifecycle:
             preStop:
-              # A rolling upgrade ends the next node only once the one before has caught up.
+              # Kubernetes does not wait for other pods to be ready here, so the node waits until it can be spared.
               exec:
-                command: [/bin/pharos, cluster, rebalance, --timeout={{ .Values.drainTimeoutSeconds }}s]
+                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pharos}

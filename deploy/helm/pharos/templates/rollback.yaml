@@ -1,0 +1,30 @@
+{{- /* A rollback drains no node, so it must fail if this revision has too few pods for the replicas. */}}
+{{- $name := include "pharos.name" . }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-check-size
+  labels: {{- include "pharos.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: pharos-check-size
+        app.kubernetes.io/instance: {{ $.Release.Name }}
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      {{- with $.Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext: {{- include "pharos.podSecurity" $ | nindent 8 }}
+      containers:
+        - name: check-size
+          image: {{ include "pharos.image" $ }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          securityContext: {{- include "pharos.containerSecurity" $ | nindent 12 }}
+          args: [cluster, can-shrink, "{{ .Values.replicas }}", --timeout=2m, "--url=http://{{ $name }}:9090"]

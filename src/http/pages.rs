@@ -21,6 +21,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("main.js", JAVASCRIPT, include_str!("../../ui/dist/main.js")),
     ("editor.js", JAVASCRIPT, include_str!("../../ui/dist/editor.js")),
     ("style.css", "text/css; charset=utf-8", include_str!("../../ui/dist/style.css")),
+    ("runbooks.json", "application/json", include_str!("../../ui/dist/runbooks.json")),
     ("icon.svg", "image/svg+xml", include_str!("../../ui/dist/icon.svg")),
     ("licenses.txt", "text/plain; charset=utf-8", include_str!("../../ui/dist/licenses.txt")),
 ];

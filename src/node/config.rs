@@ -307,7 +307,7 @@ impl App {
             LIMITS_DOCUMENT => {
                 crate::node::write::tenant_limits::read(text, self.flags.node.series_limit).map(|_| Vec::new())
             }
-            RETENTION_DOCUMENT => RetentionRules::read(text, &self.parser_options).map(|_| Vec::new()),
+            RETENTION_DOCUMENT => RetentionRules::read_new(text, &self.parser_options).map(|_| Vec::new()),
             _ => Ok(Vec::new()),
         }
     }

@@ -16,7 +16,7 @@ use crate::node::{App, RetentionRules};
 /// This requires the admin API, because it reads the indexes of all tenants' files.
 pub async fn preview(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
-    let rules = params.get("rules").map(|text| RetentionRules::read(text, &app.parser_options)).transpose();
+    let rules = params.get("rules").map(|text| RetentionRules::read_new(text, &app.parser_options)).transpose();
     let rules = rules.map_err(|error| ApiError::invalid_parameter("rules", error))?;
     Ok(success(&json!({"rules": app.node.retention_preview(rules.as_ref()).await?})))
 }

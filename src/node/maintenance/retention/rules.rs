@@ -8,7 +8,7 @@ use pharos_config::load::parse;
 use pharos_model::{Matcher, TenantId};
 use pharos_promql::{ParserOptions, parse_metric_selector};
 use pharos_storage::retention::{SelectorRetention, SeriesRetention};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 /// The whole document.
 #[derive(Debug, Default, Deserialize)]
@@ -27,6 +27,25 @@ struct RuleText {
     selector: Option<String>,
     /// The retention time. Zero means forever.
     keep: PromDuration,
+}
+
+/// The same document, reduced to whether each rule has a `tenant` or `match` key without a value.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct EmptyKeys {
+    retention: Vec<EmptyRuleKeys>,
+}
+
+#[derive(Debug, Deserialize)]
+struct EmptyRuleKeys {
+    #[serde(default, deserialize_with = "is_null")]
+    tenant: bool,
+    #[serde(default, deserialize_with = "is_null", rename = "match")]
+    selector: bool,
+}
+
+fn is_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.is_none())
 }
 
 /// The retention rules, in document order.
@@ -56,6 +75,23 @@ impl RetentionRules {
         };
         let rules = document.unwrap_or_default().retention.into_iter().enumerate();
         rules.map(rule).collect::<Result<_, String>>().map(Self)
+    }
+
+    /// Reads a document that an operator submits. Unlike [`Self::read`], which also reads documents that older releases
+    /// accepted, it rejects a `tenant` or `match` without a value. An unset template variable leaves such a key, and the
+    /// rule would then apply to everything.
+    pub fn read_new(text: &str, options: &ParserOptions) -> Result<Self, String> {
+        let rules = Self::read(text, options)?;
+        let keys: Option<EmptyKeys> = parse(text).map_err(|error| error.to_string())?;
+        for (at, rule) in keys.unwrap_or_default().retention.iter().enumerate() {
+            if let Some(key) = rule.tenant.then_some("tenant").or(rule.selector.then_some("match")) {
+                return Err(format!(
+                    "rule {} of retention: `{key}` has no value. Give it one, or remove the key to apply the rule to everything",
+                    at + 1
+                ));
+            }
+        }
+        Ok(rules)
     }
 
     pub fn count(&self) -> usize {
@@ -131,5 +167,18 @@ mod tests {
         assert!(error("retention: [{keep: soon}]").contains("soon"));
         assert!(error("retention: [{keep: 1d, job: a}]").contains("job"));
         assert!(error("retention: [{match: up}]").contains("keep"));
+    }
+
+    #[test]
+    fn a_new_document_may_not_leave_a_tenant_or_selector_empty() {
+        let options = ParserOptions::default();
+        for key in ["tenant", "match"] {
+            let text = format!("retention:\n- keep: 5y\n- {key}:\n  keep: 1d\n");
+            let error = RetentionRules::read_new(&text, &options).unwrap_err();
+            assert!(error.starts_with(&format!("rule 2 of retention: `{key}` has no value")), "{error}");
+            assert_eq!(RetentionRules::read(&text, &options).unwrap().count(), 2, "a stored document still applies");
+            assert!(RetentionRules::read_new(&text.replace(":\n  keep", ": ''\n  keep"), &options).is_err());
+        }
+        assert_eq!(RetentionRules::read_new(TEXT, &options), RetentionRules::read(TEXT, &options));
     }
 }

@@ -44,7 +44,7 @@ fn multipart_config(builder: AmazonS3Builder, options: ClientOptions) -> Option<
 /// the builder does not expose them.
 fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builder, ClientOptions), ProfileError> {
     let mut options = ClientOptions::new();
-    let mut builder = AmazonS3Builder::new().with_bucket_name(bucket);
+    let mut builder = AmazonS3Builder::new();
     let profile = profile::read(environment)?;
     let has = |names: &[&str]| names.iter().any(|name| environment.contains_key(*name));
     if let Some(region) = profile.region.filter(|_| !has(&["AWS_REGION", "AWS_DEFAULT_REGION"])) {
@@ -68,7 +68,8 @@ fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builde
     if endpoints.iter().any(|endpoint| endpoint.starts_with("http://")) {
         options = options.with_allow_http(true);
     }
-    let builder = builder.with_client_options(options.clone());
+    // The bucket is set last, because `object_store` also takes one from AWS_BUCKET and AWS_BUCKET_NAME.
+    let builder = builder.with_bucket_name(bucket).with_client_options(options.clone());
     let builder = match profile.credentials {
         Some(Credentials::Keys { id, secret, token }) => {
             let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
@@ -78,4 +79,19 @@ fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builde
         None => builder,
     };
     Ok((builder, options))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bucket_of_the_url_wins_over_the_environment() {
+        for name in ["AWS_BUCKET", "AWS_BUCKET_NAME"] {
+            let variables = [(name, "other"), ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
+            let environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+            let (builder, _) = configured("right", &environment).unwrap();
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Bucket).as_deref(), Some("right"));
+        }
+    }
 }

@@ -146,7 +146,7 @@ fn hex(bytes: &[u8]) -> String {
 
 fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
-    matches!(host, "localhost" | "[::1]") || host.starts_with("127.")
+    matches!(host, "localhost" | "[::1]") || host.parse().is_ok_and(|address: std::net::Ipv4Addr| address.is_loopback())
 }
 
 /// Returns a JWT (RFC 7519) signed with an RSA key, which services exchange for a token. Adds a unique ID, the issue

@@ -224,3 +224,9 @@ async fn tokens_are_kept_until_shortly_before_their_end() {
     tokens.authorize(&mut headers).await.unwrap();
     assert_eq!(case.server.requests().len(), 3);
 }
+
+#[test]
+fn a_host_name_that_starts_like_a_loopback_address_is_not_one() {
+    let urls = ["http://127.0.0.2/", "http://[::1]:80/", "http://localhost/", "http://127.example.com/"];
+    assert_eq!(urls.map(|url| is_loopback(&url.parse().unwrap())), [true, true, true, false]);
+}

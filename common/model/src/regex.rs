@@ -151,6 +151,11 @@ impl Captures<'_, '_> {
     pub fn expand(&self, template: &str) -> String {
         template::expand(template, self.names, &self.groups)
     }
+
+    /// Returns the length of what [`Self::expand`] returns, without building it.
+    pub fn expanded_len(&self, template: &str) -> usize {
+        template::expanded_len(template, self.names, &self.groups)
+    }
 }
 
 fn compile(translated: &str, compiled_bytes_max: usize) -> Result<regex::Regex, regex::Error> {

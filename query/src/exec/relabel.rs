@@ -28,7 +28,7 @@ fn change(kernel: &LabelKernel, batch: &RowBatch, steps: usize) -> Result<Vec<Ro
     let writes_name = kernel.destination() == METRIC_NAME;
     let mut output = BatchWriter::new(steps);
     for row in batch.rows() {
-        match kernel.apply(&LabelSet::from_canonical_trusted(row.labels)) {
+        match kernel.apply(&LabelSet::from_canonical_trusted(row.labels)).map_err(fail)? {
             None => output.builder()?.push(row),
             Some(labels) => {
                 // A metric name that was just written must not be dropped later.

@@ -15,4 +15,9 @@ pub enum FunctionError {
     DestinationLabel { function: &'static str, label: String },
     #[error("invalid source label name in label_join(): {0}")]
     SourceLabel(String),
+    #[error(
+        "the value of label {label} would be {bytes} bytes long, the limit is {}",
+        pharos_model::labels::LABEL_BYTES_MAX
+    )]
+    LabelTooLong { label: String, bytes: usize },
 }

@@ -1,6 +1,7 @@
 //! `label_replace` and `label_join`, which derive one label from others. An empty result removes the label.
 
 use pharos_model::LabelSet;
+use pharos_model::labels::LABEL_BYTES_MAX;
 use pharos_model::regex::LabelRegex;
 
 use crate::functions::error::FunctionError;
@@ -47,16 +48,30 @@ impl LabelKernel {
     }
 
     /// Returns the changed labels, or `None` if the pattern does not match and the labels stay unchanged.
-    pub fn apply(&self, labels: &LabelSet) -> Option<LabelSet> {
+    /// Fails if the new value would be too long. Nested calls multiply the length, so it is checked before the value is
+    /// built.
+    pub fn apply(&self, labels: &LabelSet) -> Result<Option<LabelSet>, FunctionError> {
         let value = match &self.source {
             Source::Replace { template, label, pattern } => {
-                pattern.captures(labels.get_or_empty(label))?.expand(template)
+                let Some(captures) = pattern.captures(labels.get_or_empty(label)) else { return Ok(None) };
+                self.check_length(captures.expanded_len(template))?;
+                captures.expand(template)
             }
             Source::Join { separator, labels: sources } => {
-                sources.iter().map(|label| labels.get_or_empty(label)).collect::<Vec<_>>().join(separator)
+                let values: Vec<&str> = sources.iter().map(|label| labels.get_or_empty(label)).collect();
+                let separators = separator.len() * values.len().saturating_sub(1);
+                self.check_length(separators + values.iter().map(|value| value.len()).sum::<usize>())?;
+                values.join(separator)
             }
         };
-        Some(labels.to_builder().set(&self.destination, &value).build())
+        Ok(Some(labels.to_builder().set(&self.destination, &value).build()))
+    }
+
+    fn check_length(&self, bytes: usize) -> Result<(), FunctionError> {
+        if bytes > LABEL_BYTES_MAX {
+            return Err(FunctionError::LabelTooLong { label: self.destination.clone(), bytes });
+        }
+        Ok(())
     }
 }
 
@@ -98,7 +113,7 @@ mod tests {
                 }
                 builder.build()
             });
-            assert_eq!(kernel.apply(&before), expected, "{destination} {template} {source} {pattern}");
+            assert_eq!(kernel.apply(&before).unwrap(), expected, "{destination} {template} {source} {pattern}");
         }
     }
 
@@ -114,7 +129,7 @@ mod tests {
         ] {
             let sources: Vec<String> = sources.iter().map(|source| (*source).to_owned()).collect();
             let kernel = LabelKernel::join(destination, separator, &sources).unwrap();
-            let after = kernel.apply(&before).unwrap();
+            let after = kernel.apply(&before).unwrap().unwrap();
             assert_eq!(after.get_or_empty(destination), value);
         }
     }
@@ -129,5 +144,17 @@ mod tests {
         ] {
             assert_eq!(result.unwrap_err().to_string(), text);
         }
+    }
+
+    #[test]
+    fn a_value_longer_than_a_label_may_be_is_an_error() {
+        let labels = LabelSet::from_pairs([("a", "x".repeat(1 << 20).as_str())]);
+        let join = |count| LabelKernel::join("b", "-", &vec!["a".to_owned(); count]).unwrap().apply(&labels);
+        assert_eq!(join(15).unwrap().unwrap().get_or_empty("b").len(), (15 << 20) + 14);
+        assert!(matches!(join(30_000), Err(FunctionError::LabelTooLong { .. })));
+        let replace = LabelKernel::replace("b", &"$1".repeat(30_000), "a", "(.*)").unwrap();
+        assert!(
+            matches!(replace.apply(&labels), Err(FunctionError::LabelTooLong { bytes, .. }) if bytes == 30_000 << 20)
+        );
     }
 }

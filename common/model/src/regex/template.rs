@@ -4,22 +4,38 @@
 /// participate in the match expands to nothing. A dollar sign that is not followed by a valid reference is kept.
 pub(super) fn expand(template: &str, names: &[Option<String>], captures: &regex::Captures<'_>) -> String {
     let mut out = String::with_capacity(template.len());
+    for_each_piece(template, names, captures, |piece| out.push_str(piece));
+    out
+}
+
+/// Returns the length of what [`expand`] returns, without building it.
+pub(super) fn expanded_len(template: &str, names: &[Option<String>], captures: &regex::Captures<'_>) -> usize {
+    let mut len = 0;
+    for_each_piece(template, names, captures, |piece| len += piece.len());
+    len
+}
+
+fn for_each_piece(
+    template: &str,
+    names: &[Option<String>],
+    captures: &regex::Captures<'_>,
+    mut emit: impl FnMut(&str),
+) {
     let mut rest = template;
     while let Some((text, after)) = rest.split_once('$') {
-        out.push_str(text);
+        emit(text);
         if let Some(after) = after.strip_prefix('$') {
-            out.push('$');
+            emit("$");
             rest = after;
         } else if let Some((reference, after)) = reference(after) {
-            out.push_str(resolve(reference, names, captures));
+            emit(resolve(reference, names, captures));
             rest = after;
         } else {
-            out.push('$');
+            emit("$");
             rest = after;
         }
     }
-    out.push_str(rest);
-    out
+    emit(rest);
 }
 
 /// Parses a group name at the start of the text, either in braces or as long as possible. Returns the name and the

@@ -6,14 +6,10 @@ use pharos_model::backoff::Backoff;
 
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(60), factor: 1.5 };
 
-/// Returns the wait after attempt number `attempt` (counted from 1) has failed. `jitter`, from 0 to 1, varies the wait
-/// by up to 50% in either direction. A `Retry-After` from the receiver takes precedence, but is capped at `rest`, the
-/// time until the next flush.
+/// Returns the delay after attempt number `attempt`, counted from 1, has failed. `jitter` is from 0 to 1. A receiver's
+/// `Retry-After` can only lengthen the delay, and not beyond `rest`, the time until the next flush.
 pub fn wait(attempt: u32, retry_after: Option<Duration>, rest: Duration, jitter: f64) -> Duration {
-    if let Some(asked) = retry_after {
-        return asked.min(rest);
-    }
-    BACKOFF.jittered(attempt, 0.5..=1.5, jitter)
+    BACKOFF.jittered(attempt, 0.5..=1.5, jitter).max(retry_after.unwrap_or_default().min(rest))
 }
 
 #[cfg(test)]
@@ -31,8 +27,8 @@ mod tests {
     }
 
     #[test]
-    fn what_the_receiver_asks_for_holds_until_the_next_flush() {
+    fn retry_after_lengthens_the_delay_up_to_the_next_flush_and_never_shortens_it() {
         let asked = |seconds| wait(9, Some(Duration::from_secs(seconds)), Duration::from_secs(100), 0.9).as_secs();
-        assert_eq!([0, 30, 1000].map(asked), [0, 30, 100]);
+        assert_eq!([0, 30, 1000].map(asked), [17, 30, 100]);
     }
 }

@@ -53,20 +53,6 @@ impl Msteams {
 
 impl Service for MsteamsV2 {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
-        self.request(renderer, usize::MAX)
-    }
-
-    fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
-        match responses {
-            [] => self.requests(renderer),
-            [rejected] if rejected.status == 413 => self.request(renderer, TEXT_BYTES_MAX),
-            [.., last] => Err(self.send_result(last)),
-        }
-    }
-}
-
-impl MsteamsV2 {
-    fn request(&self, renderer: &Renderer<'_>, text_bytes_max: usize) -> Result<Vec<Request>, SendResult> {
         let default = Self::default();
         let url = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let url = renderer.secret("webhook_url", url, &self.webhook_url_file)?;
@@ -75,7 +61,8 @@ impl MsteamsV2 {
             "weight": "Bolder", "size": "Medium", "wrap": true, "style": "heading",
             "color": if renderer.is_resolved() { "Good" } else { "Attention" },
         });
-        let text = truncate_bytes(&renderer.text(&self.text, &default.text), text_bytes_max);
+        // A workflow accepts a message that is too long and fails later, so the text is cut before the first request.
+        let text = truncate_bytes(&renderer.text(&self.text, &default.text), TEXT_BYTES_MAX);
         let card = json!({
             "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
             "type": "AdaptiveCard",
@@ -85,7 +72,7 @@ impl MsteamsV2 {
         });
         let attachment =
             json!({ "contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card });
-        Ok(vec![post(url, &json!({ "type": "message", "attachments": [attachment] }), text_bytes_max)])
+        Ok(vec![Request::post(url, &json!({ "type": "message", "attachments": [attachment] }))])
     }
 }
 
@@ -162,8 +149,8 @@ mod tests {
     async fn what_is_too_long_comes_shorter() {
         let within = "Microsoft Teams endpoint returned HTTP error 413 with ContextId 1.";
         let text = "x".repeat(30_000);
-        for (kind, rejection) in [("msteams", (200, within)), ("msteamsv2", (413, ""))] {
-            let receiver = format!("{kind}_configs: [{{webhook_url: '{URL}', text: {text}}}]");
+        for rejection in [(200, within), (413, "")] {
+            let receiver = format!("msteams_configs: [{{webhook_url: '{URL}', text: {text}}}]");
             let sent = test_context().send_to(&receiver, &message(1), &[rejection, (200, "1")]).await;
             let bytes: Vec<_> = sent.bodies.iter().map(|body| body.to_string().len()).collect();
             assert!(bytes[0] > 30_000 && bytes[1] < 18_000, "{bytes:?}");
@@ -172,5 +159,14 @@ mod tests {
             assert_eq!(sent.bodies.len(), 2);
             assert!(matches!(sent.send_result, SendResult::Rejected(_)), "{:?}", sent.send_result);
         }
+    }
+
+    #[tokio::test]
+    async fn a_workflow_never_gets_a_text_that_is_too_long() {
+        let receiver = format!("msteamsv2_configs: [{{webhook_url: '{URL}', text: {}}}]", "x".repeat(50_000));
+        let sent = test_context().send_to(&receiver, &message(1), &[(202, "")]).await;
+        let bytes: Vec<_> = sent.bodies.iter().map(|body| body.to_string().len()).collect();
+        assert!(matches!(bytes[..], [15_000..18_000]), "{bytes:?}");
+        assert_eq!(sent.send_result, SendResult::accepted());
     }
 }

@@ -16,6 +16,8 @@ use crate::config::Wechat;
 
 /// The lifetime of a token if the response does not state one.
 const TOKEN_SECONDS: i64 = 7200;
+/// The longest exchange is a message with an expired token, a request for a new token, and the message again.
+const REQUESTS_MAX: usize = 3;
 /// Error codes that mean that a token has become invalid before its expiry. See
 /// <https://developer.work.weixin.qq.com/document/path/90313>.
 const TOKEN_INVALID: [i64; 2] = [40_014, 42_001];
@@ -98,7 +100,10 @@ impl Service for WechatClient {
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         let Some(last) = responses.last() else { return self.requests(renderer) };
         let body: Value = serde_json::from_str(&last.body).unwrap_or_default();
-        if let Some(token) = body["access_token"].as_str().filter(|token| last.status == 200 && !token.is_empty()) {
+        if let Some(token) = body["access_token"]
+            .as_str()
+            .filter(|token| last.status == 200 && !token.is_empty() && responses.len() < REQUESTS_MAX)
+        {
             let seconds = body["expires_in"].as_i64().unwrap_or(TOKEN_SECONDS);
             let token = Secret::new(token);
             *self.token.lock() = Some((token.clone(), renderer.message.now + seconds * 1000));
@@ -190,5 +195,11 @@ mod tests {
         let is_over = (200, r#"{"errcode": 42001, "errmsg": "access_token expired"}"#);
         assert_eq!(asked(&service, 7_300_000, &[is_over, TOKEN, OK]), ["message", "gettoken", "message"]);
         assert_eq!(asked(&service, 7_300_000, &[is_over, TOKEN, is_over]), ["message", "gettoken", "message"]);
+    }
+
+    #[tokio::test]
+    async fn a_server_that_always_returns_a_token_causes_no_loop() {
+        let sent = test_context().send_to(RECEIVER, &message(1), &[TOKEN]).await;
+        assert_eq!(sent.asked.len(), REQUESTS_MAX);
     }
 }

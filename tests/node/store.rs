@@ -108,6 +108,12 @@ fn exported_blocks_are_imported_again() {
     assert!(import(&blocks, &second, &[]).status.success());
     check(&found(&second));
 
+    // Another cluster's block of the same time span must get another ULID, or an import would skip it.
+    let other = folder.path().join("other");
+    assert!(store(&["export", &self::data(&second), other.to_str().unwrap()]).status.success());
+    let names = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>();
+    assert_ne!(names(&blocks), names(&other));
+
     let (code, said) = export(&["--match=nothing{job=\"a\"}"]);
     assert!(code == Some(0) && said.ends_with("exported 0 samples in 0 blocks\n"), "{said}");
     let (code, said) = export(&["--match={job"]);

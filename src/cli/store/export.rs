@@ -74,9 +74,10 @@ pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Resul
     let export = Export { folder, selectors, matcher_sets };
     let spans = spans(&opened)?;
     std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    let claim = opened.bucket.get("v1/cluster.json").await?;
     let (mut samples, mut blocks) = (0, 0);
     for (at, range) in spans.iter().enumerate() {
-        let name = name(&opened, &export, *range)?;
+        let name = name(&opened, &claim, &export, *range)?;
         let progress = format!("{}/{} {name}", at + 1, spans.len());
         if folder.join(&name).exists() {
             print_line(format_args!("{progress}: is there already"))?;
@@ -133,11 +134,12 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
     Ok(spans)
 }
 
-/// Returns the ULID of a block. It is deterministic, so that a block is written only once even if the command is run
-/// again.
-fn name(opened: &OpenedStore, export: &Export<'_>, range: TimeRange) -> anyhow::Result<String> {
+/// Derives the ULID of a block. It is stable, so that a repeated export writes each block once. It differs between
+/// clusters, whose `claim` differs, and when samples were added, because an import skips a ULID that it has seen.
+fn name(opened: &OpenedStore, claim: &[u8], export: &Export<'_>, range: TimeRange) -> anyhow::Result<String> {
     let tenant = opened.manifests().next().map(|manifest| &manifest.tenant);
-    let what = serde_json::to_vec(&(tenant, &export.selectors, range.start_ms, range.end_ms))?;
+    let samples: u64 = files(opened, range).iter().flat_map(|(_, files)| files).map(|file| file.samples).sum();
+    let what = serde_json::to_vec(&(claim, samples, tenant, &export.selectors, range.start_ms, range.end_ms))?;
     let hash = digest(&SHA256, &what);
     let others = hash.as_ref().first_chunk().expect("a hash has 32 bytes");
     Ok(ulid(u64::try_from(range.start_ms).unwrap_or_default(), *others))

@@ -11,9 +11,9 @@ use crate::harness::{NO_SCRAPES, Node};
 const PAGE: &str = "metrics.md";
 const HEAD: &str = "# Metrics
 
-Every node has its metrics at `/metrics`. What to alert on is in [monitoring.md](monitoring.md).
+Every node exposes its metrics at `/metrics`. [Monitor Pharos](monitoring.md) describes the alerts and dashboards.
 
-| metric | type | labels | |
+| Metric | Type | Labels | Description |
 |---|---|---|---|
 ";
 

@@ -47,7 +47,7 @@ begin_with_the_release() {
 	await scrapes_each_second
 	# Scrapes are in the log and the checkpoint; what is imported is in data files. The first release has no import.
 	if inside pharos import --help >/dev/null 2>&1; then
-		cp --recursive "$DEPLOY/../tsdb-block/testdata/encodings" "$ROOT/srv/block"
+		cp --recursive "$DEPLOY/../storage/tsdb-block/testdata/encodings" "$ROOT/srv/block"
 		typed "pharos import /srv/block"
 		keep '{job="a"}[25h] 1700092800'
 	fi

@@ -26,7 +26,7 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[2]
 TESTDATA = ROOT / "ingest/discovery/testdata"
-KEY = ROOT / "http-client/src/testdata/rsa.pem"
+KEY = ROOT / "common/http-client/src/testdata/rsa.pem"
 PROXY = "proxy_url: 'http://SERVER'"
 TRITON = "account: a, dns_suffix: triton.example, endpoint: localhost, port: PORT, tls_config: {insecure_skip_verify: true}"
 # The discovery mechanism and its configuration, keyed by the file with the expected labels.

@@ -179,12 +179,12 @@ impl<'a> Expression<'a> {
     }
 }
 
-/// The evaluation times of a query, before they are converted to a grid.
+/// The start, end and step of a query, as the caller requested them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
     start_ms: TimestampMs,
     end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The interval between evaluation times, or `None` for an instant query.
     step_ms: Option<i64>,
 }
 
@@ -408,7 +408,7 @@ fn over_time(phase: &'static str) -> impl Fn(tokio::time::error::Elapsed) -> Que
 struct RegisteredQuery {
     started: Duration,
     ends: tokio::time::Instant,
-    /// The same as `ends`, on the clock's monotonic axis.
+    /// The query's deadline as a reading of the engine's monotonic clock. `ends` is the same moment for tokio's timers.
     deadline: Duration,
     listed: Listed,
     /// Ensures that metric usage is recorded once, however often the query is retried.

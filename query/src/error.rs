@@ -33,7 +33,8 @@ pub enum QueryError {
     /// No worker is available for some of the partitions. API error type `internal`.
     #[error(transparent)]
     Unplaced(#[from] NoReplica),
-    /// A worker was lost or failed to read its share. The query may be retried without it. API error type `internal`.
+    /// A worker became unreachable or failed to read its partitions. The query may be retried without it. API error
+    /// type `internal`.
     #[error("worker {worker}: {reason}")]
     Worker { worker: WorkerId, reason: String },
     /// A bug in the engine, not a problem with the query or the data. API error type `internal`.

@@ -25,7 +25,7 @@ pub struct Settings {
     pub start_ms: TimestampMs,
     /// The requested end time, which may be after the last step.
     pub end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The interval between evaluation times, or `None` for an instant query.
     pub step_ms: Option<i64>,
     pub lookback_ms: i64,
     /// Extra lookback for instant selectors, in milliseconds, because downsampled data has only one sample per window
@@ -90,9 +90,9 @@ struct Lowering<'a> {
 /// Whether the functions that enclose an expression need the buckets of native histograms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Buckets {
-    /// No enclosing function has determined this.
+    /// No enclosing function has determined yet whether the buckets are needed.
     NotCounted,
-    /// A function such as `histogram_count` uses only the totals.
+    /// The buckets are not needed, because a function such as `histogram_count` uses only the count and the sum.
     Unused,
     /// An enclosing operator needs the buckets, which overrides any function nested within it.
     Needed,
@@ -160,12 +160,13 @@ impl Lowering<'_> {
         lowered
     }
 
-    /// Returns the name rule for an operation that changes the meaning of a series.
+    /// Returns how the metric name is dropped by an operation whose result is no longer the same metric.
     fn changed(&self) -> NameRule {
         NameRule::of_change(self.settings.delayed_names)
     }
 
-    /// Returns a map over the first input. The other inputs are its scalar arguments.
+    /// Returns a plan that applies `function` to each row of the first input. The other inputs are its scalar
+    /// arguments.
     fn map(&self, function: MapFunction, inputs: Vec<Plan>, names: NameRule, span: pharos_promql::Span) -> Plan {
         let params = (1..inputs.len()).map(crate::plan::Param::Input).collect();
         let (shape, unique) = (inputs[0].shape, self.is_unique_without_names(&inputs[0]));

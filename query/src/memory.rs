@@ -245,7 +245,8 @@ impl Account {
         self.update_and_release(|state| state.held = 0);
     }
 
-    /// Releases the unused part of the advance reservation, once the account will not grow any more.
+    /// Releases the memory that was reserved in advance but is not in use. Call it once the account will not grow any
+    /// more.
     fn settle(&self) {
         self.update_and_release(|state| state.reserved = 0);
     }

@@ -14,7 +14,7 @@ pub struct WorkerId(Arc<str>);
 #[error("invalid worker name `{0}`: only letters, digits, `.`, `-` and `_` are allowed")]
 pub struct WorkerIdError(String);
 
-/// A worker's share: the partitions that it reads for a query.
+/// A worker and the partitions that it reads for a query, which are called its *share*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerPartitions {
     pub worker: WorkerId,
@@ -23,7 +23,7 @@ pub struct WorkerPartitions {
     pub partitions: Arc<Vec<usize>>,
 }
 
-/// The shares of all workers at one point in time. Each partition is in exactly one share.
+/// The assignment of partitions to workers at one point in time. Each partition is assigned to exactly one worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementSnapshot {
     shares: Arc<[WorkerPartitions]>,
@@ -38,8 +38,8 @@ pub struct NoReplica {
 
 /// A source of partition locations: [`FixedPlacement`], or a component that watches the replicas of a cluster.
 pub trait Placement: fmt::Debug + Send + Sync {
-    /// Returns the current shares, excluding the workers that a query has lost. Returns `None` if the local node holds
-    /// all partitions, in which case its engine reads them directly.
+    /// Returns the current assignment of partitions to workers, excluding the workers in `lost`. Returns `None` if the
+    /// local node holds all partitions, in which case its engine reads them directly.
     fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
     /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
@@ -50,7 +50,7 @@ pub trait Placement: fmt::Debug + Send + Sync {
 pub struct FixedPlacement {
     /// The workers that hold each partition, in order of preference.
     pub replicas: Vec<Vec<WorkerId>>,
-    /// See [`Placement::local_worker`].
+    /// The local node's worker ID, which [`Placement::local_worker`] returns.
     pub local_worker: Option<WorkerId>,
 }
 
@@ -82,12 +82,12 @@ impl WorkerPartitions {
         Self { worker, partitions: Arc::new(partitions) }
     }
 
-    /// Returns a placeholder share that no worker can read.
+    /// Returns a placeholder with a nonexistent worker and partition, so that reading it always fails.
     pub(crate) fn nowhere() -> Self {
         Self::new(WorkerId("nowhere".into()), vec![usize::MAX])
     }
 
-    /// Returns the part of the share that lies within `partitions`.
+    /// Returns the same worker with only those of its partitions that lie within `partitions`.
     pub(super) fn within(&self, partitions: &std::ops::Range<usize>) -> Self {
         let inside = self.partitions.iter().copied().filter(|partition| partitions.contains(partition));
         Self::new(self.worker.clone(), inside.collect())
@@ -95,10 +95,10 @@ impl WorkerPartitions {
 }
 
 impl PlacementSnapshot {
-    /// Creates a snapshot from the workers' shares.
+    /// Creates a snapshot from the partitions that each worker reads.
     ///
     /// # Panics
-    /// Panics if a partition is in two shares, because its series would be counted twice.
+    /// Panics if a partition is assigned to two workers, because its series would be counted twice.
     pub fn new(shares: Vec<WorkerPartitions>) -> Self {
         let mut all: Vec<usize> = shares.iter().flat_map(|share| share.partitions.iter().copied()).collect();
         all.sort_unstable();

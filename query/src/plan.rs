@@ -54,7 +54,8 @@ pub enum Query {
     Text(String),
     /// A range selector that is evaluated once and returns raw samples.
     Raw { selector: Selector, range: RawRange, span: Span },
-    /// A subquery that is evaluated once and returns the result of its inner plan on its own grid.
+    /// A subquery that is evaluated once and returns the result of its inner plan at the subquery's own evaluation
+    /// times.
     Subquery { window: SubqueryWindow, inner: Plan },
 }
 

@@ -27,8 +27,8 @@ pub enum Resolution {
     Raw,
     /// Downsampled data where the result equals the raw result, and where the raw samples are past retention.
     Auto,
-    /// Like `Auto`, but functions with approximate results also read downsampled data that is fine enough for their
-    /// step and range.
+    /// Downsampled data wherever `Auto` reads it. In addition, functions with approximate results read downsampled data
+    /// that is fine enough for their step and range.
     Step,
     /// Downsampled data with a resolution of at most this many milliseconds, wherever the function supports it.
     UpTo(i64),
@@ -67,7 +67,8 @@ impl Resolution {
         if self == Self::Step && is_short { Self::Auto } else { self }
     }
 
-    /// Returns the width of the downsampled windows, each of which may have only one sample, or 0.
+    /// Returns the width of the downsampled windows that were explicitly requested, each of which may have only one
+    /// sample. Returns 0 for the other modes.
     pub(crate) fn window_ms(self) -> i64 {
         match self {
             Self::Raw | Self::Auto | Self::Step => 0,

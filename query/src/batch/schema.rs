@@ -1,14 +1,14 @@
-//! The Arrow schema of a plan edge.
+//! The Arrow schema of the batches that one operator passes to the next.
 
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 
-/// Returns the schema of an edge with `steps` steps.
+/// Returns the schema of batches whose rows have `steps` evaluation steps.
 ///
 /// # Panics
-/// Panics if `steps` exceeds the capacity of a fixed-size list (2^31). Such grids are rejected when a plan is bound to
-/// its grid.
+/// Panics if `steps` exceeds the capacity of a fixed-size list (2^31). A query with that many steps is rejected when
+/// its plan is bound to the evaluation times.
 pub fn batch_schema(steps: usize) -> SchemaRef {
     let list = i32::try_from(steps).expect("a grid is checked against STEPS_MAX when the plan is bound");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("smaller than the list");
@@ -21,7 +21,7 @@ pub fn batch_schema(steps: usize) -> SchemaRef {
     ]))
 }
 
-/// Returns the number of steps of an edge with this schema, or `None` if it is not a schema of series rows.
+/// Returns the number of evaluation steps in the rows of this schema, or `None` if it is not a schema of series rows.
 pub fn steps_of(schema: &Schema) -> Option<usize> {
     match schema.fields().get(3)?.data_type() {
         DataType::FixedSizeList(_, steps) => usize::try_from(*steps).ok(),

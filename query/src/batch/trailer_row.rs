@@ -12,7 +12,8 @@ use datafusion::common::Result;
 use super::rows::RowBatch;
 use super::schema::{batch_schema, item_field};
 
-/// Returns a trailer batch that carries the message `word` on an edge of `steps` steps.
+/// Returns the final batch of a stream, which carries the message `word` instead of series. `steps` is the number of
+/// evaluation steps in the stream's schema.
 pub fn trailer_row(steps: usize, word: &[u8]) -> Result<RecordBatch> {
     let list = i32::try_from(steps).expect("checked by batch_schema");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("checked by batch_schema");
@@ -31,7 +32,7 @@ pub fn trailer_row(steps: usize, word: &[u8]) -> Result<RecordBatch> {
 }
 
 impl RowBatch {
-    /// Returns the message if this batch is a trailer.
+    /// Returns the message if this batch is the trailer that ends a stream, and `None` if it holds series.
     pub fn as_trailer(&self) -> Option<&[u8]> {
         let first = (self.len() == 1).then(|| self.row(0))?;
         first.present.iter().all(|word| *word == 0).then_some(first.labels)

@@ -30,16 +30,16 @@ use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::plan::{Op, Scan, TopKKind};
 use crate::source::{SelectRequest, partitions_of};
 
-/// Maximum depth of the operators below a boundary. Each operator adds two levels of message nesting, and the protobuf
-/// decoder accepts 100 levels.
+/// Maximum depth of the operator tree that is sent to a worker. Each operator adds two levels of message nesting, and
+/// the protobuf decoder accepts 100 levels.
 const PART_DEPTH_MAX: usize = 32;
-/// The part of that depth that is reserved for a scalar input.
+/// The number of levels of `PART_DEPTH_MAX` that are reserved for the plan of a scalar input.
 const SCALAR_DEPTH_MAX: usize = 8;
 
 /// How an operator consumes the rows of its first input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InputScope {
-    /// The operator has no such input and reads series from storage.
+    /// The operator reads series from storage instead of consuming the rows of another operator.
     Leaf,
     /// The operator processes each row independently.
     Each,
@@ -68,7 +68,7 @@ impl InputScope {
     }
 }
 
-/// Returns whether a node's output rows are produced on workers.
+/// Returns whether a plan node's output rows are produced on workers.
 fn is_spread_node(node: &QueryNode) -> bool {
     match InputScope::of(&node.op) {
         InputScope::Leaf => true,
@@ -77,7 +77,7 @@ fn is_spread_node(node: &QueryNode) -> bool {
     }
 }
 
-/// Returns whether some of a node's work is done on workers.
+/// Returns whether some of a plan node's work is done on workers.
 fn can_run_remotely(node: &QueryNode) -> bool {
     is_spread_node(node) || InputScope::of(&node.op) == InputScope::Parts && first(node).is_some_and(is_spread_node)
 }
@@ -104,10 +104,10 @@ fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
     depth > 0 && plan.inputs().iter().all(|input| is_cheap(input, depth - 1))
 }
 
-/// Returns the workers' shares, restricted to the partitions that can match the leaf's matchers.
+/// Returns the partitions that each worker reads for a leaf, restricted to those that can match the leaf's matchers.
 ///
-/// The list is padded with idle shares to at least two entries. A boundary between two single tasks would be optimized
-/// away, and the leaf would then run on the coordinator.
+/// The list is padded to at least two entries, with entries that read nothing. A network boundary between two single
+/// tasks would be optimized away, and the leaf would then run on the coordinator.
 pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> {
     let all = query.snapshot.as_ref().map_or(&[][..], PlacementSnapshot::shares);
     let may_match = partitions_of_leaf(query, op);
@@ -174,7 +174,7 @@ pub(crate) fn collect_at_coordinator(
     }
 }
 
-/// Adds the network boundary above a plan.
+/// Adds a network boundary above a plan, so that the plan runs on workers and sends its rows to the coordinator.
 fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
     let shares = shares_below(plan)?;
     let fragment = Arc::new(FragmentExec::new(Arc::clone(plan), Settings::of(query), query.resolution));
@@ -182,7 +182,7 @@ fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn 
     Ok(together(&(Arc::new(ReceiveExec::new(boundary, shares.into())) as Arc<dyn ExecutionPlan>)))
 }
 
-/// Returns the share that each task's leaf reads, in task order.
+/// Returns the worker and the storage partitions that each task of a plan reads, in task order.
 pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPartitions>> {
     let mut shares = Vec::new();
     plan.apply(|node| {

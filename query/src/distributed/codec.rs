@@ -26,7 +26,7 @@ const PARTITIONS_MAX: usize = 1 << 12;
 pub(super) enum Node {
     Operator(Operator),
     Fragment(Settings),
-    /// A fragment that may read downsampled data files. Added in protocol version 6.
+    /// The root of a plan fragment that may read downsampled data files. Added in protocol version 6.
     DownsampledFragment(Settings, Resolution),
 }
 
@@ -37,8 +37,8 @@ enum WireResolution {
     UpTo(i64),
 }
 
-/// The bound that encodes [`Resolution::Step`]. No downsampled file satisfies it, so a release that does not know this
-/// variant reads raw samples.
+/// The maximum resolution that represents [`Resolution::Step`] on the wire. No downsampled file is that fine, so a
+/// release that does not know this variant reads raw samples.
 const BY_STEP_MS: i64 = -1;
 
 impl WireFormat for Resolution {
@@ -139,7 +139,8 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<Node, WireError> {
 /// Rejects a decoded operator that violates the assumptions that execution makes about it and its inputs.
 fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     let Operator { op, grid, partitions, .. } = operator;
-    // Check the grid first, because `steps` multiplies its length for rows of aggregation states.
+    // Check the number of evaluation steps first, because `steps` multiplies that number for rows of aggregation
+    // states.
     if grid.n > STEPS_MAX || operator.steps() > STEPS_MAX || !(1..=PARTITIONS_MAX).contains(partitions) {
         return internal_err!("invalid plan: {op} with {} steps in {partitions} partitions is out of range", grid.n);
     }

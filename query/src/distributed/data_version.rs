@@ -25,7 +25,7 @@ pub enum DataVersion {
     Workers(Arc<[WorkerVersion]>),
 }
 
-/// The revision that one worker reported for its share.
+/// The revision that one worker reported for the partitions that it reads.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerVersion {
     share: WorkerPartitions,
@@ -85,8 +85,8 @@ pub(crate) async fn track_changes_on_workers(
     Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
 }
 
-/// Returns the earlier revision of each share, or `None` for a share that does not have the same worker and partitions
-/// as before.
+/// Returns each worker's revision in the earlier version `since`, or `None` for a worker that did not read the same
+/// partitions then.
 fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Option<&'a WorkerRevision>> {
     let known = match since {
         DataVersion::Workers(known) => &known[..],

@@ -48,7 +48,7 @@ pub(super) struct Settings {
     time_left_ms: u64,
     type_and_unit_labels: bool,
     use_start_timestamps: bool,
-    /// The query's grid, if samples read are counted per step.
+    /// The query's evaluation times. Set only if the samples read are counted per step.
     counted_grid: Option<Grid>,
     measures: bool,
 }
@@ -142,8 +142,8 @@ struct Partition {
     has_ended: Arc<AtomicBool>,
 }
 
-/// The consumer side of a partition. Dropping it before the end of the rows cancels the fragment, because its result is
-/// no longer needed.
+/// The consumer's end of one output stream of a plan fragment. Dropping it before the end of the rows cancels the
+/// fragment, because its result is no longer needed.
 struct ConsumerGuard {
     running: Arc<Running>,
     records: SendableRecordBatchStream,
@@ -182,7 +182,8 @@ impl FragmentExec {
 }
 
 impl Partition {
-    /// Returns the next batch to send. After the last rows it returns the trailer, and then `None`.
+    /// Returns the next batch to send. After the last rows it returns the trailer, which reports the outcome, and then
+    /// `None`.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
         let word = match rows.try_next().await {
@@ -200,8 +201,8 @@ impl Partition {
 }
 
 impl Running {
-    /// Returns the report for a partition that has finished. The last partition to finish carries the full report, and
-    /// the others an empty one.
+    /// Returns the annotations and statistics to send when an output stream has finished. The last stream to finish
+    /// carries those of the whole fragment, and the others send an empty report.
     fn report(&self) -> QueryReport {
         let is_last = self.open.fetch_sub(1, Ordering::AcqRel) == 1;
         if !is_last {

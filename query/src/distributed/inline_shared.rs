@@ -16,8 +16,8 @@ use crate::plan::{Op, Plan};
 pub(crate) fn inline_shared(plan: Plan) -> Plan {
     let mut candidates = HashSet::new();
     shared_ids(&plan, &mut candidates);
-    // Nothing below a subexpression that stays shared is aggregated on workers, so ruling out one candidate can rule
-    // out another.
+    // A subexpression that stays shared is evaluated on the coordinator, so nothing below it is aggregated on workers.
+    // Ruling out the inlining of one subexpression can therefore rule out another, so repeat until nothing changes.
     while !candidates.is_empty() {
         let mut needed = HashSet::new();
         rows_needed(&plan, false, &candidates, &mut needed);
@@ -36,8 +36,8 @@ fn shared_ids(plan: &Plan, found: &mut HashSet<u32>) {
     plan.inputs.iter().for_each(|input| shared_ids(input, found));
 }
 
-/// Adds to `needed` the candidates whose rows some consumer needs. `is_reduced` means that the node's rows flow through
-/// per-row operators only, into a partial aggregation.
+/// Adds to `needed` the shared subexpressions in `candidates` whose unaggregated rows some consumer needs. `is_reduced`
+/// means that the plan node's rows flow through per-row operators only, into a partial aggregation.
 fn rows_needed(plan: &Plan, is_reduced: bool, candidates: &HashSet<u32>, needed: &mut HashSet<u32>) {
     let first_is_reduced = match (InputScope::of(&plan.op), &plan.op) {
         (InputScope::Parts, _) => true,
@@ -56,7 +56,8 @@ fn rows_needed(plan: &Plan, is_reduced: bool, candidates: &HashSet<u32>, needed:
     }
 }
 
-/// Returns whether a node's rows are produced on workers once the candidates are inlined.
+/// Returns whether a plan node's rows are produced on workers once the shared subexpressions in `candidates` are
+/// inlined.
 fn is_on_workers(plan: &Plan, candidates: &HashSet<u32>) -> bool {
     match (InputScope::of(&plan.op), &plan.op) {
         (InputScope::Leaf, _) => true,

@@ -1,5 +1,5 @@
-//! The coordinator's side of a boundary. It strips the trailers from the workers' streams and counts the received
-//! samples against the query's sample limit.
+//! Receives the rows of workers on the coordinator. It strips the trailer that ends each worker's stream, and counts
+//! the received samples against the query's sample limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use crate::exec::context::{QueryContext, evaluations_of};
 use crate::placement::{WorkerId, WorkerPartitions};
 use crate::wire::WireFormat;
 
-/// The plan node above a boundary. Its partitions are those of all workers, concatenated.
+/// The plan node that receives rows from workers. Its output partitions are those of all workers, concatenated.
 #[derive(Debug)]
 pub(crate) struct ReceiveExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The share that each task reads, in task order.
+    /// The worker and the storage partitions that each task reads, in task order.
     shares: Arc<[WorkerPartitions]>,
     /// The operator statistics of each task. All copies of this node share them, because the plan that is executed is a
     /// copy of the plan that was built.
@@ -41,7 +41,8 @@ struct Received {
     task: usize,
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
     query: Arc<QueryContext>,
-    /// The number of evaluations that the samples read are counted for.
+    /// The factor by which the samples read are multiplied in statistics, because a subexpression that is evaluated
+    /// once may occur several times in the query.
     evaluations: u32,
 }
 
@@ -55,7 +56,8 @@ impl ReceiveExec {
         partition / (self.input.output_partitioning().partition_count() / self.shares.len())
     }
 
-    /// Returns the tasks that have partitions to read, with their shares. If there are none, returns the first task.
+    /// Returns the tasks that have partitions to read, each with its worker and those partitions. If there are none,
+    /// returns the first task.
     pub(crate) fn working(&self) -> Vec<(usize, WorkerPartitions)> {
         let all = || self.shares.iter().cloned().enumerate();
         let working: Vec<_> = all().filter(|(_, share)| !share.partitions.is_empty()).collect();

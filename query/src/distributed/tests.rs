@@ -199,7 +199,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
     let seen = ["Absent:Combine", "CoalescePartitionsExec", "Absent:Partial", "DistributedLeafExec"];
     check_chain("absent(x)", &["Absent:Final"], &seen);
     check_chain("limit_ratio(0.5, x)", &[], &["AggregateK", "DistributedLeafExec"]);
-    // These operators need all rows of a group.
+    // These operators need all rows of a group, so they run on the coordinator.
     for (text, above) in [
         ("quantile(0.5, x)", "Quantile"),
         ("count_values(\"v\", x)", "CountValues"),
@@ -208,7 +208,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
     ] {
         check_chain(text, &[above], &["DistributedLeafExec"]);
     }
-    // Values are repeated above the boundary, not below it.
+    // The single value of a pinned selector is copied to all steps on the coordinator, not on the workers.
     let range = "x @ 10";
     let (plan, _) = plans(&parse_expr(range, &ParserOptions::ALL).unwrap(), EvalTime::Instant { at_ms: 0 }).unwrap();
     assert_eq!(plan.op, Op::Repeat);
@@ -250,7 +250,7 @@ fn a_leaf_that_one_worker_can_answer_asks_no_other() {
     assert_eq!(shares(leaf).len(), 2);
     let [asked, idle] = &shares(one)[..] else { panic!("two tasks") };
     assert_eq!((asked.partitions.len(), idle.partitions.len()), (1, 0));
-    // The second task exists only to keep the boundary.
+    // The second task reads nothing. It exists only so that the network boundary is not optimized away.
     assert_eq!(asked.worker, idle.worker);
 }
 
@@ -545,7 +545,8 @@ fn a_workers_work_that_does_not_wait_ends_where_it_is() {
             assert!(futures::poll!(&mut query).is_pending());
             tokio::task::block_in_place(|| gate.wait());
             drop(query);
-            // Two streams are dropped: the task that reads the series, and the idle task that keeps the boundary.
+            // Two streams are dropped: that of the task that reads the series, and that of the idle task which keeps
+            // the network boundary from being optimized away.
             tokio::task::block_in_place(|| (0..2).for_each(|_| gives_up.recv().unwrap()));
             assert_eq!(gate.open(), 1, "{text}");
         });

@@ -13,8 +13,8 @@ use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 pub(super) enum StreamTrailer {
     Done(QueryReport),
     Failed(Failure),
-    /// Like `Done`, with the resolution of the coarsest data file that was read. It is sent only to coordinators that
-    /// allow downsampled reads.
+    /// The stream is complete, and the second field is the resolution of the coarsest data file that was read. This
+    /// variant is sent only to coordinators that allow downsampled reads.
     Downsampled(QueryReport, i64),
 }
 
@@ -37,7 +37,7 @@ pub(super) enum Failure {
     Busy(usize),
 }
 
-/// One of [`PHASES`].
+/// The name of the query phase in which a timeout, a cancellation or a limit occurred. It is one of [`PHASES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Phase(&'static str);
 
@@ -52,7 +52,7 @@ impl Failure {
             QueryError::MemoryLimit { limit_bytes } => Self::MemoryLimit(limit_bytes),
             QueryError::Memory(MemoryError::Busy { limit_bytes }) if protocol >= BUSY_SINCE => Self::Busy(limit_bytes),
             QueryError::Memory(error @ MemoryError::TooMuch { .. }) => Self::Execution(error.to_string()),
-            // Any other error means that the worker is broken.
+            // All remaining errors are failures of the worker, not of the query.
             broken => Self::Broken(broken.to_string()),
         }
     }

@@ -111,7 +111,7 @@ pub(super) async fn ask(
     }
 }
 
-/// Returns a worker's estimate of the cost of reading its share.
+/// Returns a worker's estimate of the cost of reading the partitions that are assigned to it.
 pub(crate) async fn estimate_on_worker(
     channels: &dyn Channels,
     share: &WorkerPartitions,

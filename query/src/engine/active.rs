@@ -40,7 +40,7 @@ pub struct ActiveQuery {
     pub query: String,
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The interval between evaluation times, or `None` for an instant query.
     pub step_ms: Option<i64>,
     /// The time since the query arrived.
     pub took: Duration,

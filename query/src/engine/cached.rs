@@ -86,9 +86,9 @@ struct CacheableQuery {
     plan: Plan,
     reach: InputRange,
     steps: Steps,
-    /// The time up to which samples are considered settled.
+    /// The time up to which samples are old enough that they are not expected to change.
     until_ms: TimestampMs,
-    /// The steps that depend only on settled samples.
+    /// The steps that may be cached, because they depend only on samples up to `until_ms`.
     settled: Steps,
 }
 
@@ -113,7 +113,7 @@ impl QueryRun<'_> {
 
     fn keepable(&self, tree: &Expr, query: &Query) -> Option<CacheableQuery> {
         let Query::Rows(plan) = query else { return None };
-        // The value of `step()` depends on whether there is more than one step.
+        // A query with a single step is not cached, because `step()` returns a different value for it.
         let has_steps = self.times.start_ms < self.times.end_ms;
         let is_exact = matches!(self.options.resolution, Resolution::Raw | Resolution::Auto);
         if !is_exact || self.options.bypass_cache || self.options.per_step_stats || !has_steps || !is_of_each_step(tree)
@@ -211,7 +211,7 @@ fn range_of(steps: Steps) -> TimeRange {
     TimeRange::new(steps.first_ms, steps.last_ms)
 }
 
-/// Returns the part of an extent with the steps at or before `until_ms`.
+/// Returns the part of a range of results whose steps are at or before `until_ms`.
 fn until(extent: &Extent, until_ms: TimestampMs) -> Option<Extent> {
     Some(extents::cut(extent, extent.steps.until(until_ms)?))
 }

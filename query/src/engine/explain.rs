@@ -51,7 +51,7 @@ pub struct Explained {
     pub operator: &'static str,
     pub detail: String,
     pub estimated: PlanEstimate,
-    /// `None` unless the query was run.
+    /// The measured output and time of the operator. `None` unless the query was run.
     pub measured: Option<OperatorTotals>,
     /// The statistics per worker. Empty for operators that run on the coordinator.
     pub workers: Vec<OnWorker>,

@@ -30,7 +30,7 @@ pub struct EndedQuery<'a> {
     pub query: &'a str,
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The interval between evaluation times, or `None` for an instant query.
     pub step_ms: Option<i64>,
     pub origin: Option<&'a QueryOrigin>,
     pub outcome: Result<&'a QueryStats, &'a QueryError>,

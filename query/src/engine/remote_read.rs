@@ -24,7 +24,8 @@ use crate::value::{Series, Value};
 #[derive(Default)]
 pub(super) struct RemoteOutcome {
     pub(super) warnings: Vec<String>,
-    /// `None` if no remote store has matching series. The query then runs as if no remote stores were configured.
+    /// The result over the merged samples, or `None` if no remote store has matching series. The query then runs as if
+    /// no remote stores were configured.
     pub(super) evaluated: Option<(Arc<QueryContext>, Evaluated)>,
 }
 

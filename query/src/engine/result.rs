@@ -24,11 +24,12 @@ const ROWS_PER_CHECK: usize = 1_024;
 /// The type of result that the rows of a query are converted to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResultForm {
-    /// The only row at the only step.
+    /// A scalar, which is built from a single row with a single step.
     Scalar,
-    /// All rows at the only step. `is_ordered` is set if the order of the rows is significant.
+    /// An instant vector, which is built from all rows at a single step. `is_ordered` is set if the order of the rows
+    /// is significant.
     Vector { is_ordered: bool },
-    /// All rows at all steps.
+    /// A matrix, which is built from all rows at all steps.
     Matrix,
 }
 
@@ -41,7 +42,7 @@ impl ResultForm {
     }
 }
 
-/// Converts rows on the given grid into a query result.
+/// Converts rows into a query result. `grid` gives the evaluation time of each step.
 pub(super) fn of(form: ResultForm, rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Value> {
     let at = grid.start_ms;
     match form {

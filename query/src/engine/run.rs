@@ -24,7 +24,7 @@ use crate::memory::Account;
 use crate::plan::{Op, Plan, Query, RawRange, Selector, passes};
 use crate::value::{QueryOutcome, QueryStats, Value};
 
-/// A query that has passed the concurrency gate.
+/// A query that has been admitted under the concurrency limit.
 pub(super) struct QueryRun<'a> {
     pub(super) engine: &'a Engine,
     pub(super) tenant: &'a TenantId,

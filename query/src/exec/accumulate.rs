@@ -1,7 +1,7 @@
 //! Aggregation states, with the operations to add a value, merge two states and compute the result.
 //!
-//! A state consists of a few floats, each in its own lane. Lane `l` of step `s` is `lanes[l * steps + s]`. Sums use
-//! Neumaier compensation, as in Prometheus.
+//! A state consists of a few floats, such as a sum and a count. A *lane* is the array of one of these floats over all
+//! steps, so float `l` of step `s` is `lanes[l * steps + s]`. Sums use Neumaier compensation, as in Prometheus.
 
 use crate::functions::kahan::KahanSum;
 
@@ -19,7 +19,7 @@ pub(super) trait Accumulator: Send + 'static {
     fn finish(lanes: &[f64], steps: usize, step: usize) -> f64;
 }
 
-/// Lanes: sum, compensation.
+/// The accumulator for `sum`. Its state is two floats: the sum and its rounding compensation.
 pub(super) struct Sum;
 
 impl Accumulator for Sum {
@@ -61,8 +61,8 @@ impl Accumulator for Sum {
     }
 }
 
-/// Lanes: sum (or mean), compensation, count, and whether the first lane is a mean. The state switches from a sum to an
-/// incremental mean if the sum would overflow.
+/// The accumulator for `avg`. Its state is four floats: the sum (or mean), its rounding compensation, the count, and
+/// whether the first float is a mean. The state switches from a sum to an incremental mean if the sum would overflow.
 pub(super) struct Avg;
 
 impl Avg {
@@ -144,7 +144,7 @@ impl Accumulator for Avg {
     }
 }
 
-/// Lane: count.
+/// The accumulator for `count`. Its state is the number of values so far.
 pub(super) struct Count;
 
 impl Accumulator for Count {
@@ -167,7 +167,7 @@ impl Accumulator for Count {
     }
 }
 
-/// Lane: the smallest value so far. Any value replaces a NaN.
+/// The accumulator for `min`. Its state is the smallest value so far, and any value replaces a NaN.
 pub(super) struct Min;
 
 impl Accumulator for Min {
@@ -192,7 +192,7 @@ impl Accumulator for Min {
     }
 }
 
-/// Lane: the largest value so far. Any value replaces a NaN.
+/// The accumulator for `max`. Its state is the largest value so far, and any value replaces a NaN.
 pub(super) struct Max;
 
 impl Accumulator for Max {
@@ -217,7 +217,7 @@ impl Accumulator for Max {
     }
 }
 
-/// Lane: always 1.
+/// The accumulator for `group`. Its state is always 1.
 pub(super) struct Group;
 
 impl Accumulator for Group {
@@ -236,7 +236,8 @@ impl Accumulator for Group {
     }
 }
 
-/// `stdvar`, or `stddev` when `ROOT`. Lanes: sum of squared distances from the mean, mean, count (Welford).
+/// The accumulator for `stdvar`, or for `stddev` if `ROOT` is set, by Welford's method. Its state is three floats: the
+/// sum of squared distances from the mean, the mean and the count.
 pub(super) struct Spread<const ROOT: bool>;
 
 impl<const ROOT: bool> Accumulator for Spread<ROOT> {
@@ -328,7 +329,8 @@ mod tests {
         check::<Spread<false>>(&[1.0, f64::NAN], f64::NAN);
     }
 
-    /// Checks that adding a run gives bit-identical results to adding its values one by one.
+    /// Checks that adding the values of consecutive steps in one call gives bit-identical results to adding them one by
+    /// one.
     fn check_run<A: Accumulator>(values: &[f64], more: &[f64]) {
         let steps = values.len();
         let mut lanes = vec![0.0; A::LANES * steps];

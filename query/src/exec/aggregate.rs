@@ -27,7 +27,8 @@ use crate::batch::{Row, RowBatch};
 use crate::functions::{FunctionAnnotations, PointsOut};
 use crate::plan::{AggregateKind, Grouping, Op};
 
-/// Returns the width, in steps, of a row that holds the states of `steps` steps.
+/// Returns the number of values in a row that holds the partial aggregation states of `steps` steps. A state may
+/// consist of several floats.
 pub(super) fn state_steps(op: &Op, steps: usize) -> usize {
     let Op::Aggregate { kind, .. } = op else { return steps };
     let lanes = match kind {
@@ -95,7 +96,7 @@ struct Groups<A> {
     rule: Rule,
     histograms: Histograms,
     key: Vec<u8>,
-    /// Bitmap of the steps of the current row whose values are added to the lanes.
+    /// Bitmap of the steps of the current row whose values are added to the group's float states.
     folded: Vec<u64>,
     accumulator: std::marker::PhantomData<A>,
 }
@@ -239,7 +240,8 @@ impl<A: Accumulator> Groups<A> {
     }
 }
 
-/// Encodes the labels of a state row: the group key, and a metric name of the group for use in annotations.
+/// Encodes the `labels` column of a row of partial aggregation states: the group key, and a metric name of the group
+/// for use in annotations.
 fn state_key(key: &[u8], metric_name: &str) -> Vec<u8> {
     let length = u32::try_from(key.len()).expect("a label set is far smaller");
     [&length.to_le_bytes(), key, metric_name.as_bytes()].concat()

@@ -54,7 +54,7 @@ pub struct QueryContext {
     pub use_start_timestamps: bool,
     /// The resolution of the data files to read.
     pub resolution: Resolution,
-    /// The placement of the query's fragments, or `None` if the whole query runs locally.
+    /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
     pub snapshot: Option<PlacementSnapshot>,
     /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
     pub keeps_matchers: bool,
@@ -75,7 +75,7 @@ pub struct QueryContext {
     coarsest_ms: AtomicI64,
     /// Bytes that this node has read from the object store.
     fetched: AtomicU64,
-    /// Samples read at each step of the query's grid, if per-step statistics were requested.
+    /// The query's evaluation times and the number of samples read at each, if per-step statistics were requested.
     per_step: Option<(Grid, Mutex<Vec<u64>>)>,
 }
 
@@ -121,7 +121,7 @@ impl QueryContext {
         self.per_step = Some((grid, Mutex::new(vec![0; grid.n])));
     }
 
-    /// Returns the grid for which samples are counted per step, if any.
+    /// Returns the evaluation times for which samples are counted per step, or `None` if that is disabled.
     pub fn counted_grid(&self) -> Option<Grid> {
         self.per_step.as_ref().map(|(grid, _)| *grid)
     }
@@ -303,12 +303,12 @@ impl QueryContext {
     }
 }
 
-/// The number of evaluations that one evaluation in a task counts as. Prometheus evaluates identical subexpressions
-/// separately, and its statistics reflect that.
+/// The factor by which a task's sample counts are multiplied in statistics. A repeated subexpression is evaluated once
+/// here, but Prometheus evaluates and counts each occurrence.
 #[derive(Debug)]
 struct Evaluations(u32);
 
-/// Returns a copy of `task` in which each evaluation counts as `evaluations`.
+/// Returns a copy of `task` whose sample counts are multiplied by `evaluations` in statistics.
 pub(super) fn counting(task: &TaskContext, evaluations: u32) -> Arc<TaskContext> {
     Arc::new(TaskContext::new(
         task.task_id(),

@@ -78,7 +78,7 @@ impl<'a> Counts<'a> {
         self.grouping.key_of(labels.build().as_bytes(), &mut self.key);
     }
 
-    /// Counts a series in the group whose key was set last.
+    /// Adds one to the count at `step` of the group whose key was set last.
     fn count(&mut self, step: usize) {
         let steps = self.steps;
         let count = self

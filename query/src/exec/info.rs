@@ -46,7 +46,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     }))
 }
 
-/// Info series by target, each with the steps at which it wins.
+/// The info series of each target, each with the steps at which it has the newest sample and is therefore used.
 struct Index {
     /// The info series, keyed by their identifying labels.
     targets: HashMap<LabelSet, Vec<InfoSeries>>,
@@ -141,7 +141,7 @@ fn all_hold(matchers: &[Matcher], value: &str) -> bool {
     matchers.iter().all(|matcher| matcher.matches(value))
 }
 
-/// Groups the steps by the set of info series that win there.
+/// Groups the steps by which info series are used at them, so that each group yields one set of labels.
 fn combinations<'a>(infos: &'a [InfoSeries], present: &[u64]) -> Vec<(Vec<&'a LabelSet>, Vec<u64>)> {
     let mut parts: Vec<(Vec<&LabelSet>, Vec<u64>)> = Vec::new();
     for step in set_steps(present) {

@@ -40,7 +40,8 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let mut sides = Sides::new(&left.rows, &right.rows, matching, call.grid.words());
         let duplicate = sides.first_duplicate();
         if let Some(duplicate) = &duplicate {
-            // Another error takes precedence only if it occurs at an earlier step.
+            // The query will fail because of this duplicate series, unless another error occurs at an earlier step.
+            // Only those earlier steps still need to be evaluated.
             sides.end_before(duplicate.step());
         }
         let mut join = Join {
@@ -88,7 +89,7 @@ struct Join<'a> {
     points: Points,
     /// The steps at which the current match group has a result, before comparison filters are applied.
     matched: Vec<u64>,
-    /// Whether two results collided at the same step.
+    /// Whether two pairs of series matched at the same step in a way that the matching's cardinality does not allow.
     has_collision: bool,
 }
 
@@ -115,8 +116,8 @@ impl Join<'_> {
             }
         }
         if let Some(fill) = fill_many {
-            // A pair without a result, such as a float and a histogram, does not count as a match, so the fill value
-            // applies there too.
+            // A pair for which the operator is undefined, such as a float and a histogram, does not count as a match.
+            // The fill value therefore also applies at its steps.
             let matched = std::mem::take(&mut self.matched);
             for one in &group.one {
                 self.query.check_deadline()?;
@@ -128,7 +129,7 @@ impl Join<'_> {
         Ok(())
     }
 
-    /// Evaluates a pair at the steps in `bits`.
+    /// Applies the operator to one pair of matching series, at the steps in `bits`.
     fn pair(&mut self, many: Side<'_>, one: Side<'_>, mut bits: Vec<u64>, taken: &mut MatchedSteps) -> Result<()> {
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
@@ -141,7 +142,9 @@ impl Join<'_> {
             self.points.annotations.add(annotations::incompatible_types("float", self.op.as_str(), "float"));
             return Ok(());
         }
-        // A pair without a result does not occupy its steps, but a pair that a filter drops does.
+        // Check for duplicate matches, which are an error. Steps at which the operator is undefined for this pair have
+        // already been removed from `bits` and do not count. Steps at which a comparison is false do count, so the
+        // check comes before the comparison filter.
         let (labels, drop_name) = self.labels.of(many.row(), one.row());
         if !taken.take(labels, &bits) {
             self.has_collision = true;
@@ -202,11 +205,12 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The steps at which each result of a match group exists, before comparison filters are applied.
+/// The steps at which a match group already has a result, before comparison filters are applied. It is used to detect
+/// duplicate matches.
 enum MatchedSteps {
-    /// Each side has at most one row, so results cannot collide.
+    /// Each side has at most one row, so there can be no duplicate match.
     Single,
-    /// In one-to-one matching, any two results at the same step collide, regardless of their labels.
+    /// In one-to-one matching, any two results at the same step are a duplicate match, regardless of their labels.
     OneToOne(Vec<u64>),
     ByLabels(HashMap<Vec<u8>, Vec<u64>>),
 }
@@ -220,7 +224,8 @@ impl MatchedSteps {
         }
     }
 
-    /// Marks the steps as occupied, and returns whether they were all free.
+    /// Records a result with these labels at the steps in `bits`. Returns `false` if an earlier result at one of these
+    /// steps makes it a duplicate match.
     fn take(&mut self, labels: &[u8], bits: &[u64]) -> bool {
         let seen = match self {
             Self::Single => return true,
@@ -234,7 +239,7 @@ impl MatchedSteps {
     }
 }
 
-/// Returns the error for two colliding results.
+/// Returns the error for a duplicate match, in which two pairs of series yield conflicting results at the same step.
 fn collision(card: Cardinality) -> QueryError {
     QueryError::Execution(match card {
         Cardinality::OneToOne => {

@@ -1,4 +1,4 @@
-//! The DataFusion logical plan: a plan bound to its grids, with one opaque extension node per operator.
+//! The DataFusion logical plan. Each operator is one opaque extension node, bound to its evaluation times.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -38,7 +38,7 @@ impl QueryNode {
         }
     }
 
-    /// Returns a node on the same grid with a different operator and different inputs.
+    /// Returns a plan node with the same evaluation times, but a different operator and different inputs.
     pub fn replaced(&self, op: Op, inputs: Vec<LogicalPlan>) -> LogicalPlan {
         let node = Self { op: Arc::new(op), inputs, ..self.clone() };
         LogicalPlan::Extension(Extension { node: Arc::new(node) })
@@ -55,7 +55,7 @@ pub fn bind(plan: &Plan, grid: Grid, samples_max: u64) -> Result<LogicalPlan> {
 
 struct Binder {
     samples_max: u64,
-    /// The shared states, keyed by share ID.
+    /// The state of each shared subplan, keyed by the subplan's ID.
     shared: HashMap<u32, Arc<SharedRows>>,
 }
 

@@ -38,7 +38,8 @@ pub(super) struct OperatorContext {
     pub read: Option<Counters>,
     /// The counters for the node's output.
     pub given: Counters,
-    /// The number of evaluations that this evaluation counts as in statistics.
+    /// The factor by which this operator's sample counts are multiplied in statistics, because it may stand for several
+    /// occurrences of a subexpression.
     pub evaluations: u32,
     pub inputs: Vec<Arc<dyn ExecutionPlan>>,
 }

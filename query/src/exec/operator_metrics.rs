@@ -117,7 +117,8 @@ pub fn measured(metrics: &MetricsSet) -> OperatorStats {
 }
 
 thread_local! {
-    /// The busy time of the nodes below the node that is being polled. A node polls its inputs only on its own thread.
+    /// The time spent in the inputs of the plan node that is being polled, which is subtracted from that node's own
+    /// time. A node polls its inputs only on its own thread.
     static BELOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 

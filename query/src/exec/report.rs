@@ -16,7 +16,8 @@ pub struct QueryReport {
 }
 
 impl QueryReport {
-    /// Scales the sample counts for an evaluation that counts as `evaluations`.
+    /// Multiplies the sample counts by `evaluations`, for a subexpression that was evaluated once but occurs that often
+    /// in the query.
     pub(crate) fn counting(mut self, evaluations: u32) -> Self {
         self.samples_read *= u64::from(evaluations);
         self.samples_per_step.iter_mut().for_each(|samples| *samples *= u64::from(evaluations));

@@ -36,7 +36,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     shared.rows(key, || read(call))
 }
 
-/// Returns whether the operator alone determines its rows, which is the case if none of its parameters is a
+/// Returns whether a scan's rows depend on no other operator, which is the case if none of its parameters is a
 /// subexpression.
 fn is_complete(op: &Op) -> bool {
     let Op::Scan(scan) = op else { unreachable!("planned as a scan") };

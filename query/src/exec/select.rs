@@ -71,7 +71,8 @@ pub(super) fn threads(call: &OperatorContext, request: &SelectRequest) -> Result
 }
 
 fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
-    // A share can have gaps in its partition numbers, so assign partitions by their position in the list.
+    // The partition numbers that a worker reads need not be consecutive, so distribute them by their position in the
+    // list.
     Ok(readable(call, request)?.into_iter().skip(call.partition).step_by(call.partitions).collect())
 }
 
@@ -86,7 +87,7 @@ fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize
     Ok(share.partitions.iter().copied().filter(|partition| may_match.contains(partition)).collect())
 }
 
-/// Returns the error for a share that names a partition that the source does not have.
+/// Returns the error for a worker that was assigned a partition that the source does not have.
 pub fn unknown_partition(unknown: usize, count: usize) -> QueryError {
     QueryError::Internal(format!("partition {unknown} does not exist: there are {count} partitions"))
 }

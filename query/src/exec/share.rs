@@ -75,7 +75,8 @@ impl fmt::Debug for SharedRows {
 pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Result<RowStream> {
     let read = async move {
         let Op::Share(share) = *call.op else { unreachable!("planned as a share") };
-        // A deserialized plan has no shared state, but fragments sent to workers contain no share nodes.
+        // The shared state is missing only in a deserialized plan. That is a bug, because plans sent to workers contain
+        // no shared subplans.
         let shared = shared.ok_or_else(|| internal_datafusion_err!("a share node has no shared state"))?;
         let partition = shared.partition(&call);
         if !partition.backlog.lock().begin(share.consumer as usize) {

@@ -1,13 +1,13 @@
 //! The stages of an aggregation. Aggregating in stages minimizes the rows that leave a partition or a node.
 
-/// The stage of an operator that a plan node runs.
+/// The stage of an aggregation that a plan node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     Whole,
-    /// Runs in each partition and emits states instead of results.
+    /// The first stage, which runs in each partition and emits partial states instead of results.
     Partial,
-    /// Merges the states of some partitions, and emits states.
+    /// An intermediate stage, which merges the partial states of some partitions and emits partial states.
     Combine,
-    /// Merges the states of all partitions.
+    /// The last stage, which merges the partial states of all partitions and emits the results.
     Final,
 }

@@ -200,7 +200,7 @@ struct TopK<'a> {
     kind: TopKKind,
     rows: &'a RowBuffer,
     ids: Vec<RowId>,
-    /// Group of each row.
+    /// The index of each row's aggregation group.
     groups: Vec<usize>,
     /// The number of rows in each group.
     group_rows: Vec<usize>,

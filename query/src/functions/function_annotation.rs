@@ -122,7 +122,8 @@ impl FunctionAnnotations {
         }
     }
 
-    /// Scales the sample counts as if the annotations had been produced `evaluations` times.
+    /// Multiplies the sample counts in the annotations by `evaluations`, for a subexpression that was evaluated once
+    /// but occurs that often in the query.
     pub fn times(mut self, evaluations: u32) -> Self {
         let figures = self.list.iter_mut().filter_map(|note| note.monotonicity.as_mut());
         figures.for_each(|figures| figures.samples *= u64::from(evaluations));

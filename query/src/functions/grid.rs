@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use pharos_model::{TimeRange, TimestampMs};
 
-/// The evaluation times of a plan edge: `n` of them, `step_ms` apart. An instant query has one.
+/// The evaluation times of an operator's output: `n` of them, `step_ms` apart. An instant query has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Grid {
     pub start_ms: TimestampMs,
-    /// Positive unless `n` is at most 1.
+    /// The interval between evaluation times. It is positive unless `n` is at most 1.
     pub step_ms: i64,
     pub n: usize,
 }

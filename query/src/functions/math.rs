@@ -17,11 +17,11 @@ pub struct MathKernel {
 #[derive(Clone, Copy, Debug)]
 enum Function {
     Plain(fn(f64) -> f64),
-    /// Parameters: minimum, maximum.
+    /// `clamp`, whose parameters are the minimum and the maximum.
     Clamp,
     ClampMin,
     ClampMax,
-    /// Optional parameter: the multiple to round to.
+    /// `round`, whose optional parameter is the multiple to round to.
     Round,
 }
 

@@ -223,7 +223,7 @@ impl RangeKernel {
                 counts::in_windows(windows, samples, selection, counts, out);
             }
             (F::Deriv, _) => each(windows, samples, out, |_, seen| {
-                // An origin near the samples keeps the numbers small.
+                // Measure time from the first sample, which keeps the numbers small and so preserves precision.
                 (seen.ts.len() >= 2).then(|| regression::fit(seen, seen.ts[0]).slope)
             }),
             (F::PredictLinear, _) => each(windows, samples, out, |window, seen| {

@@ -40,7 +40,7 @@ mod tests {
             ((1, 60), (61, 120), true),
             // A delta sample starts at the previous sample.
             ((1, 60), (60, 120), true),
-            // Unknown starts.
+            // These start timestamps are unknown or invalid.
             ((0, 60), (60, 120), false),
             ((60, 60), (60, 120), false),
             ((90, 60), (60, 120), false),

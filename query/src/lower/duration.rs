@@ -47,7 +47,8 @@ fn finite_seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, Query
 fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> {
     Ok(match &expr.kind {
         DurationExprKind::Number(literal) => literal.value,
-        // This is the step even for a single-step query, for which the function `step()` returns zero.
+        // In a duration expression, `step()` is the query's step even if the query has only one. The PromQL function
+        // `step()` returns zero in that case.
         DurationExprKind::Step => settings.step_ms.unwrap_or(0) as f64 / 1000.0,
         DurationExprKind::Range => settings.range_secs(),
         DurationExprKind::Plus(inner) => seconds(inner, settings)?,

@@ -20,7 +20,7 @@ pub enum NameRule {
 }
 
 impl NameRule {
-    /// Returns the rule for an operator that changes the meaning of a series.
+    /// Returns how the metric name is dropped by an operator whose result is no longer the same metric.
     pub fn of_change(delayed: bool) -> Self {
         if delayed { Self::Mark } else { Self::Drop }
     }

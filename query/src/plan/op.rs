@@ -18,59 +18,61 @@ pub struct FloatBits(pub f64);
 /// The operation of a plan node. The comment on each variant lists its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
-    /// No input. A scalar that is the same at each step.
+    /// A scalar that is the same at each step. It has no input.
     Constant(FloatBits),
-    /// No input. A scalar: the evaluation time in seconds.
+    /// The evaluation time in seconds, as a scalar. It has no input.
     Time,
-    /// No input. A scalar with precomputed values, one per step. Lowering never produces it. It replaces a scalar that
-    /// a fragment on a worker needs.
+    /// A scalar with precomputed values, one per step. It has no input, and lowering never produces it. It replaces a
+    /// scalar subexpression in a plan that is sent to workers.
     Values(Vec<FloatBits>),
-    /// No input. An empty vector.
+    /// An empty vector. It has no input.
     Empty,
-    /// Inputs: the scalars that the range function's parameters refer to. Reads series from storage.
+    /// Reads series from storage. Its inputs are the scalars that the range function's parameters refer to.
     Scan(Scan),
-    /// No input. Returns the raw samples in a window, packed into one row per series.
+    /// Returns the raw samples in a window, packed into one row per series. It has no input.
     Raw { selector: Selector, range: RawRange },
-    /// Inputs: the inner plan, then the scalars that the parameters refer to. Applies a range function to the rows of a
-    /// subquery.
+    /// Applies a range function to the rows of a subquery. Its inputs are the inner plan, then the scalars that the
+    /// parameters refer to.
     RangeOverSubquery { window: SubqueryWindow, call: RangeCall, names: NameRule },
-    /// Inputs: a vector, then scalars. Applies a function to each row independently.
+    /// Applies a function to each row independently. Its inputs are a vector, then the scalar arguments.
     Map { function: MapFunction, params: Vec<Param>, names: NameRule },
-    /// Input: a vector. Changes the labels but not the values.
+    /// Changes the labels of its input vector, but not the values.
     Relabel(Relabel),
-    /// Input: a vector. Merges rows with the same label set. Two values at the same step are an error. If `strict` is
-    /// set, any two rows with the same label set are.
+    /// Merges the rows of its input vector that have the same label set. Two values at the same step are an error. If
+    /// `strict` is set, any two rows with the same label set are an error.
     Merge { strict: bool },
-    /// Inputs: two scalars.
+    /// Applies an operator or function to its two scalar inputs.
     ScalarBinary(ScalarFunction),
-    /// Input: a vector. Returns the value at steps that have exactly one, and NaN at all others.
+    /// `scalar(v)`. Returns the input vector's value at steps that have exactly one, and NaN at all others.
     ScalarOf,
-    /// Input: a scalar.
+    /// `vector(s)`. Converts its scalar input into a vector.
     VectorOf,
-    /// Input: a vector.
+    /// Aggregates its input vector by group, as `sum` and `avg` do.
     Aggregate { kind: AggregateKind, grouping: Grouping },
-    /// Inputs: a vector, and the scalar that `k` may refer to. Selects rows. `whole` is the span of the aggregation in
-    /// the query.
+    /// Selects rows of each group, as `topk` does. Its inputs are a vector, and the scalar that `k` may refer to.
+    /// `whole` is the span of the aggregation in the query text.
     AggregateK { kind: TopKKind, grouping: Grouping, k: Param, whole: pharos_promql::Span },
-    /// Inputs: a vector, and the scalar that `phi` may refer to. `vector` is the span of the vector in the query.
+    /// The `quantile` aggregation. Its inputs are a vector, and the scalar that `phi` may refer to. `vector` is the
+    /// span of the vector in the query text.
     Quantile { grouping: Grouping, phi: Param, vector: pharos_promql::Span },
-    /// Input: a vector. Returns one row for each distinct value in a group.
+    /// `count_values`. Returns one row for each distinct value in a group of its input vector.
     CountValues { grouping: Grouping, label: String },
-    /// Inputs: left, right.
+    /// An arithmetic or comparison operator between two vectors. Its inputs are the left and the right operand.
     Match { op: BinaryOp, matching: Matching, return_bool: bool, names: NameRule },
-    /// Inputs: left, right.
+    /// `and`, `or` or `unless`. Its inputs are the left and the right operand.
     Set { op: SetOp, grouping: Grouping },
-    /// Inputs: a vector of buckets, then scalars.
+    /// A histogram function such as `histogram_quantile`. Its inputs are a vector of buckets, then the scalar
+    /// arguments.
     Histogram { call: HistogramCall, params: Vec<Param>, names: NameRule, arg_spans: Vec<pharos_promql::Span> },
-    /// Input: a vector. Returns one row that is present at the steps where no input row is.
+    /// `absent`. Returns one row that is present at the steps where no row of its input vector is.
     Absent { labels: LabelSet },
-    /// Inputs: a vector, and the sample timestamps of the info metrics.
+    /// `info`. Its inputs are a vector, and the sample timestamps of the info metrics.
     Info(InfoCall),
-    /// Input: a vector. Orders the rows of an instant query.
+    /// Orders the rows of its input vector in an instant query.
     Sort(SortBy),
-    /// Input: a node that is evaluated at the first step only. Repeats its result at every step.
+    /// Evaluates its input at the first step only, and repeats the result at every step.
     Repeat,
-    /// Input: a node that also occurs elsewhere in the plan and is evaluated once for all occurrences.
+    /// Marks its input as a subplan that also occurs elsewhere in the plan and is evaluated once for all occurrences.
     Share(SharedPlan),
 }
 
@@ -143,7 +145,7 @@ pub struct RangeCall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Param {
     Constant(FloatBits),
-    /// The node's input with this index.
+    /// The argument is computed by the plan node's input with this index.
     Input(usize),
 }
 
@@ -246,11 +248,12 @@ pub enum SetOp {
 /// A function of a classic histogram's buckets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum HistogramCall {
-    /// Parameter: the quantile.
+    /// `histogram_quantile`, whose parameter is the quantile.
     Quantile,
-    /// Parameters: the quantiles. Each quantile gets its own row, distinguished by `label`.
+    /// `histogram_quantiles`, whose parameters are the quantiles. Each quantile gets its own row, distinguished by
+    /// `label`.
     Quantiles { label: String },
-    /// Parameters: lower and upper bound.
+    /// `histogram_fraction`, whose parameters are the lower and the upper bound.
     Fraction,
 }
 

@@ -1,4 +1,4 @@
-//! Offsets, `@` and the grid of a subquery.
+//! The `offset` and `@` modifiers, and the evaluation times of a subquery.
 
 use pharos_model::TimestampMs;
 

@@ -8,7 +8,7 @@ use pharos_model::{TimeRange, TimestampMs};
 use crate::functions::Grid;
 use crate::value::Series;
 
-/// Consecutive steps with the same width and phase, from the first to the last inclusive.
+/// A range of evenly spaced evaluation times, from the first to the last inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Steps {
     pub first_ms: TimestampMs,
@@ -16,7 +16,8 @@ pub struct Steps {
     pub step_ms: i64,
 }
 
-/// The result at some steps. The series are sorted by labels, and each has at least one sample. Cheap to clone.
+/// A query's result for a range of consecutive steps. The series are sorted by labels, and each has at least one
+/// sample. Cheap to clone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Extent {
     pub steps: Steps,
@@ -66,7 +67,8 @@ impl Steps {
     }
 }
 
-/// Returns the requested steps that no extent covers. The extents must be disjoint and ascending.
+/// Returns the requested steps that none of the cached ranges in `extents` covers. These must be disjoint and
+/// ascending.
 pub fn missing(extents: &[Extent], asked: Steps) -> Vec<Steps> {
     let mut missing = Vec::new();
     let mut rest = Some(asked);
@@ -82,7 +84,7 @@ pub fn missing(extents: &[Extent], asked: Steps) -> Vec<Steps> {
     missing
 }
 
-/// Returns the extents with the steps in a time range removed.
+/// Returns the cached results without the steps in the time range `gone`.
 pub fn without(extents: Vec<Extent>, gone: TimeRange) -> Vec<Extent> {
     let mut kept = Vec::with_capacity(extents.len());
     for extent in extents {
@@ -97,26 +99,27 @@ pub fn without(extents: Vec<Extent>, gone: TimeRange) -> Vec<Extent> {
     kept
 }
 
-/// Returns the part of each extent that lies within `steps`.
+/// Returns the part of each cached range of results that lies within `steps`.
 pub fn within(extents: &[Extent], steps: Steps) -> Vec<Extent> {
     extents.iter().filter_map(|extent| Some(cut(extent, extent.steps.within(steps)?))).collect()
 }
 
-/// Returns the extents with the steps outside a time range removed.
+/// Returns the cached results without the steps outside a time range.
 pub fn within_range(extents: Vec<Extent>, range: TimeRange) -> Vec<Extent> {
     let before = range.start_ms.checked_sub(1).map(|end_ms| TimeRange::new(TimestampMs::MIN, end_ms));
     let after = range.end_ms.checked_add(1).map(|start_ms| TimeRange::new(start_ms, TimestampMs::MAX));
     before.into_iter().chain(after).fold(extents, without)
 }
 
-/// Joins extents into one result. The extents must be contiguous, and there may be none.
+/// Joins the results of several step ranges into one query result. The ranges must be contiguous, and there may be
+/// none.
 pub fn answer(extents: Vec<Extent>) -> Vec<Series> {
     let mut joined = joined(extents, Vec::new());
     debug_assert!(joined.len() <= 1, "an answer has no holes");
     joined.pop().map_or_else(Vec::new, |extent| Arc::unwrap_or_clone(extent.series))
 }
 
-/// Returns the part of an extent at the given steps.
+/// Returns the part of a range of results that lies at the given steps.
 pub fn cut(extent: &Extent, steps: Steps) -> Extent {
     if steps == extent.steps {
         return extent.clone();
@@ -135,7 +138,7 @@ pub fn cut(extent: &Extent, steps: Steps) -> Extent {
     Extent { steps, series: Arc::new(extent.series.iter().filter_map(cut_one).collect()) }
 }
 
-/// Merges two lists of extents that have no step in common into one disjoint, ascending list. Adjacent extents are
+/// Merges two lists of result ranges that have no step in common into one disjoint, ascending list. Adjacent ranges are
 /// joined.
 pub fn joined(mut extents: Vec<Extent>, more: Vec<Extent>) -> Vec<Extent> {
     extents.extend(more);

@@ -120,9 +120,10 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
             let own = own.and(InputRange { pinned: inner.pinned, around: None });
             scalars.iter().try_fold(own, |all, scalar| Some(all.and(reach_of(scalar)?)))
         }
-        // These operators compare all rows, regardless of their steps.
+        // These operators compare rows across all steps, so the result at one step depends on the others.
         Op::Merge { strict: true } | Op::Info(_) => None,
-        // These operators have no steps, or have values for steps that are no longer known.
+        // `Raw` has no steps. `Values` holds precomputed values, and it is no longer known which samples they came
+        // from.
         Op::Raw { .. } | Op::Values(_) => None,
         // Whether any row is selected, and whether `k` is an error, depends on its values at all steps.
         Op::AggregateK { k: Param::Input(_), .. } => None,

@@ -1,4 +1,4 @@
-//! The store for cached extents, with a size limit in bytes and least-recently-used eviction.
+//! The store for cached query results, with a size limit in bytes and least-recently-used eviction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub struct Key {
     pub subquery_step_ms: i64,
 }
 
-/// The cached extents of one query.
+/// The cached results of one query.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The data version that the extents are valid for.
+    /// The version of the stored samples for which the cached results are valid.
     pub basis: DataVersion,
-    /// The extents, disjoint and ascending.
+    /// The cached results for ranges of consecutive steps. The ranges are disjoint and ascending.
     pub extents: Vec<Extent>,
 }
 
@@ -115,7 +115,7 @@ fn entry_bytes(key: &Key, entry: &Entry) -> usize {
     of_key + entry.basis.memory_bytes() + entry.extents.iter().map(extent_bytes).sum::<usize>()
 }
 
-/// Returns the size in bytes of an extent, including its series.
+/// Returns the size in bytes of a cached range of results, including its series.
 pub fn extent_bytes(extent: &Extent) -> usize {
     size_of::<Extent>()
         + extent.series.capacity() * size_of::<Series>()
@@ -131,7 +131,8 @@ fn series_bytes(series: &Series) -> usize {
 }
 
 /// Returns the time range of the steps that stay cached after a query: the query's own range, extended by its length on
-/// both sides. A moving window thus finds the steps that it left, and no entry grows without bound.
+/// both sides. A dashboard that moves back to a nearby range thus still finds it cached, and no entry grows without
+/// bound.
 pub fn bookkeeping_bytes(asked: Steps) -> TimeRange {
     let width_ms = asked.last_ms.saturating_sub(asked.first_ms);
     TimeRange::new(asked.first_ms.saturating_sub(width_ms), asked.last_ms.saturating_add(width_ms))

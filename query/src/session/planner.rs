@@ -126,7 +126,7 @@ impl QueryNodePlanner {
         }
     }
 
-    /// Returns a local leaf, or a distributed leaf that reads a different share on each worker.
+    /// Returns a local leaf, or a distributed leaf that reads different partitions on each worker.
     fn leaf(&self, node: &QueryNode, scalars: Vec<Input>, query: Option<&QueryContext>) -> Result<Input> {
         let leaf = |partitions, share| -> Input {
             Arc::new(OperatorExec::new(Operator::leaf(node, partitions, share), scalars.clone()))
@@ -135,7 +135,8 @@ impl QueryNodePlanner {
         let shares = shares_of(query, &node.op);
         let longest = shares.iter().map(|share| share.partitions.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);
-        // This placeholder never runs, because a boundary always has several tasks. If it did, it would fail.
+        // The library needs a default plan for the leaf. It never runs, because there are always several tasks, each
+        // with its own variant. If it did run, it would fail.
         let nowhere = leaf(partitions, Some(WorkerPartitions::nowhere()));
         let variants = shares.into_iter().map(|share| leaf(partitions, Some(share)));
         Ok(Arc::new(DistributedLeafExec::try_new(nowhere, variants)?))

@@ -66,7 +66,7 @@ impl Stages {
     }
 }
 
-/// Routes each task to the worker whose share its leaf reads.
+/// Routes each task to the worker that was assigned the partitions that the task reads.
 fn route(event: RouteTasksEvent<'_>) -> Option<Result<RouteTasksEventResponse>> {
     let urls = shares_below(event.plan).map(|shares| shares.iter().map(|share| share.worker.url()).collect());
     Some(urls.map(RouteTasksEventResponse::new))

@@ -51,7 +51,7 @@ struct State {
     own: InProcess,
     others: Remote,
     seed: u64,
-    /// `None` if workers never fail.
+    /// The state that decides which worker fails in each query, or `None` if workers never fail.
     victims: Option<Victims>,
 }
 

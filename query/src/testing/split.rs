@@ -13,7 +13,7 @@ use crate::source::{
     SeriesSource, TrackedRange,
 };
 
-/// Maximum distance of the boundary from the epoch, in half minutes.
+/// Maximum time, in half minutes since the epoch, of the split between the simulated data files and the head.
 const BOUNDARY_HALF_MINUTES: u64 = 240;
 
 /// Some partitions of a [`MemorySource`], split as in storage: samples before a boundary are in data files, and the

@@ -117,7 +117,7 @@ fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
 struct Recording {
     workers: BTreeMap<WorkerId, Worker>,
     exchanges: Mutex<Vec<Exchange>>,
-    /// Recorded requests that are delivered in place of the coordinator's requests.
+    /// Recorded requests that are delivered to the workers instead of those that the coordinator sends.
     instead: Vec<Exchange>,
 }
 

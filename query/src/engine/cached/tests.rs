@@ -94,7 +94,7 @@ fn a_dashboard_that_is_refreshed_reads_its_newest_minutes_alone() {
         read.push(fixture.refresh(QUERY));
     }
     // The first run evaluates 241 steps. Later runs evaluate the steps of the last five minutes, plus the step that has
-    // just settled.
+    // just become old enough to cache.
     assert_eq!(first, 241 * 4 * 2);
     assert!(read.iter().all(|read| *read == 21 * 4 * 2), "{read:?}");
 }

@@ -99,7 +99,7 @@ fn operators_on_workers_show_the_figures_of_each() {
             "     @ worker-2 | 3x24 | 3x24",
         ]
     );
-    // A scalar of series is known before its part is sent.
+    // A scalar that is computed from series is evaluated before the plan fragment that uses it is sent to workers.
     let plan = explain_by(&over_workers(), "m * scalar(sum(m offset 10s))", false).unwrap().plan;
     assert_eq!((plan.operator, plan.workers.len(), plan.measured), ("Map", 3, None));
     assert_eq!(plan.children.iter().map(|child| child.operator).collect::<Vec<_>>(), ["Scan", "Values"]);

@@ -28,7 +28,7 @@ pub(super) struct Read {
 #[derive(Clone, Copy)]
 enum Location {
     Here,
-    /// On a worker, as the task with this index in its stage.
+    /// The operators run on a worker, as the task with this index.
     Task(usize),
 }
 

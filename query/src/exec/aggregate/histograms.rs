@@ -63,7 +63,7 @@ pub(super) struct Histograms {
 enum State {
     Sum(Sum),
     Mean(Mean),
-    /// The step mixes exponential and custom buckets, or floats and histograms.
+    /// The group has no result at this step, because it mixes exponential and custom buckets, or floats and histograms.
     NoResult,
 }
 
@@ -150,7 +150,7 @@ impl Histograms {
         }
     }
 
-    /// Returns whether a state row contains any histogram states.
+    /// Returns whether a row of partial aggregation states contains any histogram states.
     pub(super) fn are_in(row: Row<'_>, steps: usize) -> bool {
         let mut beyond = row.present.iter().skip(steps / 64);
         let first = beyond.next().map_or(0, |word| word >> (steps % 64));
@@ -288,7 +288,8 @@ mod tests {
         })
     }
 
-    /// Returns the state row that one partition sends. Floats are present at the steps in `floats`.
+    /// Returns the row of partial aggregation states that one partition sends. Floats are present at the steps in
+    /// `floats`.
     fn states(rule: Rule, series: &[RowBatch], floats: u64) -> RowBatch {
         let mut partition = Histograms::new(rule, STEPS);
         series.iter().for_each(|batch| partition.add(0, batch.row(0)));

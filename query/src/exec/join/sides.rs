@@ -50,12 +50,12 @@ impl<'a> Sides<'a> {
         self.groups.values()
     }
 
-    /// Returns the active steps that are set in both bitmaps.
+    /// Returns the steps that are set in both bitmaps, among those at which matching takes place.
     pub(super) fn both(&self, a: &[u64], b: &[u64]) -> Vec<u64> {
         a.iter().zip(b).zip(&self.active).map(|((a, b), active)| a & b & active).collect()
     }
 
-    /// Returns the active steps that are set in `a` but not in `b`.
+    /// Returns the steps that are set in `a` but not in `b`, among those at which matching takes place.
     pub(super) fn without(&self, a: &[u64], b: &[u64]) -> Vec<u64> {
         a.iter().zip(b).zip(&self.active).map(|((a, b), active)| a & !b & active).collect()
     }
@@ -106,7 +106,7 @@ impl<'a> Sides<'a> {
         Duplicate { step, second, known }
     }
 
-    /// Deactivates `step` and all later steps.
+    /// Excludes `step` and all later steps from matching.
     pub(super) fn end_before(&mut self, step: usize) {
         for (word, active) in self.active.iter_mut().enumerate() {
             *active &= match step.saturating_sub(word * 64) {

@@ -36,7 +36,7 @@ pub(super) fn should_parallelize(selected: &Selected) -> bool {
     selected.series_count() >= SERIES_MIN && selected.estimate().samples >= SAMPLES_MIN
 }
 
-/// A range of series within a batch that is shared with other runs.
+/// A range of series that is evaluated as one unit of parallel work. Several such ranges share one batch.
 struct SeriesRun {
     batch: Arc<SharedBatch>,
     series: Range<usize>,
@@ -48,13 +48,13 @@ struct SharedBatch {
     _memory: MemoryReservation,
 }
 
-/// The rows of a run and their memory reservation, held until the rows are emitted.
+/// The rows for one range of series, and their memory reservation, which is held until the rows are emitted.
 struct EvaluatedRun {
     rows: Vec<RowBatch>,
     _memory: MemoryReservation,
 }
 
-/// Returns the rows of a selection, evaluated with one lane per evaluator.
+/// Returns the rows of the selected series, evaluated concurrently with one task per evaluator.
 pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &OperatorContext) -> RowStream {
     let parallel = evaluators.len();
     let (free, call) = (Arc::new(Mutex::new(evaluators)), call.clone());
@@ -64,7 +64,7 @@ pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &Operat
         async move {
             let run = run?;
             let mut evaluator = free.lock().pop().expect("no more runs are under way than there are lanes");
-            // Evaluate the run on its own task, which is aborted if this future is dropped.
+            // Evaluate this range of series on its own task, which is aborted if this future is dropped.
             let (evaluator, made) = SpawnedTask::spawn(async move {
                 let made = call.timed(|| make(&mut evaluator, &run, &call));
                 (evaluator, made)
@@ -94,7 +94,7 @@ fn make(evaluator: &mut Evaluator, run: &SeriesRun, call: &OperatorContext) -> R
     Ok(EvaluatedRun { rows, _memory: memory })
 }
 
-/// Splits a selection into runs that each yield about one batch of rows.
+/// Splits the selected series into ranges that each yield about one batch of rows.
 fn runs(selected: Selected, call: OperatorContext) -> impl Stream<Item = Result<SeriesRun>> {
     let at_once = (BATCH_BYTES as u64 / PlanEstimate::full(1, call.grid.n).bytes).max(1) as usize;
     let reader = Reader { selected, call, at_once, rest: None };
@@ -104,7 +104,7 @@ fn runs(selected: Selected, call: OperatorContext) -> impl Stream<Item = Result<
 struct Reader {
     selected: Selected,
     call: OperatorContext,
-    /// The number of series per run.
+    /// The number of series in each unit of parallel work.
     at_once: usize,
     /// The remaining series of the most recently read batch.
     rest: Option<SeriesRun>,

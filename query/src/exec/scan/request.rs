@@ -1,4 +1,4 @@
-//! The select request of a scan, which depends only on its plan and grid.
+//! Builds the storage request of a scan, which depends only on its plan and its evaluation times.
 
 use pharos_model::TenantId;
 
@@ -44,7 +44,8 @@ pub fn request_of(scan: &Scan, grid: &Grid, tenant: &TenantId) -> SelectRequest 
         SampleWindow::Instant(read) => read.range(grid, &scan.selector.shift),
         SampleWindow::Range(window) => window.read_range(grid),
     };
-    // In this case only the newest sample of each series is needed.
+    // An instant selector at a single evaluation time needs only the newest sample of each series, unless it is
+    // smoothed.
     let newest_only =
         grid.n == 1 && matches!(look, SampleWindow::Instant(read) if !matches!(read, InstantRead::Smoothed { .. }));
     SelectRequest {

@@ -31,7 +31,7 @@ enum ReaderState {
     NotBegun,
     /// The consumer has read this many batches.
     Reads(usize),
-    /// The consumer has finished, or was detached and evaluates on its own.
+    /// The consumer has finished, or it no longer uses the buffer and evaluates the subexpression on its own.
     Left,
 }
 
@@ -48,7 +48,8 @@ impl SharedBuffer {
         }
     }
 
-    /// Starts a consumer. Returns false if it was detached or has already started.
+    /// Starts a consumer. Returns false if it has already started, or if it must evaluate the subexpression on its own
+    /// because the buffer grew too large.
     pub(super) fn begin(&mut self, consumer: usize) -> bool {
         let begins = self.consumers[consumer] == ReaderState::NotBegun;
         if begins {

@@ -7,7 +7,7 @@ use super::rate::{Bounds, Rate};
 use super::samples::HistogramSamples;
 use super::{Operation, Report, annotations};
 
-/// Returns the result for a non-empty extended window.
+/// Returns `rate`, `increase` or `delta` for a non-empty anchored or smoothed window.
 pub(in crate::functions) fn between_ends(
     rate: Rate,
     smoothed: bool,

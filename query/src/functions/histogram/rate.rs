@@ -59,7 +59,8 @@ pub(in crate::functions) fn rate(
     let start = start_of(seen.start_ts, 0);
     let mut result;
     let factor = if rate.counter && start != 0 && bounds.start_ms < start && start < seen.ts[0] {
-        // The counter started from zero within the window, which serves as an additional sample.
+        // The start timestamp is within the window, so the counter's value of zero at that time serves as an additional
+        // sample.
         result = match increase {
             None => (**first).clone(),
             Some(mut increase) => {

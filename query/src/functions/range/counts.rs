@@ -30,8 +30,8 @@ fn count(values: &[f64], counts: &mut Vec<u32>, is_event: impl Fn(f64, f64) -> b
     }));
 }
 
-/// Writes the number of events in each window. An anchored window begins with the last sample at or before its start,
-/// if there is one.
+/// Writes the number of resets or changes in each window. An anchored window begins with the last sample at or before
+/// its start, if there is one.
 pub(super) fn in_windows(
     windows: Windows<'_>,
     samples: Samples<'_>,
@@ -51,8 +51,8 @@ pub(super) fn in_windows(
     }
 }
 
-/// Returns the index of the last sample of an extended window that is at or before the window's start, or else of its
-/// first sample. Returns `None` if there is no sample after the start.
+/// Returns the index of the last sample of an anchored or smoothed window that is at or before the window's start, or
+/// else of its first sample. Returns `None` if there is no sample after the start.
 fn anchor(window: &Window, ts: &[i64]) -> Option<usize> {
     let last = window.end - 1;
     if ts[last] <= window.start_ms {

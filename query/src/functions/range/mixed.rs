@@ -227,7 +227,7 @@ impl RangeKernel {
 
 /// The outcome of a step whose window contains histograms.
 enum StepOutcome {
-    /// The result computed from the floats stands.
+    /// The result that was computed from the floats alone is kept.
     Floats,
     Nothing,
     Point(Point),

@@ -11,7 +11,8 @@ use crate::functions::grid::{Samples, StepWriter};
 /// Number of steps that are computed together. Their intermediate values fit in the L1 cache.
 const BLOCK: usize = 256;
 
-/// The per-step inputs of the second loop for one block.
+/// The values that are collected for a block of steps, from which the extrapolation is then computed in a vectorized
+/// loop.
 #[derive(Debug)]
 pub(super) struct Block {
     increase: [f64; BLOCK],

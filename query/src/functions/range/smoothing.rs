@@ -11,7 +11,7 @@ pub(super) struct Factors {
 
 impl Factors {
     pub(super) fn new(smoothing: f64, trend: f64) -> Result<Self, FunctionError> {
-        // These comparisons let NaN pass, as in Prometheus.
+        // A NaN factor is accepted, as in Prometheus, because both comparisons are false for it.
         if smoothing <= 0.0 || smoothing >= 1.0 {
             return Err(FunctionError::SmoothingFactor(smoothing));
         }

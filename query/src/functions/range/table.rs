@@ -9,7 +9,7 @@ use pharos_storage::select::Aggregate;
 pub enum Accuracy {
     /// Equal to the raw result if the evaluation times are multiples of the resolution.
     Exact,
-    /// Equal to the raw result if the range is also a multiple of the resolution.
+    /// Equal to the raw result if both the evaluation times and the range are multiples of the resolution.
     ExactForWholeWindows,
     /// Equal to the raw result if the range is a multiple of the resolution or slightly longer, and [`Aggregate::Ends`]
     /// is read. Otherwise the same as [`Self::Near`].
@@ -67,7 +67,7 @@ range_functions! {
     5 = Resets,
     6 = Changes,
     7 = Deriv,
-    /// Parameter: seconds ahead.
+    /// `predict_linear`, whose parameter is the number of seconds to predict ahead.
     8 = PredictLinear,
     9 = AvgOverTime(Near, Sum),
     10 = MinOverTime(ExactForWholeWindows, Min),
@@ -79,15 +79,15 @@ range_functions! {
     16 = PresentOverTime(Exact, Last),
     17 = StddevOverTime,
     18 = StdvarOverTime,
-    /// Parameter: the quantile.
+    /// `quantile_over_time`, whose parameter is the quantile.
     19 = QuantileOverTime,
     20 = MadOverTime,
     21 = TsOfMinOverTime,
     22 = TsOfMaxOverTime,
     23 = TsOfLastOverTime(Exact, Last),
     24 = TsOfFirstOverTime,
-    /// Parameters: smoothing factor, trend factor.
+    /// `double_exponential_smoothing`, whose parameters are the smoothing factor and the trend factor.
     25 = DoubleExponentialSmoothing,
-    /// Parameter: the rule of integration, 0 to 2.
+    /// `integral`, whose parameter selects the rule of integration, from 0 to 2.
     26 = Integral,
 }

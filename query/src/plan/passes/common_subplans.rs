@@ -123,7 +123,7 @@ struct Rewrite<'a> {
 
 struct Shared {
     plan: Plan,
-    /// The share descriptor for the next consumer.
+    /// The value of the `Op::Share` node that the subplan's next consumer gets.
     next: SharedPlan,
 }
 

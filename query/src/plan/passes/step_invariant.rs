@@ -22,7 +22,8 @@ fn repeat(plan: Plan) -> Plan {
         return plan;
     }
     let (shape, span) = (plan.shape, plan.span);
-    // A subquery below has several steps again, so it may have its own invariant subtrees.
+    // The repeated subtree is evaluated at one step, but a subquery within it has several steps, so it may have its own
+    // invariant subtrees.
     let inner = descend_into_subqueries(plan);
     Plan { op: Op::Repeat, inputs: vec![inner], shape, span }
 }
@@ -47,7 +48,7 @@ fn is_invariant(plan: &Plan) -> bool {
                 matches!(&scan.read, Read::Range { call, .. } if call.function == RangeFunction::PredictLinear);
             scan.selector.shift.is_pinned() && !at_time && plan.inputs.iter().all(is_invariant)
         }
-        // The inner plan has its own grid, which depends only on the window.
+        // The evaluation times of the inner plan depend only on the subquery's window.
         Op::RangeOverSubquery { window, call, .. } => {
             window.shift.is_pinned()
                 && call.function != RangeFunction::PredictLinear

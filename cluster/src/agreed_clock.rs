@@ -35,15 +35,16 @@ pub use metrics::ClockMetrics;
 pub use settled::SavedClock;
 pub use vote::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
 
-/// A node returns to its own clock once the offset is this small. The hysteresis prevents flapping.
+/// A node returns from the agreed time to its own clock once the two differ by at most this much. The hysteresis
+/// prevents flapping.
 const RETURN_DIFFERENCE_MAX_MS: i64 = 2_500;
 /// Smaller changes of the agreed time are ignored as network jitter.
 const JITTER_MAX_MS: i64 = 200;
-/// How long the last agreement stays in effect when no quorum agrees. The monotonic clock drifts by less than a second
-/// in this time.
+/// How long the last time on which a quorum agreed stays in use when no quorum agrees any more. The monotonic clock
+/// drifts by less than a second in this time.
 const AGREEMENT_KEPT: Duration = Duration::from_secs(3600);
-/// How far the settled time may be ahead of the time that has held for a day, just as samples may be ahead of the
-/// clock. Short pauses and restarts therefore delay nothing.
+/// How far the time used for sealing and deletion may run ahead of the time that the clocks have shown consistently for
+/// a day, just as samples may be ahead of the clock. Short pauses and restarts therefore delay nothing.
 pub const SETTLED_AHEAD_MAX_MS: i64 = 600_000;
 
 /// A clock that is cross-checked against other nodes; see the [module](self). It is shared through an `Arc`.
@@ -55,36 +56,39 @@ pub struct AgreedClock {
     was_set: Notify,
 }
 
-/// Clocks are represented by their start; see `vote`.
+/// The mutable state of an `AgreedClock`. Each clock is represented by its *start*: the time that it showed when this
+/// node's monotonic clock was zero.
 #[derive(Clone, Debug)]
 struct State {
     agreement: Option<Agreement>,
     certainty: Certainty,
     /// Whether the local clock is too far from the agreed time to be used.
     is_off: bool,
-    /// The settled time of the local clock. `None` until [`AgreedClock::begin`].
+    /// Tracks the time that the local clock has shown consistently for a day. `None` until [`AgreedClock::begin`].
     settled: Option<SettledTime>,
     settled_by: SettledBy,
 }
 
-/// A clock on which a quorum agreed.
+/// The time on which a quorum of voters agreed, and the monotonic time at which that agreement was found.
 #[derive(Clone, Copy, Debug)]
 struct Agreement {
     start_ms: TimestampMs,
     found_at: Duration,
 }
 
-/// The source of the settled time.
+/// The source of the settled time, which is the jump-resistant time that sealing and deletion use.
 #[derive(Clone, Copy, Debug)]
 enum SettledBy {
-    /// The local clock, because no other nodes are polled.
+    /// The settled time comes from the local clock alone, because no other nodes are polled.
     Own,
-    /// A quorum of the voters. `None` until they have responded once.
+    /// The settled time is the latest that a quorum of the metadata voters has reached. The value is that time as of
+    /// monotonic time zero, or `None` until a quorum has responded once.
     Voters(Option<TimestampMs>),
 }
 
 impl State {
-    /// Returns the start of the clock that the node uses, given the start `own_ms` of its local clock.
+    /// Returns the time that the node's effective clock showed at monotonic time zero, given that value for its local
+    /// clock in `own_ms`.
     fn start_ms(&self, own_ms: TimestampMs) -> TimestampMs {
         let agreed_ms = self.agreement.map_or(own_ms, |agreement| agreement.start_ms);
         if own_ms.abs_diff(agreed_ms) <= limit_ms(self.is_off) { own_ms } else { agreed_ms }
@@ -116,8 +120,8 @@ impl AgreedClock {
         Self { own, metrics, state: Mutex::new(state), was_set: Notify::new() }
     }
 
-    /// Initializes the settled time from the state that the previous run saved; `kept` is `None` if the node has no
-    /// data. No time is settled before this call.
+    /// Initializes the time used for sealing and deletion from the state that the previous run saved; `kept` is `None`
+    /// if the node has no data. That time does not exist before this call.
     pub fn begin(&self, kept: Option<SavedClock>) {
         let (own_ms, now) = self.own_start();
         let settled = SettledTime::begin(kept, own_ms, now);
@@ -145,13 +149,14 @@ impl AgreedClock {
         self.metrics.unsettled_seconds.set(unsettled_ms as f64 / 1e3);
     }
 
-    /// Returns the state to persist for the next start, or `None` before [`Self::begin`].
+    /// Returns the state to persist across a restart, or `None` before [`Self::begin`].
     pub fn kept(&self) -> Option<SavedClock> {
         let now = self.own.monotonic();
         self.state.lock().settled.as_ref().map(|settled| settled.kept(now))
     }
 
-    /// Returns the time of the local clock and its settled time, which other nodes poll for.
+    /// Returns the values that this node reports to other nodes: the current time of its local clock, and the time that
+    /// this clock has shown consistently for a day.
     pub fn shown(&self) -> (TimestampMs, Option<TimestampMs>) {
         let (own_ms, now) = (self.own.now_ms(), self.own.monotonic());
         let settled_ms = self.state.lock().settled.as_ref().map(|settled| settled.start_ms().saturating_add(ms(now)));
@@ -175,7 +180,7 @@ impl AgreedClock {
         self.was_set.notified().await;
     }
 
-    /// Updates the agreement from the clock readings of one polling round.
+    /// Updates the agreed time from the clock readings of one polling round.
     pub fn observe(&self, answers: &Answers) {
         let (own_ms, now) = self.own_start();
         let mut state = self.state.lock();

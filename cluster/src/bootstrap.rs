@@ -38,7 +38,7 @@ pub enum OwnState {
 /// The startup flags that affect bootstrapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootstrapFlags {
-    /// `--cluster.name`.
+    /// The name of the cluster, from `--cluster.name`.
     pub name: String,
     /// The node's advertised address.
     pub address: String,
@@ -103,7 +103,7 @@ pub enum Decision {
     Join { routes: Vec<JoinRoute> },
     /// Continue as an existing member.
     Resume,
-    /// Probe again soon. `nodes` is reported to the operator.
+    /// Wait, and probe again soon. `nodes` lists the nodes that are waited for, which is reported to the operator.
     Wait { nodes: Vec<String>, reason: WaitReason },
     /// Exit with this error.
     Reject { reason: String },
@@ -123,13 +123,14 @@ pub struct JoinRoute {
 pub enum WaitReason {
     /// Some nodes have not responded, and they may already be in a cluster.
     ForAnswers,
-    /// The first node of the list has not bootstrapped yet.
+    /// The first node in `--cluster.initial-nodes` has not bootstrapped the cluster yet.
     ForBootstrap,
-    /// No node on the list has responded as a cluster member.
+    /// None of the nodes named in the flags has responded as a cluster member.
     ForMember,
 }
 
-/// Returns the addresses to probe: those on the list, plus the node's own address to detect another process there.
+/// Returns the addresses to probe: those named in the flags, plus the node's own address to detect another process
+/// there.
 pub fn addresses(flags: &BootstrapFlags) -> Vec<&str> {
     let mut addresses: Vec<&str> = Vec::new();
     for address in flags.initial_nodes.iter().chain(&flags.join).chain([&flags.address]) {
@@ -163,7 +164,8 @@ struct Probes<'a> {
 }
 
 impl<'a> Probes<'a> {
-    /// Returns the responses of the other nodes in list order. Nodes that are not on the list are ignored.
+    /// Returns the responses of the other nodes in the order in which the flags name them. Responses of any other nodes
+    /// are ignored.
     fn others(&self) -> impl Iterator<Item = (&'a str, Option<&'a ProbeAnswer>)> {
         let Self { flags, probes } = *self;
         let others = addresses(flags).into_iter().filter(|address| *address != flags.address);
@@ -207,7 +209,7 @@ impl<'a> Probes<'a> {
         ))
     }
 
-    /// Returns an error message if nodes on the list are in the wrong cluster, or in several clusters.
+    /// Returns an error message if the nodes named in the flags are in the wrong cluster, or in several clusters.
     fn other_clusters(&self, own: Option<&str>) -> Option<String> {
         let name = &self.flags.name;
         if let Some((address, member)) =
@@ -256,12 +258,13 @@ impl<'a> Probes<'a> {
             Some(first) if *first != self.flags.address => {
                 Decision::Wait { nodes: vec![first.clone()], reason: WaitReason::ForBootstrap }
             }
-            // This node is the first on the list, or is standalone.
+            // This node is the first of the initial nodes, or is standalone.
             _ => Decision::Bootstrap,
         }
     }
 
-    /// Returns an error message if a fresh node on the list has a different cluster name or a different list.
+    /// Returns an error message if an initial node that is not in a cluster yet has a different cluster name or a
+    /// different list of initial nodes.
     fn conflicting_peers(&self) -> Option<String> {
         let BootstrapFlags { name, initial_nodes, .. } = self.flags;
         self.others().find_map(|(address, answer)| match answer {

@@ -10,11 +10,12 @@ use pharos_wal::entry::GroupId;
 /// Limits that bound the replay after a crash and the size of the WAL on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointPolicy {
-    /// A group is due when its Raft log has grown by more than this since its last checkpoint. Default 16 MiB.
+    /// A group needs a checkpoint when its Raft log has grown by more than this many bytes since the last one. Default
+    /// 16 MiB.
     pub group_bytes_max: u64,
-    /// A group with any Raft log entries is due after this long. Default 2 min.
+    /// A group with any Raft log entries needs a checkpoint after this long. Default 2 min.
     pub age_max: Duration,
-    /// When the WAL exceeds this size, the group that needs the oldest segment is due. Default 512 MiB.
+    /// When the WAL exceeds this size, the group that uses the oldest segment needs a checkpoint. Default 512 MiB.
     pub log_bytes_max: u64,
     /// Delay before a failed checkpoint of a group is retried. Default 30 s.
     pub retry_after: Duration,
@@ -28,14 +29,17 @@ pub struct CheckpointPolicy {
 /// members.
 #[derive(Clone, Copy, Debug)]
 pub struct CatchUpWindow {
-    /// Maximum size of the window. Default 128 MiB. Must be less than [`CheckpointPolicy::log_bytes_max`].
+    /// Maximum size of the WAL that is retained for members to catch up from. Default 128 MiB. Must be less than
+    /// [`CheckpointPolicy::log_bytes_max`].
     pub bytes_max: u64,
-    /// Maximum age of the window. Default 5 min, which is enough for a restart or a reboot.
+    /// Maximum age of the WAL that is retained for members to catch up from. Default 5 min, which is enough for a
+    /// restart or a reboot.
     pub age_max: Duration,
 }
 
 impl CatchUpWindow {
-    /// An empty window, used when the disk is full and space for writes takes priority.
+    /// Retains nothing for members to catch up from. It is used when the disk is full and space for writes takes
+    /// priority.
     pub const NONE: Self = Self { bytes_max: 0, age_max: Duration::ZERO };
 }
 
@@ -45,8 +49,8 @@ impl Default for CatchUpWindow {
     }
 }
 
-/// Returns the oldest segment in the window. `segments` lists all segments in use, oldest first. The newest is being
-/// written and is always in the window.
+/// Returns the oldest WAL segment that is retained for members to catch up from. `segments` lists all segments in use,
+/// oldest first. The newest is being written and is always retained.
 pub fn window_begins(segments: &[SegmentLoad], window: CatchUpWindow) -> u64 {
     let mut bytes = 0;
     let mut ended_ago = Duration::ZERO;
@@ -82,7 +86,7 @@ pub fn head_start(age_max: Duration, node: NodeId, group: GroupId) -> Duration {
     age_max.mul_f64((mixed >> 54) as f64 / PARTS as f64)
 }
 
-/// The policy's view of one group.
+/// The facts about one group that decide whether it needs a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLoad {
     /// Bytes of Raft log that no checkpoint covers.

@@ -85,7 +85,7 @@ pub use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, Topology};
 use crate::placement::replication_factor;
 
-/// The inputs of one round.
+/// The inputs from which the controller plans one round of steps.
 #[derive(Clone, Copy)]
 struct View<'a> {
     topology: &'a Topology,
@@ -134,7 +134,7 @@ impl<'a> View<'a> {
         (0..).map(PartitionId).zip(&self.topology.placement)
     }
 
-    /// Returns whether a step is in flight for the group.
+    /// Returns whether a controller step is in flight for the group.
     fn is_busy(self, group: GroupKey) -> bool {
         self.in_flight.iter().any(|step| step.group() == group)
     }

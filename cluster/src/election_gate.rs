@@ -12,14 +12,14 @@ use pharos_model::NodeId;
 
 use crate::raft::RaftTimes;
 
-/// The timeouts that open and close the gate.
+/// The timeouts that decide when a replica may start an election.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ElectionGateTimes {
     /// A node that has been silent for this long does not count towards the quorum. This expires before an election
     /// could start.
     pub silence_max: Duration,
-    /// How long a quorum must be in contact before the gate opens. This is longer than a leader takes to retry an
-    /// unreachable node.
+    /// How long a quorum must be in contact before the replica may start an election. This is longer than a leader
+    /// takes to retry an unreachable node.
     pub stable_for: Duration,
 }
 
@@ -29,7 +29,8 @@ impl ElectionGateTimes {
     }
 }
 
-/// The election gate of one group.
+/// Decides whether this node's replica of one group may start a Raft election. It allows one only after the node has
+/// been in contact with a quorum of the voters for some time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ElectionGate {
     /// Monotonic time since which a quorum has been in contact.

@@ -43,7 +43,7 @@ pub(crate) use status::StatusWatch;
 
 type RaftLogId = openraft::LogId<NodeId>;
 
-/// Timeout for openraft to report a checkpoint or a purge, which takes one iteration of its core.
+/// Timeout for openraft to report a checkpoint or a purge, which takes one iteration of its main loop.
 const CORE_ROUND_MAX: Duration = Duration::from_secs(10);
 
 /// Raft log entries are not retained for a snapshot receiver that has been silent for this long.
@@ -203,7 +203,8 @@ impl Group {
         self.raft.runtime_config().heartbeat(enabled);
     }
 
-    /// Enables or disables automatic elections. They stay disabled while the vote is suspended.
+    /// Enables or disables automatic elections. They stay disabled while a recreated replica may not vote; see
+    /// `is_vote_suspended`.
     pub(crate) fn set_elections(&self, elects: bool) {
         self.raft.runtime_config().elect(elects && !self.is_vote_suspended());
     }
@@ -282,7 +283,8 @@ impl Group {
         let is_covered = self.log_bytes() == 0;
         let saves = self.machine.applied() != newest || (is_covered && older != newest);
         let upto = if saves { self.save_checkpoint().await? } else { newest };
-        // No data can be lost from here on: a failure only leaves more Raft log than is needed.
+        // The checkpoint is saved at this point, so a failure to trim loses no data and only leaves more Raft log than
+        // is needed.
         if let Some(upto) = upto
             && let Err(reason) = self.cover_log(upto).await
         {
@@ -363,7 +365,7 @@ impl Group {
         self.proposer.close();
         let worker = self.worker.lock().take();
         if let Some(worker) = worker {
-            // The worker catches its own panics.
+            // The result is ignored, because the proposer's task catches and reports its own panics.
             drop(worker.await);
         }
     }
@@ -388,7 +390,7 @@ impl Group {
     }
 }
 
-/// See [`Group::begin_install`].
+/// A guard that marks a group as installing a Raft snapshot until it is dropped; see [`Group::begin_install`].
 pub(crate) struct Installing<'a>(&'a Group);
 
 impl Drop for Installing<'_> {
@@ -442,12 +444,12 @@ async fn stop_core(raft: &Raft<TypeConfig>) {
     }
 }
 
-/// See [`Group::config`].
+/// Returns the log index of the Raft configuration in effect; see [`Group::config`].
 fn config(raft: &Raft<TypeConfig>) -> u64 {
     raft.server_metrics().borrow().membership_config.log_id().map_or(0, |id| id.index)
 }
 
-/// See [`Group::is_vote_suspended`].
+/// Returns whether a recreated replica may not vote yet; see [`Group::is_vote_suspended`].
 fn is_vote_suspended(log: &GroupLog, raft: &Raft<TypeConfig>) -> bool {
     log.hard_state().dropped.is_some_and(|dropped| config(raft) <= dropped)
 }

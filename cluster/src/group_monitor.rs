@@ -30,7 +30,7 @@ pub(crate) struct GroupMonitor {
     pub groups: Arc<Groups>,
     pub peers: Arc<dyn Peers>,
     pub times: ElectionGateTimes,
-    /// Interval at which the election gates are evaluated.
+    /// Interval at which the monitor decides whether each group may start an election.
     pub tick: Duration,
     pub clock: Arc<dyn Clock>,
     /// Reports whether the WAL can be written.
@@ -87,7 +87,7 @@ impl GroupMonitor {
         }
     }
 
-    /// Evaluates each group's election gate, and enables or disables its elections and heartbeats.
+    /// Decides for each group whether it may start an election, and enables or disables its elections and heartbeats.
     fn update_elections(&self, gates: &mut BTreeMap<GroupId, ElectionGate>) {
         let now = self.clock.monotonic();
         let groups = self.groups.all();

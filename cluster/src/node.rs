@@ -216,7 +216,7 @@ pub struct RaftNode {
     /// Set to the reason when a store can no longer be trusted.
     store_lost: watch::Receiver<Option<String>>,
     drain_max: Duration,
-    /// Declared last, so that the directory lock is released last.
+    /// The locked directory. It is declared last, so that the lock is released last.
     dir: Mutex<NodeDir>,
 }
 

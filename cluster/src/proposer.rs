@@ -165,13 +165,15 @@ impl Proposer {
         self.propose_lingering(command, Duration::ZERO).await
     }
 
-    /// Like [`Proposer::propose`], but waits up to `linger` for other commands to share the entry. The wait ends early
-    /// if another command is due or the entry is full. Dropping the future withdraws the command if it is still queued.
+    /// Proposes a command like [`Proposer::propose`], but waits up to `linger` for other commands to share the Raft
+    /// entry. The wait ends early if another command is due or the entry is full. Dropping the future withdraws the
+    /// command if it is still queued.
     pub async fn propose_lingering(&self, command: Bytes, linger: Duration) -> Result<Bytes, ProposeError> {
         self.propose_within(command, linger, self.options.timeout).await
     }
 
-    /// Like [`Proposer::propose_lingering`], but with its own timeout.
+    /// Proposes a command like [`Proposer::propose_lingering`], but with the given timeout instead of the configured
+    /// one.
     pub(crate) async fn propose_within(
         &self,
         command: Bytes,

@@ -131,7 +131,8 @@ pub enum CheckpointError {
     Closed,
     #[error("cannot make a checkpoint")]
     Store(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The node must shut down. The next start rewrites the lost data from the WAL.
+    /// A sync failed, so the store may have lost data and the node must shut down. The next start rewrites the lost
+    /// data from the WAL.
     #[error("fsync before a checkpoint failed")]
     Lost(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

@@ -28,7 +28,7 @@ pub struct NodeName(String);
 /// The status of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// Missing before the cluster is bootstrapped.
+    /// The cluster's identity. Missing before the cluster is bootstrapped.
     pub cluster: Option<Cluster>,
     /// The topology revision, incremented by each change of members or placement.
     pub revision: u64,
@@ -148,7 +148,7 @@ pub struct DrainStatus {
     pub leaders_left: usize,
     /// Number of partitions that the node still holds.
     pub replicas_left: usize,
-    /// Number of those partitions that are being moved.
+    /// Number of the node's remaining partitions that are being moved to other nodes.
     pub moving: usize,
     /// Whether the node is still a voter of the metadata group, and an active node should replace it.
     pub votes_in_metadata: bool,

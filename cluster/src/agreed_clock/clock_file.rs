@@ -1,4 +1,4 @@
-//! Persists the settled time across restarts. The layout is in `docs/format/log.md`.
+//! Persists the settled time, which sealing and deletion use, across restarts. The layout is in `docs/format/log.md`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,8 @@ const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
 /// Interval at which the clock is sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which the file is written. It is less than [`super::SETTLED_AHEAD_MAX_MS`], so a crash delays nothing.
+/// Interval at which the file is written. It is less than [`super::SETTLED_AHEAD_MAX_MS`], so the progress that a crash
+/// loses does not delay sealing or deletion.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]

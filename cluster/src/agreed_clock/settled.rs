@@ -17,19 +17,20 @@ const READ_EVERY: Duration = Duration::from_secs(3600);
 /// Number of stored readings. A day passes between the first and the last.
 const READINGS: usize = 25;
 
-/// Tracks the settled time. Clocks are represented by their start, as in `vote`.
+/// Tracks the time that a clock has shown consistently for a day of uptime. The clock is represented by its *start*:
+/// the time that it showed when this node's monotonic clock was zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SettledTime {
     start_ms: TimestampMs,
-    /// The clock's start at each hour of uptime, newest last.
+    /// The offset of the wall clock from the monotonic clock at each hour of uptime, newest last.
     readings_ms: VecDeque<TimestampMs>,
     /// Monotonic time at which the next reading is due.
     next_at: Duration,
-    /// The clock's start when it was last sampled.
+    /// The offset of the wall clock from the monotonic clock when it was last sampled.
     last_ms: TimestampMs,
 }
 
-/// The state that is persisted for the next start. Readings are relative to the settled time.
+/// The state that is persisted across a restart: the settled time, and the hourly clock readings relative to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedClock {
     pub settled_ms: TimestampMs,
@@ -47,7 +48,8 @@ impl SavedClock {
 }
 
 impl SettledTime {
-    /// Initializes the state at startup. `clock_ms` is the clock's start, and `kept` is `None` if the node has no data.
+    /// Initializes the state at startup. `clock_ms` is the offset of the wall clock from the monotonic clock, and
+    /// `kept` is `None` if the node has no data.
     pub(super) fn begin(kept: Option<SavedClock>, clock_ms: TimestampMs, now: Duration) -> Self {
         let SavedClock { settled_ms, readings_ms, next_in_ms } =
             kept.unwrap_or_else(|| SavedClock::of_sample(clock_ms.saturating_add(ms(now))));
@@ -59,12 +61,12 @@ impl SettledTime {
         Self { start_ms, readings_ms, next_at, last_ms: clock_ms }
     }
 
-    /// Records the clock's current start. Returns how far the clock has jumped since the previous call, in
-    /// milliseconds.
+    /// Records `clock_ms`, the current offset of the wall clock from the monotonic clock. Returns how far the wall
+    /// clock has jumped since the previous call, in milliseconds.
     pub(super) fn look(&mut self, clock_ms: TimestampMs, now: Duration) -> i64 {
         let set_by_ms = clock_ms.saturating_sub(self.last_ms);
         while self.next_at <= now {
-            // Hours without a sample are filled with the previous value.
+            // For hours in which the clock was not sampled, repeat the previous reading.
             let is_newest = self.next_at + READ_EVERY > now;
             self.readings_ms.push_back(if is_newest { clock_ms } else { self.last_ms });
             if self.readings_ms.len() > READINGS {

@@ -42,7 +42,8 @@ impl Scene {
         self.observes(&others_off.iter().map(|off| off.map(|off| (off, 0))).collect::<Vec<_>>())
     }
 
-    /// Like [`Self::asks`], but the other voters' settled times may have an offset too.
+    /// Polls other voters like [`Self::asks`], but with separate offsets for each voter's clock and for its settled
+    /// time.
     fn observes(&self, others_off: &[Option<(i64, i64)>]) -> i64 {
         let start_ms = self.truth.now_ms() - ms(self.own.monotonic());
         let shown = |&(off, settled_off): &(i64, i64)| OtherClock {

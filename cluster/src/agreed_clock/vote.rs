@@ -15,7 +15,7 @@ pub const CLOCK_DIFFERENCE_MAX_MS: i64 = 5_000;
 /// The outcome of comparing the local clock with other clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClockVote {
-    /// A quorum agrees on a clock with this start.
+    /// A quorum agrees on the time. `start_ms` is that time as of this node's monotonic time zero.
     Majority { start_ms: TimestampMs },
     /// At least one clock differs from the local clock, and no time has a quorum.
     Disputed,
@@ -33,11 +33,13 @@ pub struct Answers {
     pub clocks: Vec<OtherClock>,
 }
 
-/// Another node's clock and settled time, each represented by its start.
+/// The clock reading of another node, converted to the time that it would have shown when this node's monotonic clock
+/// was zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OtherClock {
     pub start_ms: TimestampMs,
-    /// The start of that node's settled time; see `settled`. `None` while the node is starting.
+    /// The time that the other node's clock has shown consistently for a day, as of this node's monotonic time zero.
+    /// `None` while the other node is starting.
     pub settled_start_ms: Option<TimestampMs>,
 }
 
@@ -46,9 +48,9 @@ impl Answers {
         self.asked + usize::from(self.own_votes)
     }
 
-    /// Returns the outcome for a local clock with the start `own_ms`. `kept_ms` is the previously agreed start. If the
-    /// local clock has been set since then and no quorum forms with it, the node votes for the previously agreed time
-    /// instead.
+    /// Returns whether a quorum of the clocks agrees, and on which time. `own_ms` is the local clock and `kept_ms` the
+    /// previously agreed time, both as of monotonic time zero. If the local clock has been set since then and no quorum
+    /// forms with it, the node votes for the previously agreed time instead.
     pub(super) fn opinion(&self, own_ms: TimestampMs, kept_ms: Option<TimestampMs>) -> ClockVote {
         let voting_for = |vote_ms: TimestampMs| {
             let others = self.clocks.iter().map(|clock| clock.start_ms);
@@ -62,8 +64,8 @@ impl Answers {
         }
     }
 
-    /// Returns the latest start of the settled time that a quorum of the voters has reached. A single voter cannot move
-    /// it beyond what the others report.
+    /// Returns the latest settled time (the time used for sealing and deletion) that a quorum of the voters has
+    /// reached, as of monotonic time zero. A single voter cannot move it beyond what the others report.
     pub(super) fn settled(&self, own_ms: Option<TimestampMs>) -> Option<TimestampMs> {
         let others = self.clocks.iter().filter_map(|clock| clock.settled_start_ms);
         let mut latest_first: Vec<_> = others.chain(own_ms.filter(|_| self.own_votes)).collect();
@@ -72,8 +74,8 @@ impl Answers {
     }
 }
 
-/// Returns the median start of a group of agreeing clocks that forms a quorum. Of overlapping groups, the largest wins,
-/// and then the one closest to the local clock. A single clock never forms a quorum.
+/// Returns the median of a group of agreeing clocks that forms a quorum. Of overlapping groups, the largest wins, and
+/// then the one closest to the local clock. A single clock never forms a quorum.
 fn majority(voters: usize, mut clocks: Vec<TimestampMs>, own_ms: TimestampMs) -> Option<TimestampMs> {
     clocks.sort_unstable();
     let agreeing = |from: usize| {

@@ -13,7 +13,7 @@ fn process(address: &str) -> u64 {
     address.bytes().map(u64::from).sum()
 }
 
-/// Returns the flags of a node on the list.
+/// Returns the flags of one of the initial nodes.
 fn flags(address: &str) -> BootstrapFlags {
     BootstrapFlags {
         name: "one".to_owned(),
@@ -135,7 +135,7 @@ fn a_member_goes_on_whatever_is_silent_or_fresh() {
         let probes = probes(&[("b:1", answer), ("c:1", None)]);
         assert_eq!(decide(&was_member(NodeId(1)), &flags("a:1"), &probes), Decision::Resume);
     }
-    // A member that has moved to an address that is not on the list.
+    // A member resumes even if it has moved to an address that is not among the initial nodes.
     assert_eq!(decide(&was_member(NodeId(1)), &flags("x:1"), &[]), Decision::Resume);
 }
 

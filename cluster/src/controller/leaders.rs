@@ -11,8 +11,8 @@ use super::step::{GroupKey, Guard, Step};
 use crate::group::GroupReport;
 use crate::meta::PartitionPlacement;
 
-/// Plans transfers for the groups in `at_rest`. Skips nodes that take part in a transfer that is in `steps` or in
-/// flight.
+/// Plans leadership transfers for the partitions in `at_rest`, which have no change in progress. Skips nodes that take
+/// part in a transfer that is in `steps` or in flight.
 pub(super) fn leader_transfers(view: View<'_>, at_rest: &BTreeSet<PartitionId>, steps: &[Step]) -> Vec<Step> {
     let mut busy: BTreeSet<NodeId> =
         steps.iter().chain(view.in_flight).flat_map(transfer).flat_map(|(guard, to)| [guard.leader, to]).collect();

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Limits on the controller's concurrent work, and its timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerLimits {
-    /// Maximum number of concurrent moves in the cluster. Default 8.
+    /// Maximum number of concurrent replica moves in the cluster. Default 8.
     pub moves_max: usize,
     /// Maximum number of concurrent moves in which one node is the sender or the receiver. Moves share the node's disk
     /// and network with writes and queries. Default 2.

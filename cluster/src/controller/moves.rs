@@ -133,7 +133,8 @@ fn may_begin(
     reason: Reason,
     moving: ReplicaMove,
 ) -> bool {
-    // An old replica has to be dropped first, so the node's report must be at least as recent as this placement.
+    // The new node must have dropped any earlier replica of this partition. Only a report that is at least as recent as
+    // this placement can show that.
     let is_empty = |node: NodeId| {
         let node_report = view.observed.nodes.get(&node);
         node_report.is_some_and(|node_report| {
@@ -158,7 +159,7 @@ fn may_begin(
     can_come && enough && handed_over
 }
 
-/// The number of additional moves that may start.
+/// The number of additional replica moves that may start within the concurrency limits.
 struct MoveBudget {
     in_cluster: usize,
     per_node_max: usize,

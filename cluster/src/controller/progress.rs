@@ -31,8 +31,8 @@ pub(super) fn next(view: View<'_>, partition: PartitionId, placed: &PartitionPla
     };
     match step {
         Some(step) => Progress::Step(step),
-        // This includes a missing replica that cannot be added at the moment, because progress then needs a move that
-        // replaces it.
+        // The partition also counts as idle if a missing replica cannot be added at the moment, so that a move can
+        // start and replace that replica.
         None if placed.replica_move.is_none() && report.is_stable => Progress::Idle,
         None => Progress::Blocked,
     }
@@ -50,11 +50,11 @@ fn advance_move(
     if after.is_reached(report) {
         return Some(Step::FinishMove { partition, epoch, replica_move });
     }
-    // If a remaining replica is damaged, it is rebuilt before any other change, because the other replicas are needed
-    // as they are.
+    // If a replica that stays in the group is damaged, rebuild it before any other change, because the group needs all
+    // its healthy replicas in the meantime.
     let stays = placed.replicas.iter().filter(|node| Some(**node) != replica_move.remove);
     let hurt = stays.copied().any(|node| view.is_damaged(node, partition, placed));
-    // Once the new node may be a voter, the move can only go forward.
+    // Once the new node may have become a voter, the move can no longer be cancelled.
     let coming = replica_move.add.filter(|node| !report.voters.contains(node));
     let Some(coming) = coming else {
         let as_before =
@@ -83,7 +83,7 @@ fn advance_move(
     configure::next_config_change(view, guard, report, &goal)
 }
 
-/// Plans drops for replicas on nodes that are in neither the placement nor the group.
+/// Plans the deletion of replicas on nodes that are in neither the placement nor the Raft group.
 pub(super) fn stale_replicas(view: View<'_>, partition: PartitionId, placed: &PartitionPlacement) -> Vec<Step> {
     let report = view.observed.partitions.get(&partition).filter(|report| report.is_stable);
     let Some(report) = report else { return Vec::new() };

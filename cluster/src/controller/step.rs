@@ -24,7 +24,8 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// The conditions under which a change to a group is valid. See [`crate::controller`] for where they are checked.
+/// The leader, term, configuration and placement epoch for which a change to a group was planned. The change is
+/// rejected if any of them differs. See [`crate::controller`] for where they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard {
     pub group: GroupKey,

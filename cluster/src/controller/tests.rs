@@ -109,7 +109,7 @@ fn three() -> Scene {
     )
 }
 
-/// Like `three`, plus a fourth node without replicas.
+/// The three nodes of `three`, plus a fourth node without replicas.
 fn four() -> Scene {
     Scene::new(
         &[
@@ -248,7 +248,7 @@ fn a_leader_that_goes_hands_over_before() {
     scene.begin(0, Some(NodeId(4)), Some(NodeId(1)));
     scene.report(0).learners.insert(NodeId(4));
     assert_eq!(transfers(&scene.next()), [(NodeId(1), NodeId(2))]);
-    // The exception is a leader that is the only voter.
+    // A draining leader that is the only voter cannot transfer its leadership first.
     let mut alone = Scene::new(&[vec![NodeId(1)]], 2, no_zone);
     alone.topology.drain(NodeId(1), 0).unwrap();
     alone.begin(0, Some(NodeId(2)), Some(NodeId(1)));

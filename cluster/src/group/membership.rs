@@ -14,7 +14,7 @@ use crate::proposer::leader_text;
 /// Timeout for a quorum to commit a change. The change may still complete afterwards.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 
-/// What happens to voters that lose their vote.
+/// Whether the voters that a membership change removes stay in the group as learners or leave it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovedVoters {
     AsLearner,

@@ -81,8 +81,8 @@ impl Group {
         let core = raft.clone();
         let worker = Mutex::new(Some(tokio::spawn(async move {
             if let Err(panic) = catch_panic(work).await {
-                // Without the worker, commands would be accepted but never written. Stopping the group shuts the node
-                // down, and a restart recovers.
+                // Without the proposer's task, commands would be accepted but never written. Stopping the group shuts
+                // the node down, and a restart recovers.
                 error!(group = %id, panic, "writing to a replica panicked: this node shuts down, start it again");
                 stop_core(&core).await;
             }
@@ -139,7 +139,8 @@ async fn repair_vote(
         error!(%group, "Raft log and checkpoint are lost, starting empty: samples that were not yet in a data file are lost");
         reset_vote(&mut store.clone()).await.map_err(core_error)?;
     } else if lossy {
-        // In the old term, new entries would get the same log ids as the lost ones.
+        // Give up the leadership of the old term. In that term, new entries would get the same log ids as the lost
+        // ones.
         resign(&mut store.clone()).await.map_err(core_error)?;
     }
     Ok(())

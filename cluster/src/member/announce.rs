@@ -17,7 +17,7 @@ use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::meta::MemberChange;
 use crate::node::{NodeAddresses, RaftNode};
 
-/// Maximum number of nodes that are probed in one round.
+/// Maximum number of nodes that are probed for their addresses in one round.
 const ASKED_MAX: usize = 64;
 const ASKED_AT_ONCE: usize = 8;
 

@@ -21,14 +21,15 @@ const TIME_SINCE: u32 = 2;
 const ROUND_EVERY: Duration = Duration::from_secs(10);
 /// Minimum interval between rounds, which applies if the local clock keeps jumping.
 const ROUND_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Slower responses are ignored, because it is too uncertain when their clock was read.
+/// Timeout of a clock request. Slower responses are ignored, because it is too uncertain when their clock was read.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// A reading of a node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Time {
     now_ms: i64,
-    /// The node's settled time. `None` while the node is starting.
+    /// The time that the node's clock has shown consistently for a day, which sealing and deletion use. `None` while
+    /// the node is starting.
     #[serde(default)]
     settled_ms: Option<i64>,
 }

@@ -21,7 +21,7 @@ use crate::meta::PlacementChange;
 use crate::method;
 use crate::metrics::ControllerMetrics;
 
-/// Maximum number of steps in flight. Further steps are deferred to later rounds.
+/// Maximum number of controller steps in flight. Further steps are deferred to later rounds.
 const STEPS_AT_ONCE: usize = 64;
 /// Maximum number of steps in flight on one node, so that a slow node cannot occupy all slots.
 const STEPS_PER_NODE_MAX: usize = 16;

@@ -42,7 +42,8 @@ fn first_protocol() -> u32 {
     1
 }
 
-/// The conditions under which a change to a group is valid; see [`crate::controller`].
+/// The term, configuration and placement epoch for which a change to a group was planned. The receiver rejects the
+/// change if any of them differs; see [`crate::controller`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StepGuard {
     pub group: u32,
@@ -51,7 +52,7 @@ pub(super) struct StepGuard {
     pub epoch: u64,
 }
 
-/// A step that is sent to one node: a group's leader, or the node that holds a replica.
+/// A controller step that is sent to one node: a group's leader, or the node that holds a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StepRequest {

@@ -42,7 +42,7 @@ pub struct MemberOptions {
     pub rpc: RpcOptions,
     pub rpc_metrics: RpcMetrics,
     pub metrics: ControllerMetrics,
-    /// `None` in simulations, which have no UDP.
+    /// The gossip options, or `None` in simulations, which have no UDP.
     pub gossip: Option<GossipOptions>,
     /// The service for methods from [`pharos_rpc::peers::Method::APPLICATION`] on.
     pub embedder: Arc<dyn Service>,

@@ -104,7 +104,7 @@ impl Service for PeerService {
     }
 }
 
-/// Builds a node's introduction, without the member lists.
+/// Builds the description of itself that a node returns to a probe, without the member lists.
 pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Option<String>) -> Introduction {
     Introduction {
         process: flags.process,
@@ -119,12 +119,12 @@ pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Opt
     }
 }
 
-/// Extracts the member list from the introduction of a node of this cluster.
+/// Extracts the member list from the probe response of a node of this cluster.
 pub(super) fn known_members(introduction: Introduction) -> KnownMembers {
     let Introduction { node, address, revision, members, removed, .. } = introduction;
     let mut known_members =
         KnownMembers { revision, members: members.into_iter().collect(), removed: BTreeSet::from_iter(removed) };
-    // A node is the authority on its own address.
+    // The address that a node reports for itself overrides the one in its member list.
     known_members.members.insert(node, address);
     known_members
 }

@@ -153,7 +153,7 @@ async fn start_once(
             StartOutcome::GoOn { cluster } => Some(cluster.clone()),
         };
         if let Some(cluster) = &expected {
-            // This must precede opening the node, which requires other nodes to be able to reach it.
+            // Set the cluster id before opening the node, because opening requires other nodes to be able to reach it.
             network.set_cluster_id(cluster);
             front.cluster.get_or_init(|| cluster.clone());
         }

@@ -1,5 +1,5 @@
 //! The client for reading and changing the metadata. It is linearizable: a read sees every change that was acknowledged
-//! before the read started (M1).
+//! before the read started (promise M1 in `docs/promises.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -187,7 +187,8 @@ impl MetaClient {
         }
     }
 
-    /// Raises the protocol version in effect to `to`, which `speakers` support. Fails if the cluster has other members.
+    /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it, and the call fails if
+    /// the cluster has any member that is not among them.
     pub(crate) async fn raise_protocol(&self, to: u32, speakers: BTreeSet<NodeId>) -> Result<(), MetaError> {
         match self.change(Command::RaiseProtocol { to, speakers }).await? {
             Answer::Done => Ok(()),

@@ -95,7 +95,7 @@ pub(super) enum Command {
         to: u64,
         at_ms: i64,
     },
-    /// Raises the protocol version in effect to one that `speakers` support.
+    /// Raises the protocol version in effect. `speakers` are the nodes that have reported support for the new version.
     RaiseProtocol {
         to: u32,
         speakers: BTreeSet<NodeId>,
@@ -142,8 +142,8 @@ pub(super) enum Answer {
     Written(DocumentVersion),
     /// The document is at a different version. Holds the current version.
     WrittenMeanwhile(u64),
-    /// Like `WrittenMeanwhile`, but the document has advanced so far that it is unknown whether this command had
-    /// already been applied.
+    /// The document is at a different version, which this variant holds. It has advanced so far that it is unknown
+    /// whether this command had already been applied.
     Overtaken(u64),
     /// The object store marker in effect.
     Store(String),

@@ -188,7 +188,8 @@ impl Documents {
         version.version = current + 1;
         let document = self.by_name.entry(name.to_owned()).or_insert_with(|| Document { versions: VecDeque::new() });
         document.versions.push_back(version.clone());
-        // The previous version is always retained for a rollback: the check above has reserved its space.
+        // The previous version is never evicted, so that a rollback is always possible. The size check above has
+        // reserved its space.
         while document.versions.len() > DOCUMENT_VERSIONS_MAX || others + document.bytes() > DOCUMENTS_BYTES_MAX {
             document.versions.pop_front();
         }

@@ -74,7 +74,7 @@ impl Topology {
         finish: bool,
     ) -> Result<(), PlacementRejection> {
         let placed = self.placed(partition)?;
-        // A retry by a caller that missed the first result.
+        // Treat a retry of a change that has already been applied as a success. The caller missed the first result.
         if epoch.checked_add(1) == Some(placed.epoch) && ended(placed, moving, finish) {
             return Ok(());
         }

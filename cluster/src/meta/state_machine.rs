@@ -40,7 +40,7 @@ pub(crate) struct MetaStateMachine {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
-    /// Shared with readers, and copied on write while a reader holds it.
+    /// The members and the placement. The value is shared with readers, and copied on write while a reader holds it.
     pub topology: Arc<Topology>,
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
@@ -310,7 +310,7 @@ impl State {
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
         let wanted = ManifestPointer { version: expected.saturating_add(1), object };
-        // A retry by a caller that missed the first result.
+        // Treat a retry of a swap that has already been applied as a success. The caller missed the first result.
         if current == Some(&wanted) {
             return Answer::Swapped(wanted);
         }

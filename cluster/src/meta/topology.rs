@@ -136,8 +136,8 @@ impl Topology {
         self.raised_to.unwrap_or(PROTOCOL_OLDEST)
     }
 
-    /// Raises the protocol version in effect to `to`, which `speakers` support. Rejected if there are other members,
-    /// because a node may have joined after the reports were collected.
+    /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it. Rejected if any member
+    /// is not among them, because a node may have joined after the reports were collected.
     pub(crate) fn raise_protocol(&mut self, to: u32, speakers: &BTreeSet<NodeId>) -> Result<(), String> {
         if let Some(other) = self.current_members().find(|member| !speakers.contains(&member.spec.id)) {
             return Err(format!("node {} has not reported whether it supports protocol version {to}", other.spec.id));

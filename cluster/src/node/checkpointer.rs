@@ -98,7 +98,8 @@ impl Checkpointer {
             GroupLoad {
                 log_bytes: group.log_bytes(),
                 has_log: group.has_log_to_cover(),
-                // No checkpoint frees the segments that are retained for a snapshot receiver, unless the disk is full.
+                // Ignore the segments that are retained for a snapshot receiver, because no checkpoint frees them
+                // unless the disk is full.
                 oldest_segment: group.oldest_segment().filter(|_| is_short || !group.has_snapshot_receivers()),
                 age: now.saturating_sub(last.at) + last.head_start,
                 failed_ago: last.failed_at.map(|at| now.saturating_sub(at)),
@@ -123,7 +124,8 @@ impl Checkpointer {
 #[derive(Clone, Copy)]
 struct LastCheckpoint {
     at: Duration,
-    /// Time that counts as already elapsed at `at`.
+    /// Time that is added to the age of the checkpoint, so that groups that were opened together do not all checkpoint
+    /// together.
     head_start: Duration,
     failed_at: Option<Duration>,
 }

@@ -41,8 +41,8 @@ pub enum DirError {
 
 const NAME_FILE: &str = "node.json";
 const COPY_FILE: &str = "node.copy.json";
-/// The file versions: the first while protocol version 1 is in effect, and the second afterwards. Binaries that support
-/// only protocol version 1 accept only the first.
+/// The format versions of `node.json`: the first while protocol version 1 is in effect, and the second afterwards.
+/// Binaries that support only protocol version 1 accept only the first.
 const VERSIONS: [u32; 2] = [1, 2];
 
 /// The content of `node.json`.

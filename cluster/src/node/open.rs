@@ -208,7 +208,8 @@ impl NodeOpener<'_> {
         } else {
             self.wait_for_metadata(&group, &machine).await?
         };
-        // If the first start was interrupted, no other node can have these partitions yet.
+        // A first start that was interrupted still counts as a bootstrap, because no other node can have these
+        // partitions yet.
         let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
         let damaged = if alone || is_bootstrap {
             self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Bootstrap).await?
@@ -251,8 +252,8 @@ impl NodeOpener<'_> {
             return Ok(cluster);
         }
         match meta.raise_protocol(newest, BTreeSet::from([self.context.node_id])).await {
-            // A rejection means that there are other members. The controller then raises the version from their
-            // reports.
+            // Raising the protocol version is rejected if there are other members. The controller then raises it from
+            // their reports.
             Ok(()) | Err(MetaError::Refused { .. }) => Ok(cluster),
             Err(error) => Err(error.into()),
         }

@@ -34,7 +34,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The queued commands, in ascending ticket order.
+    /// The queued commands, in the order of their arrival and therefore of their ids.
     waiting: VecDeque<PendingCommand>,
     bytes: usize,
     next_ticket: u64,
@@ -62,8 +62,8 @@ impl Queue {
         Self { options, clock, state: Mutex::default(), pushed: Notify::new(), answered: Notify::new(), metrics }
     }
 
-    /// Queues a command that waits at most `linger` for others to share its entry. Returns its ticket and the receiver
-    /// for its result.
+    /// Queues a command that waits at most `linger` for others to share its Raft entry. Returns an id with which it can
+    /// be cancelled, and the receiver for its result.
     pub(super) fn push(
         &self,
         command: Bytes,

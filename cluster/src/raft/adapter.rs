@@ -71,8 +71,8 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
-    /// Reports the last checkpoint to openraft. [`crate::group`] makes it just beforehand, because a failure there is
-    /// not fatal.
+    /// Reports the last checkpoint to openraft as a snapshot. [`crate::group`] writes the checkpoint just before this
+    /// call, because openraft would treat a failure here as fatal.
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>> {
         if !self.0.has_unreported_checkpoint() {
             let machine = Arc::clone(&self.0);

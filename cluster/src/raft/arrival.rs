@@ -10,7 +10,7 @@ use crate::state_machine::{CheckpointError, Import};
 /// The part of a snapshot that has been received so far, and the position of the complete snapshot.
 pub(crate) struct IncomingSnapshot {
     pub(super) state: AppliedState,
-    /// Present until the snapshot is installed or dropped.
+    /// The state machine's handle for the received data. It is `Some` until the snapshot is installed or dropped.
     import: Option<Box<dyn Import>>,
 }
 
@@ -45,7 +45,7 @@ impl IncomingSnapshot {
 
 impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
-        // Discarding the import may delete many files.
+        // Discard the received data on a blocking thread, because that may delete many files.
         if let Some(import) = self.import.take()
             && Handle::try_current().is_ok()
         {

@@ -107,7 +107,8 @@ pub(super) async fn with_progress_timeout<T>(
             done = &mut work => return Some(done),
             moved = timeout(pause_max, moves.changed()) => match moved {
                 Ok(Ok(())) => {}
-                // The last piece has been sent.
+                // The progress channel closes when the last piece has been sent. Only the response remains to be
+                // awaited.
                 Ok(Err(_)) => return timeout(pause_max, work).await.ok(),
                 Err(_) => return None,
             },

@@ -34,13 +34,13 @@ pub(crate) type DurableIndex = Result<Option<u64>, String>;
 /// The driver of one group's state machine. Openraft holds it through [`super::RaftStateMachineAdapter`].
 pub(crate) struct StateMachineDriver {
     port: Arc<dyn StateMachine>,
-    /// Locked while a checkpoint or snapshot rewrites the store's files. False once those files may belong to another
-    /// replica.
+    /// Whether the driver may still write to the store's files. It is false once those files may belong to another
+    /// replica. The lock is held while a checkpoint or snapshot rewrites them.
     open: Mutex<bool>,
     applied: Mutex<AppliedState>,
-    /// Only locked briefly.
+    /// The positions of the checkpoints. The lock is held only briefly.
     saved: Mutex<Saved>,
-    /// Updated when entries are applied, before their proposers receive the results.
+    /// The id of the newest applied entry. It is updated before the proposers of the entries receive their results.
     progress: watch::Sender<Option<entry::LogId>>,
     covered: watch::Sender<DurableIndex>,
     /// Number of installed snapshots.
@@ -67,7 +67,7 @@ pub(crate) struct SnapshotCopy {
 /// The positions of the two newest checkpoints. The older one is the fallback if the newer one is corrupt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoints {
-    /// `None` if there is no older checkpoint or its position is unknown.
+    /// The position of the second newest checkpoint, or `None` if there is none or its position is unknown.
     pub older: Option<LogId>,
     pub newest: Option<LogId>,
 }

@@ -1,4 +1,5 @@
-//! The simulated clients of one member. They add elements, read, and write documents until the member stops.
+//! The simulated clients of one member. They write unique numbers to partitions, read them back, and write documents
+//! until the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;

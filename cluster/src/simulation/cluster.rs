@@ -187,7 +187,7 @@ impl SimCluster {
         let pause = Duration::from_millis(self.random.u64(20..3000));
         match ended {
             Some(Ended::Refused(_)) if self.gone.contains(&host) => {}
-            // The operator action that removed the node handles this shortly.
+            // The node was removed. The operator action that removed it stops the host shortly.
             Some(Ended::Removed) => {}
             Some(Ended::Refused(reason)) => {
                 self.history().violated(format!("{} is refused: {reason}", name(host)));

@@ -7,12 +7,12 @@ use super::store::Element;
 
 pub(super) type Moment = u64;
 
-/// One partition's elements.
+/// The unique numbers that clients wrote to one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Elements {
-    /// All elements that were proposed.
+    /// All numbers that were proposed, whether or not they were acknowledged.
     pub proposed: Vec<Element>,
-    /// The acknowledged elements, in the order of their acknowledgement.
+    /// The acknowledged numbers, in the order of their acknowledgement.
     pub answered: Vec<Element>,
 }
 
@@ -20,7 +20,7 @@ pub(super) struct Elements {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub began: Moment,
-    /// `None` if there was no response, or if the outcome is unknown.
+    /// The logical time of the response. `None` if there was no response, or if the outcome is unknown.
     pub ended: Option<Moment>,
     pub what: OperationResult,
 }
@@ -56,7 +56,7 @@ impl History {
         self.moments
     }
 
-    /// Records and returns a new element that a client is about to propose.
+    /// Records and returns a new unique number that a client is about to write.
     pub(super) fn propose(&mut self, partition: u16) -> Element {
         self.elements_made += 1;
         self.elements.entry(partition).or_default().proposed.push(self.elements_made);

@@ -212,7 +212,7 @@ impl SimHost {
             sleep(Duration::from_millis(100)).await;
             let order = self.0.state.lock().operator_actions.pop_front();
             if let Some(order) = order {
-                // The run checks the outcome in the metadata.
+                // The result is ignored, because the simulation checks the outcome in the metadata.
                 drop(member.change_members(order).await);
             }
         }

@@ -1,4 +1,5 @@
-//! The state machine of a simulated partition: a list of elements, each added once however often it is proposed.
+//! The state machine of a simulated partition: a list of unique numbers (elements), each added once however often it is
+//! proposed.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

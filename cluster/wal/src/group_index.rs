@@ -86,7 +86,8 @@ impl GroupIndex {
         Self { id, state: Mutex::default(), cache_bytes_max, cached_bytes }
     }
 
-    /// Fills the index from recovery. `entries` are consecutive and start after `gone`.
+    /// Fills the index with the result of recovery. `entries` are consecutive and start after `gone`, the newest entry
+    /// that has been removed from the WAL.
     pub(super) fn recovered(
         self,
         hard: HardState,

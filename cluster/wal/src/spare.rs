@@ -219,7 +219,8 @@ impl Spares {
         }
     }
 
-    /// Returns the number of bytes of a new file that are written twice.
+    /// Returns how many bytes at the start of a new file are overwritten after it has been filled. The overwrite checks
+    /// that a copy-on-write file system still has room for the first records.
     fn rewritten_bytes(&self) -> u64 {
         self.options.segment_bytes.min(FILL_CHUNK_BYTES as u64)
     }

@@ -14,7 +14,8 @@ pub(super) struct Config {
     pub index: u64,
     pub voters: BTreeSet<NodeId>,
     pub old: Option<BTreeSet<NodeId>>,
-    /// The term in which the change started. The leader of a later term does not know how it was meant to continue.
+    /// The term in which the membership change started. The leader of a later term does not know the change's target,
+    /// and so does not complete it.
     term: u64,
     pub learners: BTreeSet<NodeId>,
 }

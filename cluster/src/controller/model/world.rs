@@ -37,7 +37,7 @@ pub(super) struct World {
     nodes: BTreeMap<NodeId, Node>,
     seen: VecDeque<Observed>,
     steps: Vec<Step>,
-    /// Number of replica copies that the membership changes so far justify.
+    /// The number of times that a replica may have been copied to a node, given the membership changes so far.
     copies_allowed: usize,
     cancelled: usize,
 }
@@ -170,7 +170,7 @@ impl World {
         node.alive = !node.lost;
     }
 
-    /// Damages one replica of a partition, which justifies one more copy.
+    /// Damages one replica of a partition, and allows one more replica transfer for rebuilding it.
     fn damage(&mut self) {
         let alive = self.alive();
         let partition = PartitionId(self.random.below(self.topology.placement.len() as u64) as u16);
@@ -431,7 +431,7 @@ impl World {
         config.old.is_none() && config.voters.len() == voters && active_first && all == members
     }
 
-    /// Asserts that the number of copies is at most what membership changes and cancelled moves justify, plus a small
+    /// Asserts that no more replicas were copied than membership changes and cancelled moves require, plus a small
     /// margin: a plan that changes halfway is rarely optimal.
     pub(super) fn check_copies(&self) {
         let partitions = self.groups.iter().filter(|(group, _)| **group != GroupKey::Meta);

@@ -113,7 +113,7 @@ async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
         village.kill(port).await;
     }
     village.sims.insert(1, Sim::new());
-    // The first node of the list is fresh, and the others respond to its probes before they are open.
+    // The first of the initial nodes has an empty directory, and the others respond to its probes before they are open.
     village.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
     assert_eq!(village.members[&1].node().cluster().id, cluster);
     village.write(1, "y").await;

@@ -49,7 +49,7 @@ async fn metadata_whose_newest_checkpoint_is_damaged_or_unreadable_is_whole() {
             sim.put(Path::new(META), bytes);
         },
         |sim| sim.lose_sector(Path::new(META), 0),
-        // A power loss between the two renames.
+        // Simulate a power loss between the two renames that replace a checkpoint.
         |sim| sim.delete(Path::new(META)),
     ];
     for damage in damages {

@@ -18,7 +18,7 @@ pub(crate) struct Journal {
     most_at_once: Mutex<usize>,
     /// Whether a sync has failed.
     pub lost: AtomicBool,
-    /// Applying [`SLOW`] waits for this.
+    /// The channel on which applying the [`SLOW`] command blocks until the test releases it.
     pub slow: Mutex<Option<mpsc::Receiver<()>>>,
 }
 

@@ -131,7 +131,7 @@ impl TestCluster {
         self.leader_among(&self.hosts.keys().copied().collect::<Vec<_>>(), partition).await
     }
 
-    /// Like `leader`, but considers only `nodes`.
+    /// Waits until the given `nodes` agree on a partition's leader, and returns it. Other nodes are ignored.
     async fn leader_among(&self, nodes: &[NodeId], partition: u16) -> NodeId {
         let mut leader = None;
         eventually(async || {

@@ -1,5 +1,5 @@
-//! Checks that every acknowledged element is on every replica (W1, W2), and that replicas hold only proposed elements,
-//! each once and in the same order (W4).
+//! Checks that every acknowledged write is on every replica, and that replicas hold only proposed writes, each once and
+//! in the same order. These are the promises W1, W2 and W4 in `docs/promises.md`.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use pharos_model::NodeId;
 use super::super::history::Elements;
 use super::super::store::Element;
 
-/// Checks one partition. `replicas` lists the elements of each replica in order, after the cluster has converged.
+/// Checks one partition. `replicas` lists the written values on each replica in order, after the cluster has converged.
 pub(in super::super) fn check(partition: u16, elements: &Elements, replicas: &[(NodeId, Vec<Element>)]) -> Vec<String> {
     let mut wrong = Vec::new();
     let proposed: BTreeSet<Element> = elements.proposed.iter().copied().collect();

@@ -33,8 +33,8 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_cut_off_comes_back_and_deposes_nobody() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
-    // Wait for the gate to open first, so that the test shows that the gate keeps the node quiet, rather than a lost
-    // election.
+    // Wait until elections are allowed first. The test then shows that the isolation stops the node from campaigning,
+    // rather than a lost election.
     eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
     let before: Vec<_> = (0..2).map(|partition| town.group(NodeId(1), partition).status()).collect();
     town.web.isolate(NodeId(3));

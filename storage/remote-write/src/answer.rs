@@ -15,7 +15,7 @@ const SAMPLES_WRITTEN: &str = "x-prometheus-remote-write-samples-written";
 const HISTOGRAMS_WRITTEN: &str = "x-prometheus-remote-write-histograms-written";
 const EXEMPLARS_WRITTEN: &str = "x-prometheus-remote-write-exemplars-written";
 
-/// The action to take for a batch after a response.
+/// The action to take for a batch after the destination has responded to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The destination accepted the batch, except for the samples that it rejected.
@@ -30,7 +30,7 @@ pub(crate) enum Verdict {
     UnknownMessage,
 }
 
-/// The facts about the request that the verdict depends on, in addition to the response.
+/// The properties of the sent request that are needed to interpret its response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestSummary {
     pub message: WriteMessage,

@@ -44,7 +44,7 @@ impl Counts {
     }
 }
 
-/// The contents of one request.
+/// The series, samples and exemplars that are sent in one request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Batch {
     labels: Vec<u8>,

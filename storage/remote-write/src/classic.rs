@@ -20,7 +20,7 @@ const CACHED_SERIES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct ClassicLayouts(HashMap<u64, Arc<[f64]>>);
 
-/// The classic series of a histogram.
+/// The `_bucket`, `_count` and `_sum` series into which one native histogram is converted.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicSeries {
     buckets: BTreeMap<Bound, Vec<FloatSample>>,
@@ -77,7 +77,8 @@ impl ClassicLayouts {
         into.sum.push(float(histogram.sum));
         let gone = before.iter().flat_map(|before| before.iter()).filter(|bound| !bounds.contains(bound));
         for bound in gone {
-            // The histogram's start timestamp does not apply to a bucket that it no longer has.
+            // The staleness marker of a removed bucket has no start timestamp, because the histogram's does not apply
+            // to it.
             let marker = FloatSample { ts: *ts, value: stale_nan(), start_ts: 0 };
             into.buckets.entry(Bound(*bound)).or_default().push(marker);
         }

@@ -1,8 +1,9 @@
 //! Sends samples to one destination in cycles.
 //!
-//! Each cycle sends one round of every partition that this node leads. The samples of all partitions are batched
-//! together and sent by several concurrent shards. Within a cycle a series always uses the same shard, and cycles do
-//! not overlap, so the samples of a series arrive in order.
+//! A *round* is the set of one partition's samples that is sent as a unit: those in the next time range, and those that
+//! arrived too late for an earlier range. A *cycle* sends one round of every partition that this node leads. The
+//! samples of all partitions are batched together and sent by several concurrent shards. Within a cycle a series always
+//! uses the same shard, and cycles do not overlap, so the samples of a series arrive in order.
 //!
 //! The backlog stays in the partitions. While a destination is down, only the batches that its shards hold are in
 //! memory.
@@ -30,8 +31,8 @@ use crate::source::{Source, SourceError};
 
 /// How often to check whether this node still leads the partitions that it is sending.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a cycle may continue after the node starts to shut down. The next leader, or this node after a restart,
-/// sends the rest.
+/// How long sending may continue after the node starts to shut down. The next leader, or this node after a restart,
+/// sends the remaining samples.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 
 /// The task that sends to one destination.
@@ -42,26 +43,29 @@ pub(crate) struct Runner {
     clock: Arc<dyn Clock>,
     recipient: Recipient,
     pace: CycleSettings,
-    /// The last completely sent round of each partition that this node has led ever since.
+    /// For each partition, the number of the last round (time range of samples) that this node has sent completely. An
+    /// entry is removed when this node stops leading the partition.
     sent: BTreeMap<PartitionId, u64>,
     filler: Option<Box<Filler>>,
 }
 
-/// A round of one partition.
+/// The samples of one partition that are sent next: those in the time range that `position` gives, and those that
+/// arrived too late to be sent with an earlier range.
 #[derive(Debug)]
 struct Round {
     partition: PartitionId,
     position: Position,
-    /// Whether another leader may already have sent part of this round.
+    /// Whether an earlier leader may already have sent some of these samples.
     is_repeated: bool,
 }
 
-/// The rounds to send in one cycle.
+/// The samples to send next from all partitions that this node leads, with at most one `Round` per partition.
 #[derive(Debug, Default)]
 struct Rounds {
     rounds: Vec<Round>,
     is_behind: bool,
-    /// Whether every partition could determine if it has something to send.
+    /// Whether the sending progress of every partition could be read and updated. If not, a partition that is missing
+    /// from `rounds` may still have unsent samples.
     are_all_known: bool,
 }
 
@@ -88,7 +92,7 @@ impl Runner {
                 () = sleep(pause) => {}
             }
         }
-        // Commit the completed rounds, so that the next leader does not resend them.
+        // Record in the Raft logs which time ranges were sent completely, so that the next leader does not resend them.
         let told = join_all(self.sent.iter().map(|(partition, round)| self.commit_sent_round(*partition, *round)));
         let _ = tokio::time::timeout(FINISH_MAX, told).await;
     }
@@ -103,7 +107,8 @@ impl Runner {
         }
     }
 
-    /// Sends one round of each partition. Returns whether a backlog remains.
+    /// Sends the next time range of samples from each partition that this node leads. Returns whether a backlog
+    /// remains.
     async fn cycle(&mut self) -> bool {
         if !self.source.is_in_force() {
             return false;
@@ -167,8 +172,8 @@ impl Runner {
         }
     }
 
-    /// Updates the metric for the newest timestamp. This also runs while the destination is down, so that its lag is
-    /// visible.
+    /// Updates the metric that reports the timestamp of the newest stored sample. This also runs while the destination
+    /// is down, so that its lag is visible.
     fn show_highest(&self) {
         let newest = self
             .source
@@ -180,7 +185,8 @@ impl Runner {
         }
     }
 
-    /// Returns the rounds to send, after they have been committed to the partitions' Raft logs.
+    /// Chooses the time range to send next from each partition in `led`. Returns the ranges after they have been
+    /// committed to the partitions' Raft logs.
     async fn rounds(&self, led: &BTreeSet<PartitionId>) -> Rounds {
         self.show_highest();
         let mut rounds = Rounds { are_all_known: true, ..Rounds::default() };
@@ -201,7 +207,8 @@ impl Runner {
         rounds
     }
 
-    /// Returns the round to send for a partition, if any, and whether another round is due immediately after it.
+    /// Returns the samples to send next from a partition, if any, and whether newer samples are ready to be sent
+    /// immediately after them.
     async fn begin(&self, partition: PartitionId) -> Result<Option<(Round, bool)>, SourceError> {
         let newest_ms = self.source.newest_ms(partition, &self.recipient.tenant);
         let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
@@ -216,7 +223,7 @@ impl Runner {
                 let record = Record { recipient: self.recipient.clone(), change };
                 match self.source.write(partition, record).await? {
                     Verdict::Applied => is_repeated = false,
-                    // Another node briefly led the partition.
+                    // Another node briefly led the partition and changed the recorded progress first.
                     Verdict::Outdated => {}
                     Verdict::TooManyDestinations => {
                         warn!(%partition, "too many remote write destinations for a partition")
@@ -234,13 +241,14 @@ impl Runner {
         Ok(Some((Round { partition, position, is_repeated }, has_more)))
     }
 
-    /// Reads the rounds and sends them to the destination. Returns the rounds whose samples the destination has all
-    /// either accepted or permanently rejected.
+    /// Reads the samples of `rounds` from storage and sends them to the destination. The result lists each partition
+    /// for which the destination has accepted or permanently rejected every sample.
     async fn send(&self, rounds: Vec<Round>, mut filler: Box<Filler>) -> RoundOutcomes {
         let is_repeated = rounds.iter().any(|round| round.is_repeated);
         let mut shards = Shards::start(&self.sender, self.pace.shards, is_repeated);
         let mut sent = BTreeMap::new();
-        // Use the watermark of the partition that is furthest behind.
+        // Each partition is sent up to its own end time. The earliest of these is the time up to which all partitions
+        // will have been sent, which the metric for the highest sent timestamp reports.
         let until_ms = rounds.iter().map(|round| round.position.watermark_ms).min();
         for round in rounds {
             let (partition, number) = (round.partition, round.position.round);
@@ -267,7 +275,7 @@ impl Runner {
         self.sender.metrics.count_dropped(DropReason::DroppedSeries, left.dropped_series);
         self.sender.metrics.count_dropped(DropReason::CustomBuckets, left.custom_buckets);
         let series = filler.series;
-        // Discard the filler if delivery failed, because it has recorded exemplars as sent that may not have been.
+        // Discard the batch builder if delivery failed, because it has marked exemplars as sent that may not have been.
         RoundOutcomes { rounds: sent, series, filler: all_arrived.then_some(filler) }
     }
 
@@ -303,7 +311,8 @@ impl Runner {
             Ok(selection) => selection,
             Err(error) => return (filler, Err(error)),
         };
-        // Fetch the late samples after the selection, so that every late sample in the selection is also in `behind`.
+        // Fetch the list of late-arriving samples after the storage read has started, so that `behind` lists every late
+        // sample that the read can return.
         let behind = self.source.behind(partition, &self.recipient);
         if self.sender.destination.config.send_exemplars {
             let exemplars = self.source.exemplars(partition, tenant).await;
@@ -337,7 +346,8 @@ impl Runner {
     }
 }
 
-/// The results of the rounds in one cycle.
+/// The result of sending one time range from each partition. `rounds` has the round number of each partition that was
+/// sent completely.
 struct RoundOutcomes {
     rounds: BTreeMap<PartitionId, u64>,
     /// The number of series that had samples sent.

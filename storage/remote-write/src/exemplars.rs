@@ -8,8 +8,8 @@ use twox_hash::XxHash3_64;
 
 use crate::source::SeriesExemplars;
 
-/// A new leader does not know which exemplars the previous leader sent. It assumes that those at least this much older
-/// than the end of the last round were sent.
+/// A new leader does not know which exemplars the previous leader sent. It assumes that an exemplar was sent if it is
+/// at least this much older than the time up to which samples have been sent.
 const AGE_MAX_MS: i64 = 60_000;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,8 @@ pub(crate) struct Exemplars {
 }
 
 impl Exemplars {
-    /// Starts a partition, given all its exemplars. Its samples have been sent up to `sent_ms`.
+    /// Loads the unsent exemplars of a partition from `all`, its stored exemplars. The partition's samples have been
+    /// sent up to `sent_ms`.
     pub(crate) fn begin(&mut self, partition: PartitionId, all: Vec<SeriesExemplars>, sent_ms: TimestampMs) {
         let before = self.sent.remove(&partition);
         let is_known = before.is_some();

@@ -1,4 +1,5 @@
-//! Relabels the samples of a round and groups them into batches. All samples of a series go to the same shard.
+//! Relabels the samples that were read from storage and groups them into batches, one per request. All samples of a
+//! series go to the same shard.
 
 use std::collections::VecDeque;
 
@@ -16,24 +17,28 @@ use crate::source::{SeriesBatch, SeriesExemplars, SeriesSamples, SourceError};
 /// The number of full batches at which reading pauses until they have been passed to the shards.
 const FULL_MAX: usize = 16;
 
-/// Late samples that are older than the rest of their round by more than this are read separately. Otherwise all series
-/// would be read from that earlier time.
+/// Samples that arrived late are read in a separate storage query if they precede the new time range by more than this.
+/// A single query would have to read all series from that earlier time.
 const NEAR_MS: i64 = 60_000;
-/// The maximum number of metric names that the separate read of late samples is restricted to.
+/// The maximum number of metric names by which the storage query for late-arriving samples is filtered. With more
+/// names, it reads all metrics.
 const METRICS_MAX: usize = 64;
 
-/// The part of a round that one selection reads.
+/// The samples that one storage query reads: those in the new time range, those that arrived too late for an earlier
+/// range, or both (`Whole`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Whole,
-    /// Only the late samples of these metrics, or of all metrics if the list is empty.
+    /// Only the samples that arrived after their time range was sent. The query is limited to `metrics`, unless that
+    /// list is empty.
     Late {
         metrics: Vec<String>,
     },
     New,
 }
 
-/// Returns the parts of a round in the order in which they are sent, each with its time range.
+/// Returns the storage queries that read the samples which are due at `position`, in sending order, each with its time
+/// range.
 pub(crate) fn parts(position: &Position) -> Vec<(Part, TimeRange)> {
     let Position { sent_ms, watermark_ms, resend, .. } = position;
     let new = TimeRange { start_ms: sent_ms.saturating_add(1), end_ms: *watermark_ms };
@@ -47,12 +52,13 @@ pub(crate) fn parts(position: &Position) -> Vec<(Part, TimeRange)> {
     }
 }
 
-/// The filter that selects the samples of a round.
+/// The filter that decides which of the samples read from storage are sent in the current round, by series and
+/// timestamp.
 #[derive(Clone, Debug)]
 pub(crate) struct RoundSelection {
     pub position: Position,
-    /// The late samples that arrived after the round began and that the read may include. They are skipped, so that the
-    /// next round sends them after all older samples.
+    /// The samples that arrived after sending of their time range began, and that the read may include. They are
+    /// skipped here and sent with the next time range, so that they follow all older samples.
     pub behind: Behind,
     pub part: Part,
 }
@@ -96,7 +102,8 @@ pub(crate) struct Filler {
     relabeller: Relabeller,
     batch_max: usize,
     histograms: bool,
-    /// The cached bounds of histograms with custom buckets, if those are sent as classic histograms.
+    /// The cached bucket bounds of histograms with custom buckets. `None` unless those histograms are sent as classic
+    /// histograms.
     classic: Option<ClassicLayouts>,
     message: WriteMessage,
     /// The batch that is being filled for each shard.
@@ -125,7 +132,7 @@ impl Filler {
         }
     }
 
-    /// Starts a new cycle, discarding any unsent batches.
+    /// Resets the builder to one empty batch per shard, discarding any unsent batches.
     pub(crate) fn begin(&mut self, shards: usize, message: WriteMessage) {
         self.open = vec![Batch::default(); shards];
         self.message = message;

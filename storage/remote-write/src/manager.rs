@@ -24,11 +24,11 @@ use crate::position::{Change, Recipient, Record};
 use crate::sender::Sender;
 use crate::source::Source;
 
-/// How long a destination's position is kept after the destination is removed from the configuration. A destination
-/// that is added back receives what it missed, and a node whose configuration differs from the others' does not
-/// immediately erase their positions.
+/// How long the record of a destination's sending progress is kept after the destination is removed from the
+/// configuration. A destination that is added back receives what it missed, and a node whose configuration differs from
+/// the others' does not immediately erase the progress of their destinations.
 const POSITION_RETENTION: Duration = Duration::from_secs(24 * 3600);
-/// How often to check for positions that can be deleted.
+/// How often to check whether the recorded progress of a removed destination can be deleted.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The header that identifies the sending cluster. A cluster rejects its own samples, which would otherwise loop
@@ -155,7 +155,7 @@ impl Shared {
     }
 }
 
-/// Periodically deletes the partitions' positions of destinations that have not been configured for
+/// Periodically deletes the recorded sending progress of destinations that have been absent from the configuration for
 /// `POSITION_RETENTION`.
 async fn forget(shared: Arc<Shared>) {
     let mut missing: BTreeMap<(PartitionId, Recipient), Instant> = BTreeMap::new();

@@ -106,7 +106,8 @@ pub(crate) struct DestinationMetrics {
     pub shards_desired: Gauge,
     pub shard_capacity: IntGauge,
     pub samples_per_send_max: IntGauge,
-    /// The number of rounds in which too many series had late samples to track them individually.
+    /// The number of times that a time range was resent for all series, because too many series had late-arriving
+    /// samples to track them individually.
     pub repeated_ranges: IntCounter,
 }
 

@@ -1,35 +1,39 @@
-//! Adapts the size of rounds and the number of shards to the result of the previous cycle.
+//! Adapts the sending rate to the measurements of the previous cycle (one pass over all partitions). It chooses the
+//! length of the time range to send, how far that range trails the clock, and the number of shards.
 
 use std::time::Duration;
 
 use pharos_config::remote::QueueConfig;
 
-/// The bounds of the step, which is the maximum time that a round covers while there is a backlog.
+/// The bounds of `step_ms`, the longest time range of samples that is sent at once while there is a backlog.
 const STEP_MIN_MS: i64 = 15_000;
 const STEP_MAX_MS: i64 = 2 * 60 * 60 * 1000;
-/// The bounds of the lag by which rounds trail the clock, so that samples in flight arrive before their round.
+/// The bounds of `lag_ms`, the minimum age at which a sample is sent. The delay lets samples in flight be stored before
+/// their time range is read.
 const LAG_MIN_MS: i64 = 1_000;
 const LAG_MAX_MS: i64 = 60_000;
-/// The lag grows if more than one in this many series is late for its round.
+/// The delay before sending (`lag_ms`) grows if more than one in this many series had samples that arrived after their
+/// time range was read.
 const LATE_SHARE: usize = 20;
-/// The number of shards is not reduced by less than this fraction.
+/// The number of shards is reduced only if the desired number is lower by at least this fraction.
 const TOLERANCE: f64 = 0.3;
 
-/// The measurements of one cycle.
+/// The measurements of one cycle, which is one sending pass over all partitions that this node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cycle {
     pub took: Duration,
     /// The total duration of the successful requests across all shards.
     pub busy: Duration,
     pub series: usize,
-    /// The number of series with samples that were late for their round.
+    /// The number of series with samples that arrived after their time range was read.
     pub late_series: usize,
     /// Whether a backlog remains.
     pub is_behind: bool,
     pub has_failed: bool,
 }
 
-/// The settings for the next cycle.
+/// The settings for the next sending pass: the longest time range to send, how far it trails the clock, and the number
+/// of shards.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct CycleSettings {
     pub step_ms: i64,
@@ -48,8 +52,8 @@ impl CycleSettings {
     pub(crate) fn after(self, cycle: Cycle, queue: &QueueConfig) -> Self {
         let deadline = queue.batch_send_deadline.as_std().max(Duration::from_secs(1));
         let step_ms = match cycle.took {
-            // Grow the step only if there is a backlog. A fast cycle with little to send says nothing about the step
-            // size.
+            // Lengthen the time range only if there is a backlog. A pass that was fast because it had little to send
+            // does not show that a longer range would be fast too.
             took if took < deadline / 2 && cycle.is_behind => self.step_ms * 2,
             took if took > deadline * 2 => self.step_ms / 2,
             _ => self.step_ms,

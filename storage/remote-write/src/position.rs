@@ -23,28 +23,30 @@ pub use codec::RECORD_KIND;
 /// value requires a new version of the protocol between nodes.
 const DESTINATIONS_MAX: usize = 64;
 
-/// A receiver of samples: a tenant, and a destination ID that is the same on every node.
+/// The key under which sending progress is tracked: a tenant, and a destination ID that is the same on every node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Recipient {
     pub tenant: TenantId,
     pub destination: String,
 }
 
-/// A remote-write command in the partition's Raft log.
+/// A command in the partition's Raft log that updates the sending progress of one tenant and destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub recipient: Recipient,
     pub change: Change,
 }
 
-/// A change to a recipient's position.
+/// A change to the recorded sending progress of one tenant and destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds the recipient. It receives all samples that are newer than the watermark or that arrive after this record.
+    /// Starts tracking a destination. It receives all samples that are newer than `watermark_ms` or that arrive after
+    /// this record.
     Begin { watermark_ms: TimestampMs },
-    /// Marks `sent_round` as completely sent, and starts the next round, which ends at the watermark.
+    /// Marks the round with the number `sent_round` as completely sent, and starts the next round, which sends the
+    /// samples up to `watermark_ms`.
     Next { sent_round: u64, watermark_ms: TimestampMs },
-    /// Removes the recipient.
+    /// Stops tracking the destination and deletes its progress.
     End,
 }
 
@@ -67,18 +69,20 @@ impl Verdict {
     }
 }
 
-/// The progress of one recipient through a partition.
+/// How far one tenant's samples in a partition have been sent to one destination. Samples are sent in numbered rounds,
+/// each of which covers the next time range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The number of the round in progress.
+    /// The sequence number of the round (time range of samples) that is being sent.
     pub round: u64,
-    /// The recipient has all samples up to this time, except for the recorded late samples.
+    /// The destination has all samples up to this time, except for the late-arriving samples in `resend` and `behind`.
     pub sent_ms: TimestampMs,
-    /// The end of the round in progress, which sends the samples after `sent_ms` up to this time.
+    /// The end of the time range that is being sent. The range starts after `sent_ms`.
     pub watermark_ms: TimestampMs,
-    /// The samples that were late for earlier rounds, which the round in progress also sends.
+    /// The samples that arrived too late to be sent with their own time range, and are sent with the current one.
     pub resend: Behind,
-    /// The samples that were late for the round in progress. The next round sends them.
+    /// The samples that arrived after sending of the current time range began, with timestamps at or before its end.
+    /// They are sent with the next range.
     pub behind: Behind,
 }
 
@@ -88,18 +92,19 @@ impl Position {
         Self { round: 0, sent_ms: watermark_ms, watermark_ms, resend, behind }
     }
 
-    /// Returns whether the round in progress has nothing to send.
+    /// Returns whether nothing is being sent: the current time range is empty and there are no samples to resend.
     pub fn is_empty(&self) -> bool {
         self.sent_ms >= self.watermark_ms && self.resend.is_empty()
     }
 }
 
-/// The positions of all recipients of one partition.
+/// The sending progress of one partition, for every tenant and destination.
 #[derive(Debug, Default)]
 pub struct Positions(Mutex<BTreeMap<Recipient, Position>>);
 
-/// A lock on the positions that is held while samples are applied, so that no reader sees a late sample before it is
-/// recorded as late.
+/// A lock on the sending progress of all destinations, held while samples are appended. A sample whose time range is
+/// already being sent must be recorded as late, and the lock keeps the sender from seeing the sample without that
+/// record.
 #[derive(Debug)]
 pub struct PositionsGuard<'a>(MutexGuard<'a, BTreeMap<Recipient, Position>>);
 
@@ -119,8 +124,8 @@ impl Positions {
         self.0.lock().get(recipient).cloned()
     }
 
-    /// Returns the samples that were late for the recipient's round in progress. The result covers every late sample
-    /// that was readable before the call.
+    /// Returns the samples that arrived too late for the time range that is being sent to `recipient`. The result
+    /// covers every such sample that was readable before the call.
     pub fn behind(&self, recipient: &Recipient) -> Behind {
         self.0.lock().get(recipient).map_or_else(Behind::default, |position| position.behind.clone())
     }
@@ -129,20 +134,21 @@ impl Positions {
         self.0.lock().keys().cloned().collect()
     }
 
-    /// Returns the guard that must be held while samples are applied, or `None` if there are no recipients.
+    /// Returns the lock that must be held while samples are appended, or `None` if the partition has no destinations.
     pub fn noting(&self) -> Option<PositionsGuard<'_>> {
         let positions = self.0.lock();
         (!positions.is_empty()).then_some(PositionsGuard(positions))
     }
 
-    /// Replaces all positions with those of `other`.
+    /// Replaces the sending progress of all destinations with that in `other`.
     pub fn replace(&self, other: Self) {
         *self.0.lock() = other.0.into_inner();
     }
 }
 
 impl PositionsGuard<'_> {
-    /// Returns the timestamp up to which a tenant's samples must be recorded as late.
+    /// Returns the latest time up to which a tenant's samples are being sent to any destination. A new sample at or
+    /// before this time must be recorded as late.
     pub fn watermark(&self, tenant: &TenantId) -> TimestampMs {
         let of_tenant = self.0.iter().filter(|(recipient, _)| recipient.tenant == *tenant);
         of_tenant.map(|(_, position)| position.watermark_ms).max().unwrap_or(TimestampMs::MIN)

@@ -95,7 +95,8 @@ impl Sender {
             let Outcome::Split { reason } = outcome else { continue };
             // Drop the exemplars of a batch that is split, because they are not worth additional requests.
             self.metrics.count_failed(part.take_exemplars());
-            // A repeated round may have any number of already delivered samples before and among the new ones.
+            // If an earlier leader sent part of this time range, any number of already delivered samples may come
+            // before and among the new ones.
             let is_expected = is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words));
             let is_worth_it =
                 is_expected || self.refusals.fetch_add(1, Ordering::Relaxed) < self.refusals_max(is_repeated);

@@ -1,4 +1,5 @@
-//! The interface to the node's partitions, which provide the samples and store the destinations' positions.
+//! The interface to the node's partitions, which provide the samples and store the sending progress of each
+//! destination.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,14 +23,14 @@ pub trait Source: fmt::Debug + Send + Sync {
 
     fn led(&self) -> BTreeSet<PartitionId>;
 
-    /// Returns a recipient's position. On return, everything that was acknowledged before the call has been applied and
-    /// can be selected.
+    /// Returns how far the partition has been sent to a destination. On return, everything that was acknowledged before
+    /// the call has been applied and can be selected.
     async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError>;
 
-    /// Returns the recipients that have a position in the partition.
+    /// Returns each tenant and destination for which the partition records sending progress.
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient>;
 
-    /// Returns the samples that have so far been late for the recipient's round in progress.
+    /// Returns the samples that have so far arrived too late for the time range that is being sent to a destination.
     fn behind(&self, partition: PartitionId, of: &Recipient) -> Behind;
 
     /// Returns the timestamp of the tenant's newest sample.

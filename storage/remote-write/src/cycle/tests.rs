@@ -34,7 +34,7 @@ impl World {
         Self { source, clock, receiver, server, failures }
     }
 
-    /// Returns a fresh runner, as on a node that has just become the leader.
+    /// Returns a new sending task with no state, as on a node that has just become the leader.
     fn runner(&self, options: &str) -> Runner {
         let queue = "min_backoff: 1ms, max_backoff: 2ms, batch_send_deadline: 1s";
         let entry = format!("{{url: '{}', queue_config: {{{queue}{options}}}}}", self.server.url("/write"));
@@ -56,7 +56,7 @@ impl World {
     }
 }
 
-/// Runs cycles until the backlog is empty.
+/// Advances the clock and sends until the backlog is empty.
 async fn settle(world: &World, runner: &mut Runner) {
     world.pass(120);
     for _ in 0..20 {
@@ -77,7 +77,7 @@ async fn every_sample_arrives_though_leaders_change_and_requests_fail() {
     for step in 0..150 {
         world.pass(1 + draw(9));
         for series in 0..12 {
-            // Each series has its own delay, and some are late for every round.
+            // Each series has its own delay. Some always arrive after their time range has been sent.
             let ts = world.clock.now_ms() - series * 700;
             world.source.take((series % 3) as u16, &format!("m{series}"), ts, step as f64);
         }
@@ -152,7 +152,7 @@ async fn a_destination_that_refuses_everything_is_not_asked_about_each_sample() 
     }
     world.pass(10);
     world.failures.lock().extend(vec![400; 1_000_000]);
-    // The round is already in progress when another node becomes the leader.
+    // The time range to send is already committed when another node becomes the leader.
     let recipient = runner.recipient.clone();
     let change = Change::Next { sent_round: 0, watermark_ms: world.clock.now_ms() };
     world.source.write(PartitionId(0), Record { recipient, change }).await.unwrap();

@@ -1,4 +1,5 @@
-//! Tracks samples that were late for a round, as a time range for each series.
+//! Tracks late samples, which are those that arrived after sending of their time range had begun. They are stored as
+//! one time range per series, so that they can be sent afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ const BYTES_MAX: usize = 1 << 20;
 /// The size of a tracked series in bytes, excluding its labels.
 const SERIES_BYTES: usize = 64;
 
-/// A compact superset of the late samples. Sending it may repeat some samples, but skips none.
+/// The time ranges that contain samples which arrived too late to be sent in order. The ranges may also contain other
+/// samples, so sending them may repeat some samples, but skips none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
     /// The time range of each series' late samples, keyed by canonical labels.

@@ -1,5 +1,5 @@
-//! The binary encoding of records and positions. Integers are LEB128 varints, and signed integers are zigzag-encoded
-//! first.
+//! The binary encoding of the sending progress and of the Raft log records that update it. Integers are LEB128 varints,
+//! and signed integers are zigzag-encoded first.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use pharos_model::{TenantId, TimeRange};
 
 use super::{Behind, Change, Position, Positions, Recipient, Record};
 
-/// The first byte of a record. Sample commands use smaller values, and rule groups use 128.
+/// The first byte of a remote-write record, which distinguishes it from other commands in the Raft log. Sample commands
+/// use smaller values, and rule groups use 128.
 pub const RECORD_KIND: u8 = 129;
 
 const BEGIN: u8 = 0;
@@ -64,7 +65,7 @@ impl Recipient {
 }
 
 impl Positions {
-    /// Encodes all positions. The result is empty if there are none.
+    /// Encodes the sending progress of all destinations. The result is empty if there are no destinations.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (recipient, position) in &*self.0.lock() {

@@ -14,7 +14,7 @@ fn next(positions: &Positions, sent_round: u64, watermark_ms: i64) -> Verdict {
     apply(positions, "a", Change::Next { sent_round, watermark_ms })
 }
 
-/// Records late samples in the same way as applying them does.
+/// Records samples as late where necessary, in the same way as a replica does when it appends them.
 fn take(positions: &Positions, samples: &[(&str, i64)]) {
     let tenant = TenantId::anonymous();
     let Some(mut noting) = positions.noting() else { return };
@@ -82,7 +82,7 @@ fn positions_come_back_from_their_bytes() {
         assert_eq!(back.get(&recipient(name)), positions.get(&recipient(name)));
     }
     for length in 1..bytes.len() {
-        // Input that is truncated exactly between two positions is still valid.
+        // Input that is truncated exactly between the entries of two destinations is still valid.
         let Ok(part) = Positions::decode(&bytes[..length]) else { continue };
         assert!(part.recipients().len() < 2, "{length}");
     }

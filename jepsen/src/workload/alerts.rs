@@ -25,7 +25,7 @@ const GROUPS_OF_SOURCE: u32 = 5;
 /// The metric that is 1 while an alert fires, and 0 afterwards.
 const METRIC: &str = "jepsen_alert";
 
-/// One source of alerts.
+/// A test client that raises and resolves alerts, either by posting them or by writing samples for a rule.
 #[derive(Debug)]
 pub struct Source {
     /// The 0-based number of the source. Its alert numbers start at this multiple of `ALERTS_OF_SOURCE`.

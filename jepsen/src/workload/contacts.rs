@@ -16,8 +16,8 @@ use crate::history::{Action, EventDetails, Kind};
 const LOST: &str = "no contact for";
 const LOOK_EACH: Duration = Duration::from_millis(250);
 
-/// Records losses of contact until the future is dropped. It ignores the stop signal, because notifications continue
-/// after the clients have stopped.
+/// Records each time that a node logs a loss of contact with another node, until the future is dropped. It ignores the
+/// stop signal, because notifications continue after the clients have stopped.
 pub async fn note_lost_contacts(shared: Shared) {
     let process = shared.processes.next();
     let mut read: BTreeMap<String, u64> = BTreeMap::new();

@@ -62,8 +62,8 @@ impl FloatHistogram {
         }
         let rank_in_bucket = if from_below { rank - (count - bucket.count) } else { count - rank };
         if has_nan {
-            // The total count exceeds that of the buckets, unless the sum is NaN only because both infinities were
-            // observed.
+            // NaN observations are in the total count but in no bucket, which skews the quantile upwards. The sum is
+            // also NaN if both +Inf and -Inf were observed, so compare the counts to see whether there really are any.
             let total = count + buckets.map(|bucket| bucket.count).sum::<f64>();
             let nan_effect = (total < self.count).then_some(NanEffect::SkewedHigher);
             return Quantile { value: self.within(bucket, rank_in_bucket), nan_effect };

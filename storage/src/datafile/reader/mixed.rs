@@ -10,7 +10,8 @@ use super::decoded::{List, RowPage};
 use super::{RowReader, WantedSamples};
 use crate::read::histograms::HistogramRun;
 
-/// A sequential cursor over the list of a row. It is empty if the row lacks the list.
+/// A sequential cursor over one series' values in a Parquet list column, which has one element per sample. It is empty
+/// if the series has no values in that column.
 pub(super) struct ListCursor<'a, V> {
     list: List<'a, V>,
     left: std::slice::Iter<'a, V>,

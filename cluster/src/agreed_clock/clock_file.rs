@@ -18,8 +18,9 @@ const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
 /// Interval at which the clock is sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which the file is written. It is less than [`super::SETTLED_AHEAD_MAX_MS`], so the progress that a crash
-/// loses does not delay sealing or deletion.
+/// Interval at which the file is written. After a crash, the settled time resumes from the saved value, which is up to
+/// one interval old. Sealing and deletion may run up to [`super::SETTLED_AHEAD_MAX_MS`] ahead of the settled time. The
+/// interval is shorter than that allowance, so the old value does not by itself delay them.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]

@@ -124,8 +124,9 @@ impl Positions {
         self.0.lock().get(recipient).cloned()
     }
 
-    /// Returns the samples that arrived too late for the time range that is being sent to `recipient`. The result
-    /// covers every such sample that was readable before the call.
+    /// Returns the time ranges, by series, that contain the late samples of `recipient`: those that were appended after
+    /// the current round began, with timestamps at or before its end. The result covers every such sample that was
+    /// readable before the call.
     pub fn behind(&self, recipient: &Recipient) -> Behind {
         self.0.lock().get(recipient).map_or_else(Behind::default, |position| position.behind.clone())
     }

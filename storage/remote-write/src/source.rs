@@ -30,7 +30,9 @@ pub trait Source: fmt::Debug + Send + Sync {
     /// Returns each tenant and destination for which the partition records sending progress.
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient>;
 
-    /// Returns the samples that have so far arrived too late for the time range that is being sent to a destination.
+    /// Returns the time ranges, by series, that contain a destination's late samples. A sample is late if it was
+    /// appended after sending of the current time range began, and its timestamp is at or before the end of that range.
+    /// Late samples are sent with the next range.
     fn behind(&self, partition: PartitionId, of: &Recipient) -> Behind;
 
     /// Returns the timestamp of the tenant's newest sample.

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Packs a program, installs it in each way of docs/manual/install.md until a graph has points, and prints how long that took:
 #     PHAROS=target/dist/pharos deploy/check.sh [archive] [deb] [rpm] [image]
-# Each way has mounts, processes and a network of its own, and leaves nothing on this machine. It needs root; what cannot run here is skipped.
+# Each way has mounts, processes and a network of its own, and leaves nothing on this machine. It needs root.
+# A way that cannot run here is skipped as tests/skip.sh describes.
 #   PHAROS    the program, without its symbols
 #   RELEASED  the program of an earlier release, whose packages are upgraded and gone back to (PHAROS itself unless given)
 #   EMULATOR  qemu-aarch64, for a program of another architecture: only its image runs. See the two build.sh for RUNS, SYSROOT and NFPM
@@ -15,7 +16,7 @@ for way; do
 	[[ "$way" =~ ^(archive|deb|rpm|image)$ ]] || fail "$way is none of archive, deb, rpm and image"
 done
 apart=(unshare --mount --net --pid --fork --kill-child --mount-proc)
-"${apart[@]}" true 2>/dev/null || { echo "skipped: no namespaces here, or not root"; exit 0; }
+"${apart[@]}" true 2>/dev/null || skip "$CHECK" "namespaces cannot be created here, which needs root"
 
 WORK="$(mktemp -d "${TMPDIR:-/tmp}/pharos-deploy.XXXXXX")"
 export PHAROS RELEASED DEPLOY WORK
@@ -49,7 +50,10 @@ for way; do
 	script=image.sh
 	if [ "$way" != image ]; then
 		script=packages.sh
-		find_packager || { echo "$way: skipped: no nfpm, and go does not get it: $(tail -n 1 "$WORK/log")"; continue; }
+		find_packager || {
+			record_skip "$CHECK $way" "nfpm is not installed and Go cannot build it: $(tail -n 1 "$WORK/log")"
+			continue
+		}
 		SECONDS=0
 		pack
 	fi

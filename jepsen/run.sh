@@ -6,7 +6,9 @@
 # PHAROS and JEPSEN are the two programs, RATE is how many writes a second there are. NODES is how many nodes a cluster has; with 1 there is
 # no cluster. PHAROS_RELEASED is the program of an older release, if nodes are to be upgraded from it. TIME_BOUNDS=lenient is for machines
 # that others use too. Summaries are kept in OUT/results, `jepsen sum` adds them up.
+# A fault that this machine cannot inject is skipped as tests/skip.sh describes.
 set -euo pipefail
+. "$(dirname "$0")/../tests/skip.sh"
 leg="${1:?short, long or alerts}"
 pharos="${PHAROS:-target/release/pharos}"
 jepsen="${JEPSEN:-target/release/jepsen}"
@@ -20,10 +22,10 @@ isolated=()
 if unshare --mount --net --pid --fork true 2>/dev/null; then
 	isolated=(--net=namespaces --disk=image)
 else
-	echo "no namespaces here: power loss, full and slow disks, partitions are left out"
+	record_skip "jepsen power, disk and network faults" "namespaces cannot be created here, which needs root"
 fi
-if [ "$nodes" -gt 1 ] && ! "$pharos" server --help | grep -q -- --cluster.join; then
-	echo "this pharos knows no other nodes: runs of several are left out"
+if [ "$nodes" -gt 1 ] && ! "$pharos" server --help | grep -- --cluster.join >/dev/null; then
+	record_skip "jepsen runs with several nodes" "$pharos has no --cluster.join flag"
 	nodes=1
 fi
 

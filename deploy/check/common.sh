@@ -1,21 +1,16 @@
 # shellcheck shell=bash
 # What all ways of check.sh use: waiting, asking the node, and telling what came of it.
 
+. "$DEPLOY/../tests/skip.sh"
+# The name under which a skip is reported.
+CHECK="deploy/check.sh${WAY:+ $WAY}"
+
 # Only a fault has to wait this long.
 WAIT_SECONDS_MAX=180
 
 fail() {
 	echo "${WAY:-check.sh}: $*" >&2
 	exit 1
-}
-skip() {
-	echo "$WAY: skipped: $*"
-	exit 0
-}
-need() {
-	for program; do
-		command -v "$program" >/dev/null || skip "$program is not installed"
-	done
 }
 # Prints the seconds since the last line of this kind.
 took() {

@@ -6,13 +6,13 @@ WAY="$1"
 [ $$ = 1 ] || { echo "deploy/check.sh calls this" >&2; exit 1; }
 . "$DEPLOY/check/common.sh"
 
-need buildah curl jq ip pgrep ${EMULATOR:+"$EMULATOR"}
+skip_without "$CHECK" buildah curl jq ip pgrep ${EMULATOR:+"$EMULATOR"}
 ip link set lo up
 # Where buildah keeps images and containers.
 mount -t tmpfs memory /run
 mount -t tmpfs memory /var/lib
 export TMPDIR=/run STORAGE_DRIVER=vfs BUILDAH_ISOLATION=chroot IMAGE=localhost/pharos:check
-buildah from scratch >"$WORK/log" 2>&1 || skip "buildah does not work here: $(tail -n 1 "$WORK/log")"
+buildah from scratch >"$WORK/log" 2>&1 || skip "$CHECK" "buildah does not work here: $(tail -n 1 "$WORK/log")"
 trap '[ $? = 0 ] || tail -n 40 "$WORK/log" >&2' EXIT
 
 "$DEPLOY/image/build.sh" >"$WORK/log" 2>&1

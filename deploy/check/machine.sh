@@ -5,15 +5,16 @@
 ROOT="$WORK/memory/root"
 
 boot() {
-	need systemd-nspawn /usr/lib/systemd/systemd nsenter pgrep
+	skip_without "$CHECK" systemd-nspawn /usr/lib/systemd/systemd nsenter pgrep
 	for path in /usr/bin/pharos /etc/pharos /var/lib/pharos; do
-		[ ! -e "$path" ] || skip "this machine has $path, so it would not begin with nothing"
+		[ ! -e "$path" ] || skip "$CHECK" "this machine already has $path"
 	done
 	mkdir -p "$WORK/memory"
 	mount -t tmpfs memory "$WORK/memory"
 	mount -t tmpfs memory /run
 	mkdir "$WORK"/memory/{root,upper,work}
-	mount -t overlay overlay -o "lowerdir=/,upperdir=$WORK/memory/upper,workdir=$WORK/memory/work" "$ROOT" || skip "no overlay here"
+	mount -t overlay overlay -o "lowerdir=/,upperdir=$WORK/memory/upper,workdir=$WORK/memory/work" "$ROOT" ||
+		skip "$CHECK" "an overlay file system cannot be mounted here"
 	# This machine's services and disks, its ban on starting services, and packages that it would download.
 	rm -rf "$ROOT"/etc/systemd/system/* "$ROOT"/usr/lib/systemd/system/*.wants "$ROOT"/etc/{fstab,crypttab} \
 		"$ROOT/usr/sbin/policy-rc.d" "$ROOT"/etc/apt/sources.list{,.d/*}
@@ -26,7 +27,8 @@ boot() {
 			--bind-ro="$WORK/new:/srv/clone/target/dist/packages" --bind-ro="$WORK/old:/srv/old" --boot -- --unit=basic.target
 	) </dev/null >"$WORK/log" 2>&1 &
 	SPAWNER=$!
-	{ comes_true has_booted_or_ended && inside systemctl start systemd-journald; } || skip "systemd does not start here: $(tail -n 3 "$WORK/log")"
+	{ comes_true has_booted_or_ended && inside systemctl start systemd-journald; } ||
+		skip "$CHECK" "systemd does not start here: $(tail -n 3 "$WORK/log")"
 	trap '[ $? = 0 ] || inside journalctl --no-pager --lines=40 --unit=pharos >&2' EXIT
 }
 

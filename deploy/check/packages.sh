@@ -8,12 +8,12 @@ WAY="$1"
 . "$DEPLOY/check/machine.sh"
 . "$DEPLOY/check/upgrade.sh"
 
-need curl jq ip
-[ -z "${EMULATOR:-}" ] || skip "the program is for another machine"
+skip_without "$CHECK" curl jq ip
+[ -z "${EMULATOR:-}" ] || skip "$CHECK" "the program is built for another architecture"
 case "$WAY" in
 archive) heading="By hand" ;;
-deb) need apt && heading="Debian and Ubuntu" ;;
-rpm) need rpm && heading="Fedora and RHEL" ;;
+deb) skip_without "$CHECK" apt && heading="Debian and Ubuntu" ;;
+rpm) skip_without "$CHECK" rpm && heading="Fedora and RHEL" ;;
 esac
 commands="$(commands_of "$heading")" || fail "the manual has no commands below \"$heading\""
 ip link set lo up
@@ -28,9 +28,12 @@ typed "systemctl is-enabled pharos"
 [ "$(service NRestarts)" = 0 ] || fail "the service has failed meanwhile"
 get /api/v1/rules | jq --exit-status '.data.groups | length > 0' >/dev/null || fail "the alerts on Pharos itself are not read"
 [ "$WAY" != archive ] || exit 0
-# apt would bring it along; here it is there only where this machine has it.
-if [ "$WAY" = deb ] && inside systemctl start prometheus-node-exporter 2>/dev/null; then
+# apt would install the node exporter with the package. The test machine has no network, so it relies on this machine's copy.
+if [ "$WAY" = deb ] && command -v prometheus-node-exporter >/dev/null; then
+	typed "systemctl start prometheus-node-exporter"
 	await has_graph node
+elif [ "$WAY" = deb ]; then
+	record_skip "$CHECK, scrape of the node exporter" "prometheus-node-exporter is not installed"
 fi
 
 typed "test -s /usr/share/man/man1/pharos-server.1.gz -a -s /usr/share/bash-completion/completions/pharos"

@@ -3,7 +3,8 @@
 # There are no machines. Pods are said to run, jobs to have done their work, so that all that Kubernetes and Helm do can be seen.
 set -euo pipefail
 cd "$(dirname "$0")"
-command -v helm >/dev/null || { echo "skipped: helm is not installed"; exit 0; }
+. ../../tests/skip.sh
+skip_without deploy/helm/install.sh helm
 export HELM_NAMESPACE=monitoring
 k() { kubectl --namespace monitoring "$@"; }
 chart() { helm "$1" try pharos --timeout 2m --set objectStore.url=s3://bucket/prefix "${@:2}" 2> >(grep -v "symbolic link" >&2) >/dev/null; }

@@ -5,9 +5,8 @@
 #     micromamba create --yes --prefix ~/k8s --channel conda-forge etcd kubernetes-server kubernetes-client kubernetes-helm
 #     PATH=~/k8s/bin:$PATH deploy/kubernetes/server.sh deploy/helm/install.sh
 set -euo pipefail
-for program in etcd kube-apiserver kube-controller-manager kubectl openssl python3; do
-	command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 0; }
-done
+. "$(dirname "$0")/../../tests/skip.sh"
+skip_without deploy/kubernetes/server.sh etcd kube-apiserver kube-controller-manager kubectl openssl python3
 folder="$(mktemp -d "${TMPDIR:-/tmp}/pharos-kubernetes.XXXXXX")"
 end() {
 	touch "$folder/ends"

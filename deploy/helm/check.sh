@@ -1,25 +1,23 @@
 #!/usr/bin/env bash
-# Lints the chart, and checks what it makes against Kubernetes' own schemas. Needs helm, kubeconform and go, and says so without.
+# Lints the chart and validates its manifests against the Kubernetes schemas. An unknown field is an error.
+# It needs helm, and kubernetes-validate from PyPI. `tests/peers.sh --all` installs both. KUBERNETES selects the version of the schemas.
 set -euo pipefail
 cd "$(dirname "$0")"
-for program in helm kubeconform go python3; do
-	command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 0; }
-done
-version="${KUBERNETES:-v1.34.1}"
-schemas="${SCHEMAS:-${XDG_CACHE_HOME:-$HOME/.cache}/pharos-kubernetes-$version}"
-if [ ! -e "$schemas/done" ]; then
-	# The module has the API's description, of which a file for each kind is made: unknown fields are errors there.
-	module="$(go mod download -json "k8s.io/kubernetes@$version" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"
-	mkdir -p "$schemas"
-	python3 schemas.py "$module/api/openapi-spec/swagger.json" "$schemas"
-	touch "$schemas/done"
-fi
-location="$schemas/{{.ResourceKind}}{{.KindSuffix}}.json"
+. ../../tests/skip.sh
+skip_without deploy/helm/check.sh helm kubernetes-validate
+
+# Validates the manifests on standard input.
+validate() {
+	local report
+	report="$(kubernetes-validate --strict --kubernetes-version="${KUBERNETES:-1.34}" -)" || { echo "$report"; return 1; }
+	# The validator only warns about a kind that it has no schema for. ServiceMonitor is the chart's only custom resource.
+	if grep -v -e '^INFO ' -e '^WARN .* kind ServiceMonitor ' <<<"$report"; then return 1; fi
+	echo "$(grep --count '^INFO ' <<<"$report") resources are valid"
+}
 check() {
 	echo "values: $*"
 	helm lint --quiet pharos --set objectStore.url=s3://bucket/prefix "$@"
-	helm template try pharos --set objectStore.url=s3://bucket/prefix "$@" 2>/dev/null |
-		kubeconform -summary -ignore-missing-schemas -schema-location "$location"
+	helm template try pharos --set objectStore.url=s3://bucket/prefix "$@" 2>/dev/null | validate
 }
 check
 check --set replicas=1 --set rbac.clusterWide=false --set networkPolicy.enabled=false

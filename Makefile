@@ -43,14 +43,13 @@ endif
 BUILT := $(TARGET)/$(CARGO_BUILD_TARGET:%=%/)release
 DIST := $(TARGET)/$(CARGO_BUILD_TARGET:%=%/)dist
 OBJCOPY ?= objcopy
-# The Python that tests talk to: an environment of its own, because Debian's takes no packages from elsewhere.
-PYTHON ?= $(abspath $(TARGET))/peers-venv/bin/python
-export PYTHON
-# Programs that come as Python packages are found there too.
-export PATH := $(PATH):$(dir $(PYTHON))
+# tests/peers.sh installs the test tools that are not Debian packages into this folder.
+export PEERS ?= $(abspath $(TARGET))/peers
+export PYTHON ?= $(PEERS)/venv/bin/python
+export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
 
-.PHONY: run demo release packages image check-deploy test verify t quick fix reference peers bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -101,9 +100,11 @@ fix:
 reference:
 	PHAROS_WRITE_PAGES=1 $(CARGO) test --workspace --bin pharos --test docs --test node -- reference
 
-# Real peers for the whole-node tests; without them those tests say so and skip.
 peers:
 	@tests/peers.sh
+
+peers-all:
+	@tests/peers.sh --all
 
 bench:
 	$(CARGO) bench --workspace --bench '*'

@@ -49,7 +49,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
 
-.PHONY: run demo release packages image check-deploy test verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-workspace verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -74,9 +74,17 @@ check-deploy: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) deploy/check.sh
 	deploy/helm/check.sh
 
-test: verify peers
-	$(CARGO) test --workspace
+# .ci/run runs the same steps one by one to time them.
+test: export PHAROS_SKIP_LOG = $(abspath $(TARGET))/skipped-tests.log
+test: peers
+	@mkdir -p $(TARGET) && : >$(PHAROS_SKIP_LOG)
+	$(MAKE) verify
+	$(MAKE) test-workspace
 	$(MAKE) simulate
+	@. tests/skip.sh && print_skips
+
+test-workspace:
+	$(CARGO) test --workspace
 
 verify:
 	$(CARGO) fmt --all --check

@@ -66,10 +66,10 @@ fn flags_of_units_images_and_charts_are_there() {
 
 /// Runs a program in the project's root directory. It is skipped if the program is not installed.
 fn run(program: &str, arguments: &[&str]) {
-    let Ok(output) = Command::new(program).args(arguments).current_dir(root()).output() else {
-        eprintln!("skipped: {program} is not installed");
+    if !pharos_test_skip::installed(program) {
         return;
-    };
+    }
+    let output = Command::new(program).args(arguments).current_dir(root()).output().unwrap();
     let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(output.status.success(), "{program} {arguments:?}\n{said}");
 }

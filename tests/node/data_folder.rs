@@ -6,7 +6,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::harness::{BINARY, NO_SCRAPES, Node, installed, launched, now_ms};
+use pharos_test_skip::installed;
+
+use crate::harness::{BINARY, NO_SCRAPES, Node, launched, now_ms};
 
 /// Returns the command prefix that makes file permissions apply, because root would otherwise bypass them.
 fn launcher(folder: &Path) -> Option<&'static [&'static str]> {

@@ -4,7 +4,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, exchange, now_ms, skipped, write_request};
+use pharos_test_skip::skip;
+
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, exchange, now_ms, write_request};
 
 /// Next to the filler, the disk has room for the node's first WAL segment (8 MiB) but not for the next one (64 MiB).
 const DISK: &str = "size=128m";
@@ -23,7 +25,7 @@ impl SmallDisk {
         if output.is_ok_and(|output| output.status.success()) {
             return Some(Self(at.to_owned()));
         }
-        skipped("a small file system cannot be mounted here; it takes root");
+        skip("a small file system cannot be mounted here; it takes root");
         None
     }
 }

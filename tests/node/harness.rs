@@ -432,21 +432,6 @@ pub fn aligned_past_ms(hours: i64) -> i64 {
     (now_ms() - hours * HOUR_MS) / PERIOD_MS * PERIOD_MS
 }
 
-/// Prints why a test is skipped. It bypasses the output capture, which would hide the message of a passing test.
-pub fn skipped(reason: &str) {
-    let _ = writeln!(std::io::stderr(), "skipped: {reason}");
-}
-
-/// Returns whether a program is installed. If it is not, prints that the test is skipped.
-pub fn installed(program: &str) -> bool {
-    let found = std::env::var_os("PATH")
-        .is_some_and(|path| std::env::split_paths(&path).any(|folder| folder.join(program).exists()));
-    if !found {
-        skipped(&format!("{program} is not installed"));
-    }
-    found
-}
-
 /// Returns a free loopback port, for programs that do not accept port 0. The port is below the ephemeral range, so that
 /// the system does not assign it to another socket before it is used.
 pub fn free_port() -> u16 {

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::harness::{NO_SCRAPES, Node, exchange, installed, now_ms, skipped};
+use pharos_test_skip::{installed, skip};
+
+use crate::harness::{NO_SCRAPES, Node, exchange, now_ms};
 use crate::import::{import, kept_block};
 
 /// Returns the DOM of a page after its scripts have run.
@@ -34,7 +36,7 @@ fn look(node: &Node, pages: &[(&str, &[&str])]) {
 fn can_look() -> bool {
     let packages = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/node_modules").exists();
     if !packages {
-        skipped("the packages of ui/ are not installed");
+        skip("the packages of ui/ are not installed");
     }
     packages && installed("node") && installed("chromium")
 }

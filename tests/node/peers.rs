@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use pharos_test_skip::{installed, skip};
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, free_port, installed, send, skipped};
+use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, free_port, send};
 
 /// A peer process, which is killed when this value is dropped.
 struct Peer {
@@ -286,7 +287,7 @@ fn python_with_client() -> Option<String> {
 #[test]
 fn the_python_client_is_answered() {
     let Some(python) = python_with_client() else {
-        return skipped("neither PYTHON nor python3 has the package prometheus-api-client");
+        return skip("neither PYTHON nor python3 has the package prometheus-api-client");
     };
     let node = Node::start(NO_SCRAPES, &[]);
     let now = crate::harness::now_ms();

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
+use pharos_test_skip::installed;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-use crate::harness::{
-    NO_SCRAPES, Node, WRITE_HEADERS, binary, eventually, exchange, installed, now_ms, send, write_request,
-};
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, binary, eventually, exchange, now_ms, send, write_request};
 use crate::pages::rendered;
 
 /// The `Authorization` header for `ann:one`.

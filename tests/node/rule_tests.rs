@@ -6,9 +6,10 @@ use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
+use pharos_test_skip::installed;
 use regex::Regex;
 
-use crate::harness::{binary, installed};
+use crate::harness::binary;
 
 /// The marker that starts a section.
 const MARK: &str = "=== ";

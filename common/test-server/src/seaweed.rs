@@ -23,10 +23,9 @@ impl Drop for Seaweed {
 }
 
 impl Seaweed {
-    /// Starts the service with its data in `folder`. If `weed` is not installed, prints that and returns `None`.
+    /// Starts the service with its data in `folder`. Returns `None` and reports a skip if `weed` is not installed.
     pub fn start(folder: &std::path::Path) -> Option<Self> {
-        if !Command::new("weed").arg("version").output().is_ok_and(|out| out.status.success()) {
-            let _ = writeln!(std::io::stderr(), "skipped: the program `weed` is not installed");
+        if !pharos_test_skip::installed("weed") {
             return None;
         }
         // Hold all listeners at once, so that the ports differ.

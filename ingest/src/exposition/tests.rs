@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use pharos_model::LabelSet;
@@ -411,11 +410,7 @@ fn nan_is_always_the_canonical_one() {
 
 /// Returns the directory of real expositions, or `None` if the test has to be skipped.
 fn scrapes() -> Option<PathBuf> {
-    let folder = std::env::var_os("PHAROS_SCRAPES").map(PathBuf::from);
-    if folder.is_none() {
-        let _ = writeln!(std::io::stderr(), "skipped: PHAROS_SCRAPES does not name a folder of real expositions");
-    }
-    folder
+    pharos_test_skip::data_folder("PHAROS_SCRAPES")
 }
 
 /// Returns all samples of a body. The text and protobuf expositions of one target have the same labels.

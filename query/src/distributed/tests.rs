@@ -96,7 +96,7 @@ fn operators(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
 
 fn scripts() -> Vec<PathBuf> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    let upstream = std::env::var_os("PHAROS_PROMQLTEST").map(PathBuf::from);
+    let upstream = pharos_test_skip::data_folder("PHAROS_PROMQLTEST");
     let files = |folder: PathBuf| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let all = std::iter::once(own).chain(upstream).flat_map(files);
     all.filter(|path| path.extension().is_some_and(|end| end == "test")).collect()

@@ -1,4 +1,3 @@
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::run::Runner;
@@ -48,11 +47,7 @@ const NEWER_UPSTREAM: &str = "PHAROS_PROMQLTEST_3_16";
 /// Returns the directory of upstream scripts that a variable names. If it is unset, the test prints a notice and is
 /// skipped.
 fn folder_of(variable: &str) -> Option<PathBuf> {
-    let folder = std::env::var_os(variable);
-    if folder.is_none() {
-        let _ = writeln!(std::io::stderr(), "skipped: {variable} does not name a folder of upstream's scripts");
-    }
-    folder.map(PathBuf::from)
+    pharos_test_skip::data_folder(variable)
 }
 
 fn upstream_folder() -> Option<PathBuf> {
@@ -158,14 +153,14 @@ fn print(name: &str, report: &Report) {
 }
 
 /// Runs the upstream scripts and returns the number of evaluations.
-fn upstream_scripts_pass_on(mut run: impl FnMut(&Path) -> Report) -> usize {
-    let Some(folder) = upstream_folder() else { return 0 };
+fn upstream_scripts_pass_on(folder: &Path, mut run: impl FnMut(&Path) -> Report) -> usize {
     let (mut passed, mut total) = (0, 0);
-    for path in scripts(&folder) {
+    for path in scripts(folder) {
         let report = run(&path);
         print(&path.display().to_string(), &report);
         (passed, total) = (passed + report.passed, total + report.total);
     }
+    assert!(total > 0, "{} has no evaluations", folder.display());
     assert_eq!(passed, total, "evaluations that failed are printed above");
     total
 }
@@ -187,7 +182,8 @@ fn newer_upstream_scripts_pass() {
 
 #[test]
 fn upstream_scripts_pass() {
-    upstream_scripts_pass_on(|path| run_file(path, engine_options()));
+    let Some(folder) = upstream_folder() else { return };
+    upstream_scripts_pass_on(&folder, |path| run_file(path, engine_options()));
 }
 
 /// Returns the seed for the time boundaries and worker failures. It differs in each run and is printed if a script
@@ -201,8 +197,9 @@ fn new_seed() -> u64 {
 
 #[test]
 fn upstream_scripts_pass_over_workers() {
+    let Some(folder) = upstream_folder() else { return };
     let seed = new_seed();
-    upstream_scripts_pass_on(|path| {
+    upstream_scripts_pass_on(&folder, |path| {
         let cluster = |source, clock: &_| Cluster::new(source, clock, seed);
         run_file_on(&Runner::over_workers(engine_options(), cluster).unwrap().0, path)
     });
@@ -210,9 +207,10 @@ fn upstream_scripts_pass_over_workers() {
 
 #[test]
 fn upstream_scripts_pass_while_workers_die() {
+    let Some(folder) = upstream_folder() else { return };
     let seed = new_seed();
     let mut deaths = 0;
-    let total = upstream_scripts_pass_on(|path| {
+    let total = upstream_scripts_pass_on(&folder, |path| {
         let cluster = |source, clock: &_| Cluster::with_deaths(source, clock, seed);
         let (runner, cluster) = Runner::over_workers(engine_options(), cluster).unwrap();
         let report = run_file_on(&runner, path);

@@ -212,8 +212,7 @@ fn engine_and_results_cache_agree() {
 
 #[test]
 fn engine_and_prometheus_agree() {
-    if let Some(why) = prometheus::missing() {
-        println!("skipped: {why}");
+    if !pharos_test_skip::installed(prometheus::BINARY) {
         return;
     }
     check(async {

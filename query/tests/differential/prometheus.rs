@@ -17,12 +17,8 @@ use crate::case::Case;
 use crate::compare::{Outcome, series};
 use crate::data::Data;
 
-const BINARY: &str = "/usr/bin/prometheus";
-
-/// Returns the reason if Prometheus is not available.
-pub(crate) fn missing() -> Option<String> {
-    (!std::path::Path::new(BINARY).exists()).then(|| format!("{BINARY} is not installed"))
-}
+/// The path is absolute because the comparison is written for the version that Debian installs there.
+pub(crate) const BINARY: &str = "/usr/bin/prometheus";
 
 /// A running Prometheus process, which is killed when this value is dropped.
 pub(crate) struct Prometheus {

@@ -1,7 +1,6 @@
 //! Real scrapes for tests, read from the directory in `PHAROS_SCRAPES`.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::process::Command;
 
 use pharos_model::LabelSet;
@@ -16,17 +15,13 @@ pub(crate) const FIRST_SCRAPE_MS: i64 = 1_699_999_200_000;
 /// Returns the series of `node_exporter-240x2s.tar.xz` as one target. Prints a reason and returns `None` if the archive
 /// is unavailable.
 pub(crate) fn node_exporter(instance: &str) -> Option<BTreeMap<LabelSet, SampleColumns>> {
-    let Ok(folder) = std::env::var("PHAROS_SCRAPES") else {
-        let _ = writeln!(std::io::stderr(), "skipped: PHAROS_SCRAPES is not set");
-        return None;
-    };
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let archive = format!("{folder}/node_exporter-240x2s.tar.xz");
-    let unpacked = Command::new("tar").args(["xf", &archive, "-C"]).arg(dir.path()).status();
-    if !unpacked.is_ok_and(|status| status.success()) {
-        let _ = writeln!(std::io::stderr(), "skipped: tar cannot unpack {archive}");
+    let archive = pharos_test_skip::data_folder("PHAROS_SCRAPES")?.join("node_exporter-240x2s.tar.xz");
+    if !pharos_test_skip::installed("xz") {
         return None;
     }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let unpacked = Command::new("tar").arg("xf").arg(&archive).arg("-C").arg(dir.path()).status();
+    assert!(unpacked.is_ok_and(|status| status.success()), "tar cannot unpack {}", archive.display());
     let mut names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
     names.sort();
     let mut series: BTreeMap<LabelSet, SampleColumns> = BTreeMap::new();

@@ -8,8 +8,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use pharos_test_skip::installed;
+
 use super::sources::{files, root};
-use crate::harness::{BINARY, Node, installed};
+use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.

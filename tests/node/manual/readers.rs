@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use pharos_test_skip::skip;
+
 use super::sources::root;
 use crate::command_line::text;
-use crate::harness::{NO_SCRAPES, Node, binary, skipped};
+use crate::harness::{NO_SCRAPES, Node, binary};
 use crate::import::{found, import, kept_block};
 
 /// Python code that prints the name, time and value in `rows`, skipping histograms and NaN.
@@ -27,7 +29,7 @@ fn reads_what_queries_do(module: &str, script: &str) {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let imported = Command::new(&python).args(["-c", &format!("import {module}")]).output();
     if !imported.is_ok_and(|output| output.status.success()) {
-        return skipped(&format!("{python} lacks the package {module}"));
+        return skip(&format!("{python} lacks the package {module}"));
     }
     let node = Node::start(NO_SCRAPES, &["--web.enable-admin-api"]);
     assert!(import(&kept_block(), &node, &[]).status.success());

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, RwLock};
 
+use pharos_test_skip::skip;
 use serde_json::Value;
 use tempfile::tempdir;
 
 use super::{PARTITIONS, flags, list};
-use crate::harness::{BINARY, NO_SCRAPES, Node, eventually, free_port, now_ms, send, skipped, write_request};
+use crate::harness::{BINARY, NO_SCRAPES, Node, eventually, free_port, now_ms, send, write_request};
 
 /// The environment variable with the path of the released binary.
 const RELEASED: &str = "PHAROS_RELEASED";
@@ -225,7 +226,7 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
 #[test]
 fn a_rolling_upgrade_answers_throughout() {
     let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
-        return skipped(&format!("{RELEASED} does not name a released binary to upgrade from"));
+        return skip(&format!("{RELEASED} does not name a released binary to upgrade from"));
     };
     let own = tempdir().unwrap();
     let peers: Vec<u16> = (0..NODES).map(|_| free_port()).collect();

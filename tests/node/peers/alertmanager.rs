@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use pharos_test_skip::installed;
 use serde_json::{Value, json};
 
 use super::Peer;
-use crate::harness::{Node, eventually, free_port, installed, now_ms};
+use crate::harness::{Node, eventually, free_port, now_ms};
 
 const RULES: &str = "
 groups:

@@ -4,11 +4,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use pharos_test_skip::installed;
 use serde_json::{Value, json};
 
 use super::Peer;
 use crate::command_line::text;
-use crate::harness::{NO_SCRAPES, Node, eventually, free_port, installed, send};
+use crate::harness::{NO_SCRAPES, Node, eventually, free_port, send};
 
 const CONFIG: &str = "
 route:

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
+use pharos_test_skip::installed;
 use serde_json::{Value, json};
 
 use super::Peer;
 use crate::command_line::text;
-use crate::harness::{NO_SCRAPES, Node, binary, eventually, free_port, installed, send};
+use crate::harness::{NO_SCRAPES, Node, binary, eventually, free_port, send};
 
 const TREES: u64 = 25;
 const LABEL_SETS: usize = 1000;

@@ -5,11 +5,12 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use pharos_test_server::{TestServer, respond};
+use pharos_test_skip::installed;
 use serde_json::{Value, json};
 
 use super::Peer;
 use crate::command_line::text;
-use crate::harness::{BINARY, Node, binary, eventually, free_port, installed, send};
+use crate::harness::{BINARY, Node, binary, eventually, free_port, send};
 
 /// The notifications that the receiver got, in the form `firing Down`.
 type Notifications = Arc<Mutex<Vec<String>>>;

@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
+use pharos_test_skip::first_installed;
+
 use super::Peer;
-use crate::harness::{NO_SCRAPES, Node, eventually, free_port, installed, send};
+use crate::harness::{NO_SCRAPES, Node, eventually, free_port, send};
 use crate::pushgateway::push;
 
 const REQUESTS: usize = 600;
@@ -56,8 +58,7 @@ fn pushed(text: &str) -> Vec<String> {
 
 #[test]
 fn the_pushgateway_and_we_keep_the_same() {
-    let program = ["pushgateway", "prometheus-pushgateway"].into_iter().find(|program| installed(program));
-    let Some(program) = program else { return };
+    let Some(program) = first_installed(&["pushgateway", "prometheus-pushgateway"]) else { return };
     let port = free_port();
     let peer = Peer::start(Command::new(program).arg(format!("--web.listen-address=127.0.0.1:{port}")), port);
     let node = Node::start(NO_SCRAPES, &["--web.enable-pushgateway"]);

@@ -3,9 +3,10 @@
 
 use std::process::Command;
 
+use pharos_test_skip::installed;
 use serde_json::Value;
 
-use super::{Peer, installed, prometheus};
+use super::{Peer, prometheus};
 use crate::harness::{
     NO_SCRAPES, Node, WRITE_HEADERS, compress, eventually, exchange, field, free_port, now_ms, send, varint,
     write_request,

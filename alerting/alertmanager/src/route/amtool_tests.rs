@@ -2,7 +2,6 @@
 //! receivers.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -73,20 +72,23 @@ fn config(random: &mut Random) -> String {
     format!("receivers:\n{names}route:\n  receiver: r0\n  routes:\n{tree}")
 }
 
-fn answer_of_amtool(file: &Path, labels: &[(&str, &str)]) -> Option<String> {
+fn answer_of_amtool(file: &Path, labels: &[(&str, &str)]) -> String {
     let pairs = labels.iter().map(|(name, value)| format!("{name}={value}"));
     let output = Command::new("amtool")
         .args(["config", "routes", "test"])
         .arg(format!("--config.file={}", file.display()))
         .args(pairs)
         .output()
-        .ok()?;
+        .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
 #[test]
 fn alerts_go_where_the_alertmanager_sends_them() {
+    if !pharos_test_skip::installed("amtool") {
+        return;
+    }
     let alerts = std::env::var("PHAROS_AMTOOL_ALERTS").ok().and_then(|text| text.parse().ok()).unwrap_or(ALERTS);
     let file = std::env::temp_dir().join(format!("pharos-routes-{}.yml", std::process::id()));
     for seed in 0..TREES {
@@ -96,10 +98,7 @@ fn alerts_go_where_the_alertmanager_sends_them() {
         let tree = Tree::new(&Config::parse(&text, Path::new(""), Grammar::Either).unwrap().route);
         for _ in 0..alerts {
             let labels = NAMES.map(|name| (name, random.one_of(&VALUES)));
-            let Some(expected) = answer_of_amtool(&file, &labels) else {
-                let _ = writeln!(std::io::stderr(), "skipped: amtool is not installed");
-                return;
-            };
+            let expected = answer_of_amtool(&file, &labels);
             let found: Vec<&str> =
                 tree.find(&LabelSet::from_pairs(labels)).iter().map(|node| &*node.receiver).collect();
             assert_eq!(found.join(","), expected, "seed {seed}, {labels:?} in\n{text}");

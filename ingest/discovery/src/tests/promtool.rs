@@ -49,7 +49,9 @@ fn path(name: &str) -> PathBuf {
 }
 
 fn recorded_labels(name: &str) -> Lines {
-    std::fs::read_to_string(path(name)).unwrap_or_default().lines().map(str::to_owned).collect()
+    let labels =
+        std::fs::read_to_string(path(name)).unwrap_or_else(|error| panic!("{}: {error}", path(name).display()));
+    labels.lines().map(str::to_owned).collect()
 }
 
 /// Returns the expected labels, or `None` if promtool does not support the configuration.

@@ -1,8 +1,5 @@
 //! Tests of the test-script language, using the upstream scripts and small scripts of this project.
 
-use std::io::Write as _;
-use std::path::PathBuf;
-
 use pharos_model::histogram::Span;
 use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
@@ -12,10 +9,7 @@ use pharos_promql::{Script, parse_series_description};
 
 /// Returns the upstream scripts, or prints why they are unavailable and returns `None`.
 pub(crate) fn upstream_scripts() -> Option<Vec<(String, String)>> {
-    let Some(folder) = std::env::var_os("PHAROS_PROMQLTEST").map(PathBuf::from) else {
-        let _ = writeln!(std::io::stderr(), "skipped: PHAROS_PROMQLTEST, the folder of upstream's scripts, is not set");
-        return None;
-    };
+    let folder = pharos_test_skip::data_folder("PHAROS_PROMQLTEST")?;
     let mut scripts = Vec::new();
     for entry in std::fs::read_dir(&folder).expect("the folder can be read") {
         let path = entry.expect("the folder can be read").path();

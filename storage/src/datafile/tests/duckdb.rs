@@ -1,7 +1,6 @@
 //! Checks that data files match `docs/format/data-file.md`, by running the query from that page in DuckDB.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::process::Command;
 
 use super::{kept_rows_with_histograms, write};
@@ -14,7 +13,7 @@ fn python_with_duckdb() -> Option<String> {
     };
     let found = candidates.into_iter().find(works);
     if found.is_none() {
-        let _ = writeln!(std::io::stderr(), "skipped: neither PYTHON nor python3 has the duckdb package");
+        pharos_test_skip::skip("neither PYTHON nor python3 has the duckdb package");
     }
     found
 }

@@ -47,7 +47,7 @@ async fn labels_are_those_of_prometheus() {
         let server = cluster.server.url("");
         let config = format!("kubernetes_sd_configs: [{{api_server: '{server}', {config}}}]");
         let Some(expected) = expected(&format!("kubernetes/{name}"), &config).await else {
-            println!("{name}: this promtool does not know the configuration");
+            pharos_test_skip::skip(&format!("the promtool in PHAROS_PROMTOOL does not support the case {name}"));
             continue;
         };
         wrong.extend(expected.difference(&reported).map(|line| format!("{name}: missing {line}")));

@@ -1,8 +1,5 @@
 //! Tests of the output and exit codes of `check rules` and `test rules`.
 
-use std::io::Write as _;
-use std::path::PathBuf;
-
 use crate::command_line::{run, text};
 use crate::harness::binary;
 
@@ -70,23 +67,14 @@ fn rules_are_tested_as_by_promtool() {
     assert!(results.contains("tests=\"2\" failures=\"1\" errors=\"0\""), "{results}");
 }
 
-/// Runs Prometheus' own test files, read in place from the directory that `PHAROS_PROMETHEUS` names or from Go's module
-/// cache.
+/// Runs Prometheus' own rule tests, which are read in place from the directory that `PHAROS_PROMETHEUS` names.
 #[test]
 fn prometheus_own_tests_of_rules_end_as_with_promtool() {
-    let cached =
-        || Some(PathBuf::from(std::env::var_os("HOME")?).join("go/pkg/mod/github.com/prometheus/prometheus@v0.316.0"));
-    let folder = std::env::var_os("PHAROS_PROMETHEUS").map(PathBuf::from).or_else(cached).unwrap_or_default();
+    let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
     let folder = folder.join("cmd/promtool/testdata");
-    if !folder.is_dir() {
-        let _ = writeln!(std::io::stderr(), "skipped: no {}", folder.display());
-        return;
-    }
     for (arguments, code) in [
         ("unittest.yml long-period.yml at-modifier-test.yml negative-offset-test.yml", 0),
         ("no-test-group-interval.yml start-time-test.yml", 0),
-        ("--enable-feature=promql-experimental-functions experimental-functions-test.yml", 0),
-        ("experimental-functions-test.yml", 1),
         ("bad-input-series.yml", 1),
         ("bad-promql.yml", 1),
         ("bad-rules-syntax-test.yml", 1),
@@ -100,9 +88,37 @@ fn prometheus_own_tests_of_rules_end_as_with_promtool() {
         ("--run=correct rules_run_fuzzy.yml", 0),
         ("--run=wrong rules_run_fuzzy.yml", 1),
     ] {
+        // A missing file would also exit with 1.
+        for file in arguments.split(' ').filter(|argument| !argument.starts_with("--")) {
+            assert!(folder.join(file).is_file(), "the test data does not have {file}");
+        }
         let arguments = ["test", "rules"].into_iter().chain(arguments.split(' '));
         let output = binary().args(arguments.clone()).current_dir(&folder).output().unwrap();
         let said = text(&output.stdout) + &text(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{:?}: {said}", arguments.collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn rule_tests_accept_experimental_functions_only_with_the_feature_flag() {
+    let folder = tempfile::tempdir().unwrap();
+    let rules = "groups: [{name: g, rules: [{record: spread, expr: 'mad_over_time(level[5m])'}]}]\n";
+    let tests = "rule_files: [rules.yml]
+tests:
+- input_series: [{series: level, values: 1 3 9}]
+  promql_expr_test:
+  - {expr: spread, eval_time: 2m, exp_samples: [{labels: spread, value: 2}]}
+  - {expr: 'ts_of_max_over_time(level[5m])', eval_time: 2m, exp_samples: [{labels: '{}', value: 120}]}
+";
+    std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
+    std::fs::write(folder.path().join("tests.yml"), tests).unwrap();
+    let run_tests = |flags: &[&str]| {
+        binary().args(["test", "rules"]).args(flags).arg("tests.yml").current_dir(folder.path()).output().unwrap()
+    };
+
+    let enabled = run_tests(&["--enable-feature=promql-experimental-functions"]);
+    assert_eq!(enabled.status.code(), Some(0), "{}", text(&enabled.stderr));
+    let disabled = run_tests(&[]);
+    assert_eq!(disabled.status.code(), Some(1));
+    assert!(text(&disabled.stderr).contains("function \"mad_over_time\" is not enabled"), "{}", text(&disabled.stderr));
 }

@@ -1,17 +1,11 @@
 //! Compatibility tests with Prometheus's own rule files. Files that it loads must load here, and files that it rejects
 //! must be rejected for the same reason.
 //!
-//! The files are read from the directory in `PHAROS_PROMETHEUS`, or from Go's module cache, where
-//! `go mod download github.com/prometheus/prometheus@v0.316.0` puts them.
-
-use std::io::Write as _;
-use std::path::PathBuf;
+//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.14 at their original paths.
 
 use pharos_promql::ParserOptions;
 
 use super::check::{UnknownKeys, read_groups};
-
-const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 
 /// Files that must be rejected, each with a part of the expected error.
 const REJECTED: [(&str, &str); 14] = [
@@ -34,22 +28,10 @@ const REJECTED: [(&str, &str); 14] = [
     ("rules_extrafields.yml", "not found in type rulefmt"),
 ];
 
-fn folder() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = || {
-        let of_path = set("GOPATH").or_else(|| Some(set("HOME")?.join("go"))).map(|path| path.join("pkg/mod"));
-        Some(set("GOMODCACHE").or(of_path)?.join(MODULE))
-    };
-    set("PHAROS_PROMETHEUS").or_else(cache).filter(|folder| folder.join("model/rulefmt/testdata").is_dir())
-}
-
 #[test]
 fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
-    let Some(folder) = folder() else {
-        let _ = writeln!(std::io::stderr(), "skipped: neither PHAROS_PROMETHEUS nor Go's module cache has {MODULE}");
-        return;
-    };
-    let (mut read, mut wrong) = (0, Vec::new());
+    let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
+    let (mut read, mut wrong) = (Vec::new(), Vec::new());
     for part in ["model/rulefmt/testdata", "rules/fixtures", "cmd/promtool/testdata"] {
         for entry in std::fs::read_dir(folder.join(part)).unwrap() {
             let path = entry.unwrap().path();
@@ -60,7 +42,7 @@ fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
             if !text.contains("groups:") || !name.ends_with("ml") {
                 continue;
             }
-            read += 1;
+            read.push(name.clone());
             let rejected = REJECTED.iter().find(|(rejected, _)| *rejected == name).map(|(_, reason)| *reason);
             match (read_groups(&text, UnknownKeys::Rejected, &ParserOptions::ALL), rejected) {
                 (Ok(_), None) => {}
@@ -69,6 +51,9 @@ fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
             }
         }
     }
-    assert!(read > 30, "only {read} files");
+    assert!(read.len() > 30, "only {} files", read.len());
+    for (name, _) in REJECTED {
+        assert!(read.iter().any(|file| file == name), "{name} is listed, but the test data does not have it");
+    }
     assert_eq!(wrong.join("\n"), "");
 }

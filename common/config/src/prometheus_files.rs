@@ -1,16 +1,12 @@
 //! Tests against Prometheus' own test files, which are read in place. Pharos must load every file that Prometheus loads
 //! and reject every file that Prometheus rejects, without exception.
 //!
-//! The files are in the directory that `PHAROS_PROMETHEUS` names, or in Go's module cache, where
-//! `go mod download github.com/prometheus/prometheus@v0.316.0` puts them.
+//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.14 at their original paths.
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::*;
 use pharos_fs::{ConfigFiles as _, Disk};
-
-const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 
 /// The files without `bad` in their name that Prometheus rejects.
 const REFUSED: [&str; 3] = [
@@ -27,15 +23,6 @@ const PRINTED_OTHERWISE: [&str; 3] = [
     "otlp_sanitize_default_resource_attributes.good.yml",
 ];
 
-fn folder() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = || {
-        let of_path = set("GOPATH").or_else(|| Some(set("HOME")?.join("go"))).map(|path| path.join("pkg/mod"));
-        Some(set("GOMODCACHE").or(of_path)?.join(MODULE))
-    };
-    set("PHAROS_PROMETHEUS").or_else(cache).filter(|folder| folder.join("config/testdata").is_dir())
-}
-
 /// Checks that the printed configuration loads and prints identically, and returns the problem if not. Skips
 /// configurations with secrets, because masking loses their values.
 fn printed_problem(path: &Path, loaded: &Loaded) -> Option<String> {
@@ -51,13 +38,13 @@ fn printed_problem(path: &Path, loaded: &Loaded) -> Option<String> {
 
 #[test]
 fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
-    let Some(folder) = folder() else {
-        let _ = writeln!(std::io::stderr(), "skipped: neither PHAROS_PROMETHEUS nor Go's module cache has {MODULE}");
-        return;
-    };
+    let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
     let found = |pattern: &str| Disk.glob(&folder.join(pattern).to_string_lossy()).unwrap();
     let files = [found("config/testdata/*.yml"), found("documentation/examples/prometheus*.yml")].concat();
     assert!(files.len() > 200, "only {} files", files.len());
+    for name in REFUSED.iter().chain(&PRINTED_OTHERWISE) {
+        assert!(files.iter().any(|path| path.ends_with(name)), "{name} is listed, but the test data does not have it");
+    }
     let wrong = files.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?;
         let is_refused = name.contains(".bad.") || REFUSED.contains(&name);

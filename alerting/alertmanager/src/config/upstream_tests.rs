@@ -1,20 +1,16 @@
 //! Compatibility tests with the Alertmanager's own configuration files. Files that it loads must load here, and files
 //! that it rejects must be rejected for the same reason.
 //!
-//! The files are read from the directory in `PHAROS_ALERTMANAGER`, or from Go's module cache, where
-//! `go mod download github.com/prometheus/alertmanager@v0.34.0` puts them.
+//! `PHAROS_ALERTMANAGER` names a directory that has the files of Alertmanager 0.34 at their original paths.
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::Config;
 use crate::matcher::Grammar;
 
-const MODULE: &str = "github.com/prometheus/alertmanager@v0.34.0";
-
 /// Files that must be rejected, each with a part of the expected error. The first is a deliberate difference: the
 /// Alertmanager accepts `foo` as a proxy URL, although no request could be sent through it.
-const REJECTED: [(&str, &str); 28] = [
+const REJECTED: [(&str, &str); 25] = [
     ("conf.http-config.good.yml", "line 11: parse URL: relative URL without a base"),
     ("conf.bad.yml", "cannot unmarshal !!str `BAD` into config.plain"),
     (
@@ -38,14 +34,8 @@ const REJECTED: [(&str, &str); 28] = [
         "at most one of rocketchat_token_id & rocketchat_token_id_file",
     ),
     ("conf.rocketchat-no-token.yml", "no global Rocketchat Token set either inline or in a file"),
-    ("conf.slack-both-file-and-token.yml", "at most one of slack_app_token & slack_app_token_file"),
     ("conf.slack-both-file-and-url.yml", "at most one of slack_api_url & slack_api_url_file"),
-    (
-        "conf.slack-both-url-and-token.yml",
-        "at most one of slack_app_token/slack_app_token_file & slack_api_url/slack_api_url_file",
-    ),
     ("conf.slack-no-api-url-or-token.yml", "no Slack API URL nor App token set either inline or in a file"),
-    ("conf.slack-update-message-and-webhook.yml", "update_message can only be used with bot tokens"),
     ("conf.smtp-both-password-and-file.yml", "at most one of smtp_auth_password & smtp_auth_password_file"),
     ("conf.sns-invalid.yml", "must provide either a Target ARN, Topic ARN, or Phone Number for SNS config"),
     ("conf.telegram-both-bot-token-and-file.yml", "at most one of telegram_bot_token & telegram_bot_token_file"),
@@ -59,15 +49,6 @@ const REJECTED: [(&str, &str); 28] = [
     ("conf.wechat-both-file-and-secret.yml", "at most one of wechat_api_secret & wechat_api_secret_file"),
     ("conf.wechat-no-api-secret.yml", "no global Wechat Api Secret set either inline or in a file"),
 ];
-
-fn folder() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = || {
-        let of_path = set("GOPATH").or_else(|| Some(set("HOME")?.join("go"))).map(|path| path.join("pkg/mod"));
-        Some(set("GOMODCACHE").or(of_path)?.join(MODULE))
-    };
-    set("PHAROS_ALERTMANAGER").or_else(cache).filter(|folder| folder.join("config/testdata").is_dir())
-}
 
 fn problem(path: &Path, name: &str) -> Option<String> {
     let text = std::fs::read_to_string(path).unwrap();
@@ -88,21 +69,53 @@ fn problem(path: &Path, name: &str) -> Option<String> {
 
 #[test]
 fn what_the_alertmanager_loads_loads_and_what_it_refuses_is_refused() {
-    let Some(folder) = folder() else {
-        let _ = writeln!(std::io::stderr(), "skipped: neither PHAROS_ALERTMANAGER nor Go's module cache has {MODULE}");
-        return;
-    };
-    let (mut read, mut wrong) = (0, Vec::new());
+    let Some(folder) = pharos_test_skip::data_folder("PHAROS_ALERTMANAGER") else { return };
+    let (mut read, mut wrong) = (Vec::new(), Vec::new());
     for part in ["config/testdata", "cli/testdata", "doc/examples"] {
         for entry in std::fs::read_dir(folder.join(part)).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             if name.ends_with(".yml") {
-                read += 1;
                 wrong.extend(problem(&path, &name));
+                read.push(name);
             }
         }
     }
-    assert!(read > 45, "only {read} files");
+    assert!(read.len() > 45, "only {} files", read.len());
+    for (name, _) in REJECTED {
+        assert!(read.iter().any(|file| file == name), "{name} is listed, but the test data does not have it");
+    }
     assert_eq!(wrong.join("\n"), "");
+}
+
+/// The test data has no files that contain Slack tokens, so these cases are our own.
+#[test]
+fn slack_tokens_exclude_other_credentials_and_are_required_for_updates() {
+    let parse = |global: &str, slack: &str| {
+        let receivers = format!("receivers: [{{name: chat, slack_configs: [{{channel: ops, {slack}}}]}}]");
+        let text = format!("global: {{{global}}}\nroute: {{receiver: chat}}\n{receivers}\n");
+        Config::parse(&text, Path::new("/"), Grammar::Either).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(parse("slack_app_token: example", ""), Ok(()));
+    assert_eq!(parse("slack_app_token_file: /token", ""), Ok(()));
+    for (global, slack, expected) in [
+        (
+            "slack_app_token: example, slack_app_token_file: /token",
+            "",
+            "at most one of slack_app_token & slack_app_token_file",
+        ),
+        (
+            "slack_app_token: example, slack_api_url: 'https://example.org/hook'",
+            "",
+            "at most one of slack_app_token/slack_app_token_file & slack_api_url/slack_api_url_file",
+        ),
+        (
+            "",
+            "api_url: 'https://example.org/hook', update_message: true",
+            "update_message can only be used with bot tokens",
+        ),
+    ] {
+        let error = parse(global, slack).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+    }
 }

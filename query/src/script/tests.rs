@@ -22,6 +22,7 @@ fn run_file_on(runner: &Runner, path: &Path) -> Report {
 }
 
 /// The evaluations in the scripts of Prometheus 3.14 whose results differ in 3.16, by file and line.
+/// Our own `matching.test`, `start_timestamps.test` and `names.test` check the newer results.
 const OUTDATED: &[(&str, usize)] = &[
     ("fill-modifier.test", 185),
     ("fill-modifier.test", 191),
@@ -41,17 +42,9 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
 
 /// Environment variable that names the directory with the scripts of Prometheus 3.14.
 const UPSTREAM: &str = "PHAROS_PROMQLTEST";
-/// Environment variable that names the directory with the scripts of Prometheus 3.16, whose results take precedence.
-const NEWER_UPSTREAM: &str = "PHAROS_PROMQLTEST_3_16";
-
-/// Returns the directory of upstream scripts that a variable names. If it is unset, the test prints a notice and is
-/// skipped.
-fn folder_of(variable: &str) -> Option<PathBuf> {
-    pharos_test_skip::data_folder(variable)
-}
 
 fn upstream_folder() -> Option<PathBuf> {
-    folder_of(UPSTREAM)
+    pharos_test_skip::data_folder(UPSTREAM)
 }
 
 /// Returns the scripts in a directory, sorted by name.
@@ -163,21 +156,6 @@ fn upstream_scripts_pass_on(folder: &Path, mut run: impl FnMut(&Path) -> Report)
     assert!(total > 0, "{} has no evaluations", folder.display());
     assert_eq!(passed, total, "evaluations that failed are printed above");
     total
-}
-
-/// A script for a feature flag that has no effect in Pharos.
-const OF_UNQUOTED_NAMES: &str = "unquoted_utf8_names.test";
-
-#[test]
-fn newer_upstream_scripts_pass() {
-    let Some(folder) = folder_of(NEWER_UPSTREAM) else { return };
-    let mut failed = 0;
-    for path in scripts(&folder).iter().filter(|path| !path.ends_with(OF_UNQUOTED_NAMES)) {
-        let report = run_file(path, engine_options());
-        print(&path.display().to_string(), &report);
-        failed += report.failures.len();
-    }
-    assert_eq!(failed, 0, "evaluations that failed are printed above");
 }
 
 #[test]

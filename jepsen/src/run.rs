@@ -135,7 +135,9 @@ fn scrape_bounds(events: &[Event], facts: &Facts) -> Bounds {
 async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<Facts> {
     let help = command::run(options.pharos_text()?, &["server", "--help"]).await?;
     let setting = options.setting(&help);
-    let (faults, skipped) = choose_faults(&options.faults, &Abilities::find(setting))?;
+    let abilities = Abilities::find(setting);
+    let (faults, skipped) = choose_faults(&options.faults, &abilities)?;
+    record_skips(&skipped, &abilities)?;
     let client = Client::new(if options.nodes > 1 { CLUSTER_TIMEOUT } else { ALONE_TIMEOUT });
     let environment_options = EnvironmentOptions {
         nodes: options.nodes,
@@ -199,6 +201,20 @@ fn choose_faults(wanted: &[String], abilities: &Abilities) -> Result<(Vec<Fault>
         }
     }
     Ok((chosen, skipped))
+}
+
+/// Reports the faults that are left out for lack of a tool or a privilege. Under `PHAROS_REQUIRE_PEERS=1` that is an error.
+fn record_skips(skipped: &BTreeMap<String, String>, abilities: &Abilities) -> Result<()> {
+    for fault in Fault::ALL.into_iter().filter(|fault| skipped.contains_key(fault.name())) {
+        if let Some(reason) = abilities.missing_on_machine(fault.needs()) {
+            pharos_test_skip::record_skip(&format!("jepsen fault {}", fault.name()), reason)?;
+        }
+    }
+    // Every run ends with a power loss, which `Run::finale` weakens to a kill where it is not possible.
+    if let Some(reason) = abilities.missing_on_machine(Fault::PowerLoss(Extent::One).needs()) {
+        pharos_test_skip::record_skip("jepsen final power loss", reason)?;
+    }
+    Ok(())
 }
 
 struct Run<'a> {

@@ -28,6 +28,16 @@ pub enum Need {
     Released,
 }
 
+impl Need {
+    /// Returns whether this depends on a tool or a privilege. The other needs depend on the nodes that the run was given.
+    fn is_of_the_machine(self) -> bool {
+        match self {
+            Self::Image | Self::PowerCut | Self::Throttle | Self::Freeze | Self::Firewall | Self::ShiftClock => true,
+            Self::TwoNodes | Self::ThreeNodes | Self::Join | Self::Released => false,
+        }
+    }
+}
+
 /// The settings of a run that determine which faults are possible.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting<'a> {
@@ -95,6 +105,13 @@ impl Abilities {
     pub fn missing(&self, needs: &[Need]) -> Option<&str> {
         needs.iter().find_map(|need| self.missing.get(need)).map(String::as_str)
     }
+
+    /// Returns the reason if a missing tool or privilege is all that prevents a fault with these needs.
+    /// A fault that does not apply to the run, such as a partition of a single node, gives `None`.
+    pub fn missing_on_machine(&self, needs: &[Need]) -> Option<&str> {
+        let applies = needs.iter().all(|need| need.is_of_the_machine() || !self.missing.contains_key(need));
+        self.missing(needs).filter(|_| applies)
+    }
 }
 
 /// Returns the reason if no run is possible with this network and these disks.
@@ -118,5 +135,15 @@ mod tests {
         }
         let three = Abilities::find(Setting { nodes: 3, help: "--cluster.join", ..plain });
         assert_eq!(three.missing(&[Need::ThreeNodes, Need::Join]), None);
+    }
+
+    #[test]
+    fn only_a_fault_that_applies_to_the_run_is_missing_on_the_machine() {
+        let single = Setting { nodes: 1, net: NetKind::Loopback, disk: DiskKind::Folder, help: "", released: false };
+        let partition = [Need::Firewall, Need::ThreeNodes];
+        assert_eq!(Abilities::find(single).missing_on_machine(&partition), None);
+        let three = Abilities::find(Setting { nodes: 3, ..single });
+        assert!(three.missing_on_machine(&partition).is_some_and(|reason| reason.contains("needs root")));
+        assert_eq!(three.missing_on_machine(&[Need::ThreeNodes]), None);
     }
 }

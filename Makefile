@@ -49,7 +49,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-workspace verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -86,9 +86,15 @@ test: peers
 test-workspace:
 	$(CARGO) test --workspace
 
+test-upgrade:
+	$(if $(wildcard $(RELEASED)),,$(error set RELEASED to the pharos binary of an earlier release))
+	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
+
+# `--all-targets` leaves out the upgrade test, because it has `test = false`.
 verify:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --test upgrade -- -D warnings
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:

@@ -11,7 +11,6 @@ mod remote_read;
 mod remote_write;
 mod rules;
 mod silences;
-mod upgrade;
 
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};

@@ -1,20 +1,26 @@
 //! Tests a rolling upgrade from a released version to this one, while the cluster serves writes and queries.
+//!
+//! The test needs the binary of a release, so `cargo test` does not include it. Run `make test-upgrade RELEASED=FILE` after
+//! every change to a stored format or to a message between nodes.
+
+#[path = "node/harness.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the harness is shared with the whole-node tests, which use all of it")]
+mod harness;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, RwLock};
 
-use pharos_test_skip::skip;
 use serde_json::Value;
 use tempfile::tempdir;
 
-use super::{PARTITIONS, flags, list};
-use crate::harness::{BINARY, NO_SCRAPES, Node, eventually, free_port, now_ms, send, write_request};
+use crate::harness::{BINARY, NO_SCRAPES, Node, WRITE_HEADERS, eventually, free_port, now_ms, send, write_request};
 
 /// The environment variable with the path of the released binary.
 const RELEASED: &str = "PHAROS_RELEASED";
 /// The number of nodes. It exceeds the replicas per partition, so that every node has to read from others.
 const NODES: usize = 5;
+const PARTITIONS: usize = 4;
 const SERIES: usize = 40;
 /// The number of queries that each node in service must complete between two upgrades.
 const QUESTIONS: usize = 12;
@@ -98,7 +104,7 @@ impl Clients {
                 if !node.in_service {
                     continue;
                 }
-                let answer = send("POST /api/v1/write HTTP/1.1", &node.address, &crate::harness::WRITE_HEADERS, &body);
+                let answer = send("POST /api/v1/write HTTP/1.1", &node.address, &WRITE_HEADERS, &body);
                 match answer {
                     Some((200..=299, _)) => break,
                     Some((status @ 400..=499, text)) if status != 429 => {
@@ -208,9 +214,17 @@ fn wait_at_rest(asked: &Node) {
 
 /// Starts nodes that bootstrap a cluster together. Each holds some of the partitions.
 fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
+    let addresses: Vec<String> = peers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let start = |(at, port): (usize, &u16)| {
-        let mut flags = flags(own, *port, "test");
-        flags.extend([format!("--cluster.initial-nodes={}", list(peers)), "--web.shutdown-delay=1h".to_owned()]);
+        let flags = [
+            format!("--object-store=file://{}", own.join("objects").display()),
+            format!("--cluster.partitions={PARTITIONS}"),
+            "--cluster.name=test".to_owned(),
+            format!("--cluster.listen-address=127.0.0.1:{port}"),
+            format!("--cluster.initial-nodes={}", addresses.join(",")),
+            "--web.enable-admin-api".to_owned(),
+            "--web.shutdown-delay=1h".to_owned(),
+        ];
         let folder = own.join(at.to_string());
         std::fs::create_dir_all(&folder).unwrap();
         Node::launch_program(program, &folder, NO_SCRAPES, &flags.iter().map(String::as_str).collect::<Vec<_>>())
@@ -225,9 +239,8 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
 
 #[test]
 fn a_rolling_upgrade_answers_throughout() {
-    let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
-        return skip(&format!("{RELEASED} does not name a released binary to upgrade from"));
-    };
+    let released =
+        std::env::var_os(RELEASED).map(PathBuf::from).expect("run this with `make test-upgrade RELEASED=FILE`");
     let own = tempdir().unwrap();
     let peers: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
     let mut nodes = begin(&released, own.path(), &peers);

@@ -93,8 +93,8 @@ test-upgrade:
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
 verify:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --workspace --test upgrade -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --features pharos-fuzz/targets -- -D warnings
+	$(CARGO) clippy --workspace --test upgrade --features pharos-fuzz/targets -- -D warnings
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:
@@ -108,7 +108,7 @@ quick:
 	$(CARGO) test -p pharos-$(CRATE) --lib -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))
 
 fix:
-	$(CARGO) clippy --fix --allow-dirty --workspace --all-targets
+	$(CARGO) clippy --fix --allow-dirty --workspace --all-targets --features pharos-fuzz/targets
 	$(CARGO) fmt --all
 
 reference:

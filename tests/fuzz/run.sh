@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs every fuzz target, or those named, for the given number of seconds (default 60):
 #     tests/fuzz/run.sh [seconds [target...]]
-# A crash ends the run and leaves its input in tests/fuzz/artifacts; `cargo fuzz run --fuzz-dir tests/fuzz TARGET INPUT` repeats it.
+# A crash ends the run and leaves its input in tests/fuzz/artifacts. This command repeats it:
+#     RUSTC_BOOTSTRAP=1 cargo fuzz run --fuzz-dir tests/fuzz --features libfuzzer --sanitizer none TARGET INPUT
 #
 # Works with the stable compiler: RUSTC_BOOTSTRAP lets it take the unstable flags. Without a sanitizer, because nearly all that runs
 # is safe code, and twice as many inputs find more.
@@ -31,6 +32,7 @@ for name in "$@"; do
 	plant "$name"
 	dictionary=dictionaries/$name.dict
 	[ -f "$dictionary" ] && set -- "-dict=$dictionary" || set --
-	cargo fuzz run --fuzz-dir . --target-dir "${CARGO_TARGET_DIR:-target}" --sanitizer none "$name" -- "$@" \
-		-max_total_time="$seconds" -rss_limit_mb=2048 -timeout=10 -print_final_stats=1
+	# Integer overflows and failed debug assertions count as crashes.
+	cargo fuzz run --fuzz-dir . --target-dir "${CARGO_TARGET_DIR:-target}" --features libfuzzer \
+		--sanitizer none --debug-assertions "$name" -- "$@" -max_total_time="$seconds" -rss_limit_mb=2048 -timeout=10 -print_final_stats=1
 done

@@ -10,8 +10,8 @@ use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use pharos_gossip::metrics::GossipMetrics;
 use pharos_gossip::{DatagramFilter, Keys, Sealer, Secrets};
-use pharos_rpc::identity::PeerMembership;
 use pharos_model::NodeId;
+use pharos_rpc::identity::PeerMembership;
 
 const CLUSTER: &str = "00000000000000000000000000000001";
 const HERE: NodeId = NodeId(1);

@@ -10,8 +10,8 @@ use std::sync::{Arc, LazyLock};
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use pharos_append::SamplePosition;
-use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_fs::Disk;
+use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
 use pharos_storage::record::{
     AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, StartTimestampMode, decode_delete_answer,

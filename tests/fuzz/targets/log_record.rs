@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
-use pharos_model::clock::ManualClock;
-use pharos_wal::entry::{Entry, GroupId, HardState};
 use pharos_fs::FileSystem;
 use pharos_fs::sim::Sim;
+use pharos_model::clock::ManualClock;
+use pharos_wal::entry::{Entry, GroupId, HardState};
 use pharos_wal::metrics::LogMetrics;
 use pharos_wal::record::{Frame, Kind, encode};
 use pharos_wal::segment::{HEADER_BYTES, header, path};

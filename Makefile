@@ -91,10 +91,12 @@ test-upgrade:
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
 
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
+# `--examples` gives the dependencies the same features as in the clippy run, so `cargo doc` does not check DataFusion again.
 verify:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --features pharos-fuzz/targets -- -D warnings
 	$(CARGO) clippy --workspace --test upgrade --features pharos-fuzz/targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items --lib --bins --examples
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:

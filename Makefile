@@ -1,41 +1,61 @@
-# make run     one node that scrapes itself, http://localhost:9090
-# make demo    three nodes on this machine that scrape each other
-# make release the program without its symbols, and these in a file of their own: target/dist
-# make packages  a release archive, .deb and .rpm in target/dist/packages;  make image  the container image;  both: ARCH=arm64 for another machine
-# make check-deploy   installs them in each way, as root and apart from this machine, and looks at the chart;  PHAROS=FILE for a program that is built
-# make test    every check and test
-# make verify  checks only: format, lints, arrows between crates
-# make t CRATE=storage   one crate's tests;  make quick CRATE=storage   without the long ones;  ONLY=compact  those with this in their names
-# make fix     formats and applies what the linter can mend
-# make reference   writes the pages of the manual that follow from the code: flags, routes, metrics
-# make fuzz    every fuzz target for a minute
-# make differential   random PromQL against a plain evaluator and Prometheus, for a minute
-# make simulate   whole clusters on simulated time, SEEDS of them (300), two minutes;  SEED=7 runs one and tells what happens
-# make simulate-alerts   the same for alerts and notifications;  FROM=1000 SEEDS=500 goes on with seed 1000
-# make jepsen-short   faults on three real nodes and a judgement of what clients saw, seven minutes;  make jepsen   about an hour
-# make jepsen-bugs    plants known bugs in a copy of the tree and sees that they are caught, hours
-# make bench   micro-benchmarks;  make versus  side by side with installed peers
+# Running and packaging
+#   make run              Starts one node that scrapes itself, at http://localhost:9090.
+#   make demo             Starts three nodes on this machine that scrape each other.
+#   make release          Builds the stripped binary and a separate file of debug symbols in target/dist.
+#   make packages         Builds a release archive, a .deb and an .rpm in target/dist/packages. ARCH=arm64 cross-compiles.
+#   make image            Builds the container image. ARCH=arm64 cross-compiles.
+#
+# Everyday checks
+#   make test             Installs the test tools that it can, then runs verify, test-workspace and simulate. It ends with a list of the
+#                         tests that were skipped because an input is missing. PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
+#   make verify           Checks formatting, lints, doc comments, the fuzz targets, the dependencies between crates and the manual.
+#   make test-workspace   Runs the tests of all crates.
+#   make t CRATE=storage  Runs the tests of one crate. ONLY=compact selects the tests that have this word in their names.
+#   make quick CRATE=storage   Does the same without the slow tests.
+#   make fix              Formats the code and applies clippy's fixes.
+#   make reference        Regenerates the manual's pages of flags, routes and metrics from the code.
+#   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen.
+#
+# Tests that read the data of other projects are skipped unless these variables name its folders:
+#   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
+#   PHAROS_ALERTMANAGER   The source tree of Alertmanager 0.34, for its configuration files.
+#   PHAROS_PROMQLTEST     The PromQL test scripts of Prometheus 3.14.
+#   PHAROS_SCRAPES        Recorded scrapes of real exporters.
+#
+# Longer checks
+#   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
+#   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
+#                         PHAROS=FILE uses a binary that is already built.
+#   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes. SEED=7 runs one and prints its events.
+#   make simulate-alerts  Does the same for alerts and notifications. FROM=1000 SEEDS=500 starts at seed 1000.
+#   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
+#   make fuzz             Runs each fuzz target for one minute.
+#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about seven minutes.
+#   make jepsen           Does the same for about an hour.
+#   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
+#   make bench            Runs the micro-benchmarks.
+#   make versus           Benchmarks Pharos beside the peers that are installed.
 
 CARGO ?= cargo
 LISTEN ?= 0.0.0.0:9090
-# What a release says it was built from, so that two builds of one version can be told apart.
+# The binary reports this revision, which tells two builds of one version apart.
 REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 FUZZ_SECONDS ?= 60
 DIFFERENTIAL_SECONDS ?= 60
 SEEDS ?= 300
-# `dev` is what `make test` has built, down to dependencies' features: those that a test asks for. Slower nodes want a smaller RATE.
+# `dev` reuses the build of `make test`. Naming a test target gives the dependencies the same features. Debug nodes need a smaller RATE.
 JEPSEN_PROFILE ?= release
 JEPSEN_BUILD = $(if $(filter dev,$(JEPSEN_PROFILE)),--test arrows,--profile=$(JEPSEN_PROFILE))
 JEPSEN_PROGRAMS = $(TARGET)/$(if $(filter dev,$(JEPSEN_PROFILE)),debug,$(JEPSEN_PROFILE))
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-# For arm64 on another machine: rustup target add aarch64-unknown-linux-gnu, and Debian's gcc-aarch64-linux-gnu.
+# Cross-compiling for arm64 needs `rustup target add aarch64-unknown-linux-gnu` and Debian's gcc-aarch64-linux-gnu.
 ifeq ($(ARCH),arm64)
 export CARGO_BUILD_TARGET := aarch64-unknown-linux-gnu
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER := aarch64-linux-gnu-gcc
 # The allocator has to know the largest page that a kernel may have.
 export JEMALLOC_SYS_WITH_LG_PAGE := 16
 export SYSROOT := /usr/aarch64-linux-gnu
-# What runs here, and writes manual pages and completions.
+# This native binary writes the manual pages and shell completions.
 export RUNS := $(TARGET)/dist/pharos
 export EMULATOR := qemu-aarch64
 OBJCOPY := aarch64-linux-gnu-objcopy
@@ -47,7 +67,7 @@ OBJCOPY ?= objcopy
 export PEERS ?= $(abspath $(TARGET))/peers
 export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
-# `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
+# Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
 .PHONY: run demo release packages image check-deploy test test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
@@ -57,7 +77,7 @@ run: release
 demo: release
 	PHAROS=$(abspath $(DIST))/pharos deploy/demo.sh
 
-# Backtraces have names and lines where the second file lies beside the first.
+# Backtraces have function names and line numbers if pharos.debug is beside the binary.
 release:
 	PHAROS_REVISION=$(REVISION) $(CARGO) build --release --workspace --bin pharos
 	mkdir -p $(DIST)
@@ -102,7 +122,7 @@ verify:
 t:
 	$(CARGO) test -p pharos-$(CRATE) -- $(ONLY)
 
-# Those of whole clusters, random histories, sweeps of crashes and real servers. `make t` and `make test` run them.
+# The slow tests simulate clusters, check random histories, sweep over crash points or start real servers. Only `make quick` omits them.
 LONG_cluster := controller::model simulation:: ::many:: member::tests placement::tests
 LONG_alertmanager := simulation::
 LONG_storage := random_histories a_crash_ seaweed tests::size tests::model two_leaders an_old_leader memory_does_not_grow
@@ -135,12 +155,12 @@ fuzz:
 differential:
 	PHAROS_DIFFERENTIAL_SECS=$(DIFFERENTIAL_SECONDS) $(CARGO) test --workspace --test differential
 
-# With `tokio_unstable` a seed fixes everything; it needs another build of all that uses tokio, in a folder of its own.
+# With `tokio_unstable` a seed determines the whole run. The flag rebuilds every user of tokio, so the build has its own folder.
 simulate:
 	RUSTFLAGS="--cfg tokio_unstable" PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
 		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-cluster --lib simulation -- --nocapture
 
-# In the same folder, for what both use.
+# This shares the build folder of `make simulate`.
 simulate-alerts:
 	RUSTFLAGS="--cfg tokio_unstable" PHAROS_SIM_SEEDS=$(SEEDS) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
 		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-alertmanager --lib simulation -- --nocapture

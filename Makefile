@@ -94,13 +94,12 @@ check-deploy: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) deploy/check.sh
 	deploy/helm/check.sh
 
-# .ci/run runs the same steps one by one to time them.
-test: export PHAROS_SKIP_LOG = $(abspath $(TARGET))/skipped-tests.log
+test: export PHAROS_SKIP_LOG ?= $(abspath $(TARGET))/skipped-tests.log
 test: peers
 	@mkdir -p $(TARGET) && : >$(PHAROS_SKIP_LOG)
-	$(MAKE) verify
-	$(MAKE) test-workspace
-	$(MAKE) simulate
+	@for step in verify test-workspace simulate; do \
+		started=$$(date +%s); $(MAKE) $$step || exit; echo "== make $$step took $$(($$(date +%s) - started)) s"; \
+	done
 	@. tests/skip.sh && print_skips
 
 test-workspace:

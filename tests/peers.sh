@@ -5,6 +5,10 @@
 # A failed step only prints a warning, and the tests that depend on it are skipped. With PHAROS_REQUIRE_PEERS=1 the script fails.
 # Debian packages are installed system-wide, which needs root. The web UI's packages go into ui/node_modules, and the rest into PEERS.
 set -uo pipefail
+if [ "${PHAROS_CI_INSTALL:-1}" = 0 ]; then
+	echo "Nothing is installed because PHAROS_CI_INSTALL=0."
+	exit 0
+fi
 peers="$(realpath --canonicalize-missing "${PEERS:-${CARGO_TARGET_DIR:-target}/peers}")"
 cd "$(dirname "$0")/.." || exit 1
 

@@ -42,6 +42,6 @@ mod row_group;
 mod split;
 
 #[cfg(test)]
-pub(crate) mod exposition;
+pub(crate) mod test_scrapes;
 #[cfg(test)]
 mod tests;

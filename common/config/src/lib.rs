@@ -25,12 +25,12 @@ pub mod scalar;
 
 pub mod block;
 pub mod environment;
-#[cfg(test)]
-mod prometheus_files;
 mod shared_sections;
 #[cfg(test)]
 mod tests;
 mod unused;
+#[cfg(test)]
+mod upstream_tests;
 pub mod yaml;
 
 use std::path::Path;

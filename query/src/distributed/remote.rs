@@ -11,7 +11,7 @@
 
 mod message;
 #[cfg(test)]
-mod released;
+mod released_tests;
 mod rows;
 
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Tests of the file size on real data.
 
 use super::super::decimal::{best_scale, join, split};
-use super::super::exposition::node_exporter;
+use super::super::test_scrapes::node_exporter;
 use super::{Rows, write};
 
 fn report(what: &str, rows: &Rows) -> f64 {

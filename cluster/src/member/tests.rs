@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim;
-use pharos_model::PartitionId;
+use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
 use pharos_rpc::peers::{ByteStream, CallError, Method, Service};

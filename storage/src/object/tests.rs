@@ -124,7 +124,7 @@ fn an_endpoint_with_http_is_taken_from_the_environment() {
             ("AWS_PAGER", ""),
         ];
         let bucket = open("s3://bucket/some/prefix", &environment).unwrap();
-        assert_eq!(bucket.path("a/b").as_ref(), "some/prefix/a/b");
+        assert_eq!(bucket.path("a/b").unwrap().as_ref(), "some/prefix/a/b");
     }
 }
 

@@ -69,7 +69,7 @@ impl LogMetrics {
             reserved_bytes: gauge(
                 registry,
                 "pharos_log_reserved_bytes",
-                "Space in log segments reserved for writes in flight.",
+                "Space in WAL segments reserved for writes in flight.",
             )?,
             stalled: gauge(
                 registry,
@@ -80,7 +80,7 @@ impl LogMetrics {
             quarantined_segments: counter(
                 registry,
                 "pharos_log_quarantined_segments_total",
-                "Damaged log segments that were repaired, with a copy in quarantine.",
+                "Damaged WAL segments that were repaired, with a copy in quarantine.",
             )?,
             damaged_groups: gauge(
                 registry,

@@ -14,7 +14,7 @@ use crate::exec::QueryContext;
 use crate::memory::{Account, MemoryBudget, MemoryKind, Reclaimable};
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
-use crate::results_cache::lru::{bookkeeping_bytes, extent_bytes};
+use crate::results_cache::lru::{retained_range, extent_bytes};
 use crate::results_cache::{
     Entry, Extent, ExtentLru, InputRange, Key, Metrics, Outcome, Steps, extents, is_of_each_step, reach_of,
 };
@@ -172,7 +172,7 @@ impl QueryRun<'_> {
         if context.annotations.is_empty() {
             let fresh: Vec<_> = computed.iter().filter_map(|extent| until(extent, settled.last_ms)).collect();
             if !fresh.is_empty() {
-                let extents = extents::joined(extents::within_range(known, bookkeeping_bytes(steps)), fresh);
+                let extents = extents::joined(extents::within_range(known, retained_range(steps)), fresh);
                 cache.insert(key, Entry { basis: relied.basis, extents });
             }
         }

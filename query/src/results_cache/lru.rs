@@ -133,7 +133,7 @@ fn series_bytes(series: &Series) -> usize {
 /// Returns the time range of the steps that stay cached after a query: the query's own range, extended by its length on
 /// both sides. A dashboard that moves back to a nearby range thus still finds it cached, and no entry grows without
 /// bound.
-pub fn bookkeeping_bytes(asked: Steps) -> TimeRange {
+pub fn retained_range(asked: Steps) -> TimeRange {
     let width_ms = asked.last_ms.saturating_sub(asked.first_ms);
     TimeRange::new(asked.first_ms.saturating_sub(width_ms), asked.last_ms.saturating_add(width_ms))
 }
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn as_much_is_kept_around_a_query_as_it_asks_for() {
         let asked = |first_ms, last_ms| Steps { first_ms, last_ms, step_ms: 10 };
-        assert_eq!(bookkeeping_bytes(asked(1000, 1600)), TimeRange::new(400, 2200));
-        assert_eq!(bookkeeping_bytes(asked(i64::MIN, i64::MAX)), TimeRange::ALL);
+        assert_eq!(retained_range(asked(1000, 1600)), TimeRange::new(400, 2200));
+        assert_eq!(retained_range(asked(i64::MIN, i64::MAX)), TimeRange::ALL);
     }
 }

@@ -139,7 +139,7 @@ mod tests {
         let tenant = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
-                headers.append(TENANT_HEADER, http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
+                headers.append(TENANT_HEADER, HeaderValue::from_bytes(value.as_bytes()).unwrap());
             }
             tenant_of(&headers).ok().map(|tenant| tenant.to_string())
         };

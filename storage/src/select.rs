@@ -8,6 +8,7 @@ mod batch;
 mod file_samples;
 mod files;
 mod in_order;
+mod overlap;
 mod prefetch;
 mod reader;
 mod resolution;

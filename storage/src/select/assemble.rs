@@ -5,11 +5,12 @@ use pharos_model::{LabelSet, TimeRange};
 use super::batch::DecodedSeries;
 use super::file_samples::{FileSamples, RowSamples, merge_visible};
 use super::files::SelectedFile;
+use super::overlap::{Layer, merge_layers};
 use super::series_sources::{HEAD, Source, labels_of};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{ReadError, SampleColumns};
+use crate::read::{Aggregate, ReadError, SampleColumns};
 
 /// The series of one batch and their sources.
 pub(super) struct Assembly<'a> {
@@ -17,6 +18,8 @@ pub(super) struct Assembly<'a> {
     pub files: &'a [SelectedFile],
     pub sources: &'a [Vec<Source>],
     pub range: TimeRange,
+    /// The aggregate that the request reads from downsampled files.
+    pub aggregate: Aggregate,
 }
 
 impl Assembly<'_> {
@@ -26,10 +29,10 @@ impl Assembly<'_> {
         for part in parts {
             part.rows.iter().for_each(|(member, piece)| of_series[*member].push((part, piece)));
         }
-        self.assemble(DecodedSeries::default(), |member, labels, batch| {
-            for (part, piece) in &of_series[member] {
-                merge_visible(batch, part.samples(piece), &self.files[part.file].deleted_ranges(labels));
-            }
+        self.assemble(DecodedSeries::default(), |member, at, labels, batch| {
+            // The parts are in file order, as are the sources of each series.
+            let (part, piece) = of_series[member][at];
+            merge_visible(batch, part.samples(piece), &self.files[part.file].deleted_ranges(labels));
             Ok(())
         })
     }
@@ -49,47 +52,94 @@ impl Assembly<'_> {
             all.map(|source| readers[source.origin as usize].floats_within(source.row, self.range)).sum();
         // Add some slack, because the count is only an estimate for rows that extend beyond the range.
         batch.reserve(floats + floats / 16);
-        self.assemble(batch, |member, labels, batch| {
-            for source in in_files(member) {
-                let (file, row) = (source.origin as usize, source.row);
-                let (reader, wanted) =
-                    (&mut readers[file], HistogramRequest { range: self.range, form: forms[member] });
-                let hidden = self.files[file].deleted_ranges(labels);
-                let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
-                match batch.floats_from(index(source).row_range(row).start_ms).filter(|_| is_plain) {
-                    Some(samples) => {
-                        reader.read(row, wanted, samples)?;
-                        samples.complete_start_timestamps();
-                    }
-                    None => {
-                        scratch.clear();
-                        reader.read(row, wanted, &mut scratch)?;
-                        scratch.complete_start_timestamps();
-                        merge_visible(batch, scratch.slices(), &hidden);
-                    }
+        self.assemble(batch, |member, at, labels, batch| {
+            let source = &self.sources[member][at];
+            let (file, row) = (source.origin as usize, source.row);
+            let (reader, wanted) = (&mut readers[file], HistogramRequest { range: self.range, form: forms[member] });
+            let hidden = self.files[file].deleted_ranges(labels);
+            let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
+            match batch.floats_from(index(source).row_range(row).start_ms).filter(|_| is_plain) {
+                Some(samples) => {
+                    reader.read(row, wanted, samples)?;
+                    samples.complete_start_timestamps();
+                }
+                None => {
+                    scratch.clear();
+                    reader.read(row, wanted, &mut scratch)?;
+                    scratch.complete_start_timestamps();
+                    merge_visible(batch, scratch.slices(), &hidden);
                 }
             }
             Ok(())
         })
     }
 
+    /// Builds every series. `from_file` merges one source into a series. It receives the position of the series in the
+    /// batch and that of the source in the series.
     fn assemble(
         &self,
         mut batch: DecodedSeries,
-        mut from_files: impl FnMut(usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
+        mut from_file: impl FnMut(usize, usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
     ) -> Result<DecodedSeries, ReadError> {
-        let Self { head, files, sources, range } = *self;
+        let Self { head, files, sources, range, aggregate } = *self;
         let mut scratch = SampleColumns::default();
         for (member, sources) in sources.iter().enumerate() {
             let labels = labels_of(head, files, sources[0], &mut Vec::new());
-            from_files(member, &labels, &mut batch)?;
-            let of_head = sources.last().filter(|source| source.origin == HEAD);
-            if let Some((head, source)) = head.zip(of_head) {
-                head.read(source.row as usize, range, &mut scratch)?;
-                batch.merge(scratch.slices());
+            let mut read = |at: usize, series: &mut DecodedSeries| -> Result<(), ReadError> {
+                let Some(head) = head.filter(|_| sources[at].origin == HEAD) else {
+                    return from_file(member, at, &labels, series);
+                };
+                head.read(sources[at].row as usize, range, &mut scratch)?;
+                series.merge(scratch.slices());
+                Ok(())
+            };
+            if self.has_overlapping_aggregates(sources) {
+                merge_layers(&self.layers(sources, read)?, aggregate, range, &mut batch);
+            } else {
+                (0..sources.len()).try_for_each(|at| read(at, &mut batch))?;
             }
             batch.end_series(&labels);
         }
         Ok(batch)
+    }
+
+    /// Returns whether a downsampled row may represent samples that another source of the series also has.
+    fn has_overlapping_aggregates(&self, sources: &[Source]) -> bool {
+        let times = |source: &Source| match self.files.get(source.origin as usize) {
+            Some(selected) => selected.file.index().row_range(source.row),
+            None => TimeRange::new(self.head.and_then(HeadSelection::min_ts).unwrap_or(i64::MIN), i64::MAX),
+        };
+        let overlaps_another = |source: &Source| {
+            let own = times(source);
+            sources.iter().any(|other| other.origin != source.origin && times(other).overlaps(own))
+        };
+        // The last sample of a window is a raw sample, and is deduplicated by its timestamp.
+        self.aggregate != Aggregate::Last
+            && sources.iter().any(|source| self.past_raw(source).is_some() && overlaps_another(source))
+    }
+
+    /// Reads each downsampled file whose raw file has expired into a layer of its own, and all other sources into the
+    /// first layer.
+    fn layers(
+        &self,
+        sources: &[Source],
+        mut read: impl FnMut(usize, &mut DecodedSeries) -> Result<(), ReadError>,
+    ) -> Result<Vec<Layer>, ReadError> {
+        let mut layers = vec![Layer::default()];
+        for (at, source) in sources.iter().enumerate() {
+            match self.past_raw(source) {
+                Some(copy) => {
+                    let mut series = DecodedSeries::default();
+                    read(at, &mut series)?;
+                    layers.push(Layer { series, resolution_ms: copy.resolution_ms });
+                }
+                None => read(at, &mut layers[0].series)?,
+            }
+        }
+        Ok(layers)
+    }
+
+    fn past_raw(&self, source: &Source) -> Option<&SelectedFile> {
+        self.files.get(source.origin as usize).filter(|selected| selected.is_past_raw())
     }
 }

@@ -37,6 +37,11 @@ impl SelectedFile {
         self.resolution_ms > 0
     }
 
+    /// Returns whether this is a downsampled file whose raw file has expired.
+    pub(super) fn is_past_raw(&self) -> bool {
+        self.is_copy() && !self.has_original
+    }
+
     /// Returns the aggregate to read from this file. `Ends` falls back to `Last` if the file is coarser than requested,
     /// because a range that starts within a window would give wrong results.
     pub(super) fn aggregate(&self, asked: Option<Downsampling>) -> Aggregate {

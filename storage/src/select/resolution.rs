@@ -1,5 +1,6 @@
 //! Chooses between raw data files and their [downsampled](crate::downsample) files.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use pharos_model::TimeRange;
@@ -50,9 +51,10 @@ pub(super) fn files_of(
     }
     let past_raw = past_raw(manifest, &copies, &is_usable);
     if let Some(downsampling) = downsampling {
-        let stand_ins: Vec<_> =
-            files.iter().map(|file| stand_in(manifest, file, &copies, downsampling, &is_usable)).collect();
-        files.iter_mut().zip(stand_ins).for_each(|(file, copy)| *file = copy.unwrap_or(file));
+        for file in &mut files {
+            let copy = stand_in(manifest, file, &copies, downsampling, &is_usable);
+            *file = copy.filter(|_| !overlaps_others(manifest, &past_raw, file)).unwrap_or(file);
+        }
         files.extend(&past_raw);
         files.sort_by_key(|file| (file.start_ms, file.level));
     }
@@ -71,7 +73,7 @@ pub(super) fn with_originals(manifest: &Manifest, files: &[FileEntry]) -> Vec<Fi
     files.iter().flat_map(|file| std::iter::once(file).chain(original_of(manifest, file))).cloned().collect()
 }
 
-/// Returns the coarsest downsampled file that gives the same result as `file` at a lower cost.
+/// Returns the coarsest downsampled file that gives the same result as `file` alone at a lower cost.
 fn stand_in<'a>(
     manifest: &'a Manifest,
     file: &FileEntry,
@@ -84,34 +86,41 @@ fn stand_in<'a>(
     let coarsest = own.filter(|copy| is_usable(copy)).max_by_key(|copy| copy.resolution_ms)?;
     let is_cheaper =
         !matches!(aggregate, Aggregate::Ends { .. }) || coarsest.samples * SAMPLES_PER_ENDS_MIN <= file.samples;
-    (is_cheaper && !manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
+    (is_cheaper && !manifest.has_tombstone_for(coarsest)).then_some(coarsest)
 }
 
-/// Returns the finest downsampled file of each expired raw file, unless another raw file overlaps it. An unusable file
-/// is returned if there is no alternative, so that the query fails instead of silently omitting data.
+/// Returns the finest downsampled file of each expired raw file. An unusable file is returned if there is no
+/// alternative, so that the query fails instead of silently omitting data.
 fn past_raw<'a>(
     manifest: &Manifest,
     copies: &[&'a FileEntry],
     is_usable: &impl Fn(&FileEntry) -> bool,
 ) -> Vec<&'a FileEntry> {
-    let is_left = |copy: &&&FileEntry| original_of(manifest, copy).is_none() && !overlaps_others(manifest, copy);
-    let mut left: Vec<&FileEntry> = copies.iter().filter(is_left).copied().collect();
+    let mut left: Vec<&FileEntry> =
+        copies.iter().copied().filter(|copy| original_of(manifest, copy).is_none()).collect();
     // Group by key stem: downsampled files of one raw file can end at different times after a deletion, and a rebuilt
     // manifest uses those times as their spans.
-    let rank = |copy: &FileEntry| (!is_usable(copy), copy.resolution_ms);
-    left.sort_by_key(|copy| (copy.start_ms, copy.end_ms, rank(copy)));
-    let mut best_of_file = HashMap::new();
-    for copy in &left {
-        let best = best_of_file.entry(stem(&copy.key)).or_insert_with(|| rank(copy));
-        *best = rank(copy).min(*best);
+    let mut of_stem: HashMap<&str, Vec<&FileEntry>> = HashMap::new();
+    for &copy in &left {
+        of_stem.entry(stem(&copy.key)).or_default().push(copy);
     }
-    left.retain(|copy| best_of_file[stem(&copy.key)] == rank(copy));
-    left.dedup_by_key(|copy| (copy.start_ms, copy.end_ms));
+    // Separate imports of the same time can share a stem, so prefer a resolution that all of them have.
+    let best_resolution_ms = |group: &[&FileEntry]| {
+        let rank = |resolution_ms: &i64| {
+            let files = || group.iter().filter(|copy| copy.resolution_ms == *resolution_ms);
+            (Reverse(files().count()), !files().all(|copy| is_usable(copy)), *resolution_ms)
+        };
+        group.iter().map(|copy| copy.resolution_ms).min_by_key(rank)
+    };
+    // The choice is made once per stem, because another query may mark a file as unusable at any time.
+    let best: HashMap<_, _> = of_stem.into_iter().map(|(stem, group)| (stem, best_resolution_ms(&group))).collect();
+    left.retain(|copy| best[stem(&copy.key)] == Some(copy.resolution_ms));
     left
 }
 
-/// Returns whether another raw file overlaps `file` in time.
-fn overlaps_others(manifest: &Manifest, file: &FileEntry) -> bool {
+/// Returns whether another raw file, or a downsampled file in `past_raw`, overlaps the raw `file` in time.
+fn overlaps_others(manifest: &Manifest, past_raw: &[&FileEntry], file: &FileEntry) -> bool {
     let times = TimeRange::new(file.min_ts, file.max_ts);
-    manifest.files_in(times).any(|other| other.key != file.key && !file.is_copy_of(other))
+    manifest.files_in(times).any(|other| other.key != file.key)
+        || past_raw.iter().any(|copy| TimeRange::new(copy.min_ts, copy.max_ts).overlaps(times))
 }

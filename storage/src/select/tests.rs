@@ -1,4 +1,5 @@
 mod downsampled;
+mod overlap;
 mod start_timestamps;
 mod totals;
 

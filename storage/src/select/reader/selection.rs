@@ -15,8 +15,8 @@ use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
+use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SelectRequest};
 use crate::read::{CancelCheck, run_blocking};
-use crate::read::{Downsampling, Estimate, ReadError, SelectRequest};
 use crate::select::assemble::Assembly;
 use crate::select::batch::{DecodedSeries, HeadSeries};
 use crate::select::file_samples::FileSamples;
@@ -52,6 +52,7 @@ const AHEAD_SERIES_MAX: usize = 2_048;
 pub struct Selection {
     bucket: Bucket,
     range: TimeRange,
+    aggregate: Aggregate,
     /// Whether histogram buckets may be omitted.
     totals_only: bool,
     head: Option<Arc<HeadSelection>>,
@@ -110,6 +111,7 @@ impl Selection {
         Ok(Some(Self {
             bucket: reader.catalog().bucket().clone(),
             range: request.range,
+            aggregate: request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default(),
             totals_only: request.totals_only,
             head: head.map(Arc::new),
             files: Arc::new(files),
@@ -252,7 +254,7 @@ impl Selection {
         series: std::ops::Range<usize>,
     ) -> Result<DecodedSeries, ReadError> {
         let plans = self.plan(series_sources, series.clone());
-        let (head, files, range) = (self.head.clone(), Arc::clone(&self.files), self.range);
+        let (head, files, range, aggregate) = (self.head.clone(), Arc::clone(&self.files), self.range, self.aggregate);
         let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
         if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
@@ -261,7 +263,7 @@ impl Selection {
             return run_blocking(move || {
                 let mut readers = readers.lock();
                 plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
-                Assembly { head: head.as_deref(), files: &files, sources: &sources, range }
+                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }
                     .of_readers(&mut readers, &forms)
             })
             .await;
@@ -271,7 +273,7 @@ impl Selection {
             parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
         }
         run_blocking(move || {
-            Assembly { head: head.as_deref(), files: &files, sources: &sources, range }.of_parts(&parts)
+            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }.of_parts(&parts)
         })
         .await
     }

@@ -1,0 +1,106 @@
+//! Merges a series from sources that overlap in time, where at least one has only downsampled samples left.
+//!
+//! Raw samples are deduplicated by timestamp. That is impossible for a downsampled sample, which represents the raw
+//! samples of an interval without their timestamps. Samples of other sources in that interval are therefore taken to be
+//! the same samples, and the source that has the most of them is read.
+//!
+//! Invariant: no raw sample is counted twice, and no minimum or maximum is lost.
+
+use pharos_model::sample::is_stale;
+use pharos_model::{TimeRange, TimestampMs};
+
+use super::batch::DecodedSeries;
+use crate::downsample::window_end;
+use crate::read::{Aggregate, SampleColumns, SampleSlices};
+
+/// The samples of one series from one source.
+#[derive(Debug, Default)]
+pub(super) struct Layer {
+    pub series: DecodedSeries,
+    /// The resolution of the samples, or 0 if each is to be treated as a point in time.
+    pub resolution_ms: i64,
+}
+
+/// One float of a layer and the time that it represents.
+#[derive(Clone, Copy, Debug)]
+struct Interval {
+    layer: usize,
+    /// The inclusive start. The interval ends at `ts`.
+    from_ms: TimestampMs,
+    ts: TimestampMs,
+    value: f64,
+    left_out: i64,
+    /// The number of represented samples within the requested range.
+    weight: i64,
+}
+
+/// Merges `layers`, which were read for `range`, into the series being built. On a tie, the earlier layer wins.
+pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRange, batch: &mut DecodedSeries) {
+    let mut all: Vec<_> = layers.iter().enumerate().flat_map(|(at, layer)| intervals(at, layer, range)).collect();
+    all.sort_by_key(|interval| interval.from_ms);
+    let (mut floats, mut rest) = (SampleColumns::default(), &all[..]);
+    while !rest.is_empty() {
+        let (group, later) = rest.split_at(count_overlapping(rest));
+        append_fullest(group, layers.len(), aggregate, &mut floats);
+        rest = later;
+    }
+    batch.merge(floats.slices());
+    // Downsampled histograms have no aggregates, so their timestamps are enough to deduplicate them.
+    for layer in layers {
+        let samples = layer.series.first_open().slices();
+        batch.merge(SampleSlices { ts: &[], values: &[], start_ts: &[], left_out: &[], ..samples });
+    }
+}
+
+fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item = Interval> {
+    let (samples, resolution_ms) = (layer.series.first_open(), layer.resolution_ms);
+    samples.ts.iter().zip(&samples.values).enumerate().map(move |(i, (&ts, &value))| {
+        let left_out = samples.left_out.get(i).copied().unwrap_or(0);
+        let point = Interval { layer: at, from_ms: ts, ts, value, left_out, weight: 1 + left_out };
+        if left_out == 0 || resolution_ms == 0 {
+            return point;
+        }
+        let window_start_ms = window_end(ts, resolution_ms).saturating_sub(resolution_ms - 1);
+        let from_ms = samples.ts[..i].last().map_or(window_start_ms, |before| window_start_ms.max(before + 1));
+        // The other layers were read only within the range, so samples before it must not count for this one.
+        let within_ms = ts - from_ms.max(range.start_ms) + 1;
+        Interval { from_ms, weight: point.weight.saturating_mul(within_ms) / (ts - from_ms + 1), ..point }
+    })
+}
+
+/// Returns how many leading intervals overlap each other, directly or transitively. They must be sorted by start.
+fn count_overlapping(intervals: &[Interval]) -> usize {
+    let mut end_ms = intervals[0].ts;
+    let overlaps = |interval: &&Interval| {
+        let overlaps = interval.from_ms <= end_ms;
+        end_ms = end_ms.max(interval.ts);
+        overlaps
+    };
+    intervals.iter().take_while(overlaps).count()
+}
+
+/// Appends the floats of the layer that has the most samples in `group`.
+fn append_fullest(group: &[Interval], layers: usize, aggregate: Aggregate, out: &mut SampleColumns) {
+    let of = |layer: usize| group.iter().filter(move |interval| interval.layer == layer);
+    let weight = |layer: &usize| of(*layer).map(|interval| interval.weight).reduce(i64::saturating_add);
+    let fullest = (0..layers).rev().max_by_key(weight).expect("a series has a layer");
+    let start = out.ts.len();
+    for interval in of(fullest) {
+        out.ts.push(interval.ts);
+        out.values.push(interval.value);
+        out.left_out.push(interval.left_out);
+    }
+    // Duplicates do not change an extreme, so all layers contribute to it.
+    let pick: fn(f64, f64) -> f64 = match aggregate {
+        Aggregate::Min => f64::min,
+        Aggregate::Max => f64::max,
+        Aggregate::Last | Aggregate::Sum | Aggregate::Ends { .. } => return,
+    };
+    let values = &mut out.values[start..];
+    let extreme = group.iter().map(|interval| interval.value).filter(|value| !value.is_nan()).reduce(pick);
+    if let Some(extreme) = extreme.filter(|extreme| !values.contains(extreme))
+        && let Some(last) = values.iter_mut().rfind(|value| !is_stale(**value))
+    {
+        *last = extreme;
+    }
+}

@@ -70,6 +70,7 @@ use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::flags::ServerFlags;
+use crate::flags::node_config::Downsampling;
 use alerting::alertmanager::OwnAlertmanager;
 use alerting::rules::Rules;
 use applied_version::AppliedVersion;
@@ -104,6 +105,7 @@ pub struct Node {
     supervisor: Supervisor,
     clock: Arc<dyn Clock>,
     retention: Retention,
+    downsampling: Downsampling,
     seal_interval: Duration,
     snapshots: maintenance::snapshot::SnapshotDir,
 }

@@ -110,6 +110,7 @@ impl Node {
         Ok(Arc::new(Self {
             locator: locator(&cluster, member.as_ref()),
             tasks: Tasks::start(maintenance, store_monitor, &supervisor),
+            downsampling: config.downsampling,
             seal_interval: config.seal_interval,
             snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics),
             cluster,

@@ -54,10 +54,14 @@ pub struct Keep {
 impl Keep {
     /// Returns the retention time of a file, or `None` if it is kept forever.
     fn time_of(&self, file: &FileEntry) -> Option<i64> {
-        let of_resolution = RESOLUTIONS_MS.iter().position(|resolution_ms| *resolution_ms == file.resolution_ms);
-        let longer_ms = of_resolution.and_then(|at| self.downsampled_ms[at]).unwrap_or_default();
+        let longer_ms = own_retention_ms(&self.downsampled_ms, file).unwrap_or_default();
         self.time_ms.map(|time_ms| time_ms.max(longer_ms))
     }
+}
+
+/// Returns the entry of [`Keep::downsampled_ms`] for the resolution of a file, or `None` if there is none.
+fn own_retention_ms(downsampled_ms: &[Option<i64>; RESOLUTIONS_MS.len()], file: &FileEntry) -> Option<i64> {
+    downsampled_ms[RESOLUTIONS_MS.iter().position(|resolution_ms| *resolution_ms == file.resolution_ms)?]
 }
 
 /// The data files that exceed the retention size.

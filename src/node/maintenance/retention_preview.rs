@@ -61,14 +61,17 @@ impl Node {
                 cache: self.local.cache.clone(),
                 metrics: self.local.metrics.clone(),
                 clock: self.clock.clone(),
-                downsampled_ms: Default::default(),
                 reads_max: usize::MAX,
             };
-            let cutoff = SeriesCutoff { rules: Arc::clone(&rules), newest_ms: newest_ms(&manifest, newest) };
+            let cutoff = SeriesCutoff {
+                rules: Arc::clone(&rules),
+                newest_ms: newest_ms(&manifest, newest),
+                downsampled_ms: self.downsampling.keep_ms,
+            };
             for retained in expiry.find(&context, tenant, &manifest, &cutoff).await? {
                 for ((rule, share), found) in retained.shares.iter().enumerate().zip(&mut found) {
                     found.usage += *share;
-                    if share.series > 0 && cutoff.is_out(rule, retained.file.end_ms) {
+                    if share.series > 0 && retained.may_expire() && cutoff.is_out(rule, retained.file.end_ms) {
                         found.expired += *share;
                         let (from_ms, until_ms) = (retained.file.min_ts, retained.file.max_ts);
                         found.expired_from_ms = Some(found.expired_from_ms.map_or(from_ms, |ms| ms.min(from_ms)));

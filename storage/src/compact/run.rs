@@ -178,8 +178,10 @@ impl Compactor {
             };
             return Ok((write_together::<CompactError>(bucket, &job.keys, encode).await?, 0));
         }
-        let cutoff = self.retention.as_ref().map(|retention| retention.cutoff.clone());
-        let (opened, left_out) = leave_out(cutoff, opened).await?;
+        let cutoff = self.retention.as_ref().map(|retention| &retention.cutoff);
+        let cutoff_of = |file| cutoff.filter(|cutoff| !cutoff.protects(&job.manifest, file)).cloned();
+        let cutoffs: Vec<_> = job.files.iter().map(cutoff_of).collect();
+        let (opened, left_out) = leave_out(cutoffs, opened).await?;
         let series = SeriesInOrder::new(bucket.clone(), runtime, opened);
         let resolutions_ms = self.resolutions_ms.clone();
         let encode = move |sinks, caller: &CancelCheck| encode(series, sinks, &resolutions_ms, caller);
@@ -187,20 +189,20 @@ impl Compactor {
     }
 }
 
-/// Returns the expired rows of each file and the total number of samples in those rows.
+/// Returns the expired rows of each file and the total number of samples in those rows. `cutoffs` has one entry per
+/// file, which is `None` if all of its rows must stay.
 async fn leave_out(
-    cutoff: Option<SeriesCutoff>,
+    cutoffs: Vec<Option<SeriesCutoff>>,
     files: Vec<SelectedFile>,
 ) -> Result<(Vec<(SelectedFile, RoaringBitmap)>, u64), ReadError> {
     run_blocking(move || {
         let mut samples = 0;
-        let of_file = |file: SelectedFile| {
-            let (rows, out) =
-                cutoff.as_ref().map_or_else(Default::default, |cutoff| cutoff.expired_rows(file.file.index()));
+        let of_file = |(file, cutoff): (SelectedFile, Option<SeriesCutoff>)| {
+            let (rows, out) = cutoff.map_or_else(Default::default, |cutoff| cutoff.expired_rows(file.file.index()));
             samples += out;
             (file, rows)
         };
-        let files = files.into_iter().map(of_file).collect();
+        let files = files.into_iter().zip(cutoffs).map(of_file).collect();
         Ok((files, samples))
     })
     .await

@@ -6,8 +6,11 @@ use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 use roaring::RoaringBitmap;
 
+use super::own_retention_ms;
 use crate::datafile::Index;
+use crate::downsample::RESOLUTIONS_MS;
 use crate::inspect::Usage;
+use crate::manifest::{FileEntry, Manifest};
 
 /// The retention rules for the series of one tenant.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -75,12 +78,26 @@ pub struct SeriesCutoff {
     pub rules: Arc<SeriesRetention>,
     /// The reference time from which age is measured.
     pub newest_ms: TimestampMs,
+    /// See [`Keep::downsampled_ms`](super::Keep::downsampled_ms).
+    pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
 }
 
 impl SeriesCutoff {
     /// Returns whether the series of a rule have expired in a file that ends at `end_ms`.
     pub fn is_out(&self, rule: usize, end_ms: TimestampMs) -> bool {
         self.rules.is_out(rule, end_ms, self.newest_ms)
+    }
+
+    /// Returns whether a raw file has a downsampled file that is still within the retention of its resolution.
+    ///
+    /// Expired series must then stay in the raw file. A rewrite replaces the downsampled files too, and they always have
+    /// the same series as their raw file.
+    pub(crate) fn protects(&self, manifest: &Manifest, file: &FileEntry) -> bool {
+        let is_retained = |copy: &FileEntry| {
+            let age_ms = self.newest_ms.saturating_sub(copy.end_ms);
+            own_retention_ms(&self.downsampled_ms, copy).is_some_and(|keep_ms| age_ms < keep_ms)
+        };
+        manifest.downsampled.iter().any(|copy| copy.is_copy_of(file) && is_retained(copy))
     }
 
     /// Returns the expired part of a file that ends at `end_ms`, given its per-rule `shares`.
@@ -125,7 +142,11 @@ mod tests {
     fn a_share_is_out_once_its_file_is_as_old_as_its_rule_says() {
         let rules = Arc::new(SeriesRetention { selectors: vec![selector("a", Some(10))], default_ms: Some(20) });
         let shares = [3, 4].map(|bytes| Usage { series: 1, samples: bytes, bytes });
-        let out = |newest_ms| SeriesCutoff { rules: rules.clone(), newest_ms }.out_of(&shares, 100).bytes;
+        let out = |newest_ms| {
+            SeriesCutoff { rules: rules.clone(), newest_ms, downsampled_ms: Default::default() }
+                .out_of(&shares, 100)
+                .bytes
+        };
         assert_eq!([out(109), out(110), out(119), out(120)], [0, 3, 3, 7]);
     }
 }

@@ -1,5 +1,5 @@
 //! Applies per-series retention to data files. A file is deleted when all of it has expired, and rewritten when a large
-//! part has.
+//! part has. A file is not rewritten while its downsampled files are within their own retention.
 //!
 //! Until then queries still return the expired samples, as they do in Prometheus before a block is deleted. Retention
 //! frees space and does not hide data.
@@ -16,7 +16,6 @@ use super::Keep;
 use super::by_series::{SeriesCutoff, SeriesRetention};
 use super::notice::{Notice, Verdict};
 use crate::datafile::{FileCache, FileIdentity};
-use crate::downsample::RESOLUTIONS_MS;
 use crate::inspect::Usage;
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
@@ -36,9 +35,17 @@ pub struct RetainedFile {
     pub shares: Arc<[Usage]>,
     /// The expired part of the file.
     out: Usage,
+    /// See [`SeriesCutoff::protects`].
+    is_protected: bool,
 }
 
 impl RetainedFile {
+    /// Returns whether the expired series of the file may be deleted now. A fully expired file always may be, because
+    /// that leaves its downsampled files in place.
+    pub fn may_expire(&self) -> bool {
+        self.is_whole() || !self.is_protected
+    }
+
     fn is_whole(&self) -> bool {
         self.out.series == self.file.rows
     }
@@ -68,8 +75,6 @@ pub struct ExpiryContext {
     pub cache: Arc<FileCache>,
     pub metrics: StorageMetrics,
     pub clock: Arc<dyn Clock>,
-    /// See [`Keep::downsampled_ms`].
-    pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
     /// Maximum number of indexes read in one pass to compute breakdowns. The remaining files wait for the next pass.
     pub reads_max: usize,
 }
@@ -96,13 +101,14 @@ impl SeriesExpiry {
         let ExpiryContext { catalog, cache, metrics, clock, .. } = context;
         let manifest = catalog.current(tenant).await?;
         let files = self.find(context, tenant, &manifest, cutoff).await?;
-        let due: Vec<_> = files.iter().filter(|file| file.is_whole() || file.is_worth_rewriting()).collect();
+        let is_due = |file: &&RetainedFile| file.may_expire() && (file.is_whole() || file.is_worth_rewriting());
+        let due: Vec<_> = files.iter().filter(is_due).collect();
         if self.is_on_notice(context, tenant, &manifest, &due) {
             return Ok(ExpiryPlan { is_on_notice: true, ..ExpiryPlan::default() });
         }
         let (whole, part): (Vec<_>, Vec<_>) = due.into_iter().partition(|file| file.is_whole());
         // Downsampled files have their own retention, but are kept at least as long as the longest rule requires.
-        let keep = Keep { time_ms: cutoff.rules.longest_ms(), after_ms: None, downsampled_ms: context.downsampled_ms };
+        let keep = Keep { time_ms: cutoff.rules.longest_ms(), after_ms: None, downsampled_ms: cutoff.downsampled_ms };
         let is_old = |copy: &&FileEntry| {
             keep.time_of(copy).is_some_and(|keep_ms| cutoff.newest_ms.saturating_sub(copy.end_ms) >= keep_ms)
         };
@@ -172,7 +178,8 @@ impl SeriesExpiry {
         let of_file = |file: &FileEntry| {
             let shares = known.get(&file.key).or_else(|| read.get(&file.key))?;
             let out = cutoff.out_of(shares, file.end_ms);
-            Some(RetainedFile { file: file.clone(), shares: Arc::clone(shares), out })
+            let is_protected = cutoff.protects(manifest, file);
+            Some(RetainedFile { file: file.clone(), shares: Arc::clone(shares), out, is_protected })
         };
         Ok(manifest.files.iter().filter_map(of_file).collect())
     }

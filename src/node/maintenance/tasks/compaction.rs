@@ -149,13 +149,13 @@ impl Maintenance {
             cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            downsampled_ms: self.downsampling.keep_ms,
             reads_max: READS_MAX,
         };
         let newest =
             Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
         let expired = async {
-            let cutoff = SeriesCutoff { rules, newest_ms: newest_ms(&*catalog.current(tenant).await?, newest) };
+            let newest_ms = newest_ms(&*catalog.current(tenant).await?, newest);
+            let cutoff = SeriesCutoff { rules, newest_ms, downsampled_ms: self.downsampling.keep_ms };
             Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
         };
         match expired.await {

@@ -1,11 +1,14 @@
 use std::time::Duration;
 
-use pharos_model::{LabelSet, Matcher};
+use pharos_model::{LabelSet, Matcher, TimeRange};
 
 use super::*;
 use crate::compact::{Compactor, LeftOut};
+use crate::deletion::Deletion;
+use crate::downsample::RESOLUTIONS_MS;
+use crate::read::{Aggregate, Downsampling, SampleColumns, SelectRequest};
 use crate::retention::SelectorRetention;
-use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, request, tenant};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -32,7 +35,7 @@ async fn filled() -> (TestNode, Dump) {
 fn cutoff(default_ms: Option<i64>) -> SeriesCutoff {
     let debug = SelectorRetention { matchers: vec![Matcher::equal("__name__", "debug")], keep_ms: Some(BLOCK_MS) };
     let rules = Arc::new(SeriesRetention { selectors: vec![debug], default_ms });
-    SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS }
+    SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS, downsampled_ms: Default::default() }
 }
 
 async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> ExpiryPlan {
@@ -41,7 +44,6 @@ async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> 
         cache: node.cache.clone(),
         metrics: node.metrics.clone(),
         clock: node.clock.clone(),
-        downsampled_ms: Default::default(),
         reads_max: READS_MAX,
     };
     expiry.run(&context, &tenant(), owner(1), cutoff).await.unwrap()
@@ -94,4 +96,91 @@ async fn more_than_half_goes_after_a_days_notice() {
     assert_eq!((plan.rewrite.len(), plan.is_on_notice), (1, false), "of the newest only `debug` is out");
     assert_eq!(node.manifest().await.files.len(), 1);
     assert_eq!(node.metrics.rules_notice_bytes.get(), 0);
+}
+
+/// The retention of hourly data in the tests below.
+const HOURLY_MS: i64 = 1_000 * BLOCK_MS;
+/// The number of samples that each series of [`filled`] has in data files.
+const SEALED_SAMPLES: i64 = 3 * BLOCK_MS / 1_000;
+
+/// Returns a node whose three blocks are compacted into one file with downsampled files.
+async fn downsampled() -> TestNode {
+    let (mut node, _) = filled().await;
+    node.resolutions_ms = RESOLUTIONS_MS.to_vec();
+    node.compactor().run(&tenant(), owner(1), 12 * BLOCK_MS).await.unwrap().unwrap();
+    node
+}
+
+/// Returns a cutoff that retains `bills` for `bills_ms`, other series for one block, and hourly data for [`HOURLY_MS`].
+/// The file of [`downsampled`] is `age_ms` old.
+fn with_hourly(bills_ms: Option<i64>, age_ms: i64) -> SeriesCutoff {
+    let bills = SelectorRetention { matchers: vec![Matcher::equal("__name__", "bills")], keep_ms: bills_ms };
+    let rules = Arc::new(SeriesRetention { selectors: vec![bills], default_ms: Some(BLOCK_MS) });
+    SeriesCutoff { rules, newest_ms: 3 * BLOCK_MS + age_ms, downsampled_ms: [None, Some(HOURLY_MS)] }
+}
+
+/// Applies retention as a node does, waiting out any notice, and then runs all compactions.
+async fn maintain(node: &TestNode, cutoff: SeriesCutoff, closed_until_ms: TimestampMs) {
+    let expiry = SeriesExpiry::default();
+    look(node, &expiry, &cutoff).await;
+    node.clock.advance(DAY);
+    let rewrite = look(node, &expiry, &cutoff).await.rewrite;
+    let compactor = Compactor { retention: Some(LeftOut { cutoff, rewrite }), ..node.compactor() };
+    while compactor.run(&tenant(), owner(1), closed_until_ms).await.unwrap().is_some() {}
+}
+
+/// Returns how many samples of the first three blocks the hourly data of a series represents.
+async fn hourly_count(node: &TestNode, name: &str) -> i64 {
+    let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1] });
+    let all = request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, RESOLUTIONS_MS[1]));
+    let mut selection = node.reader().select(&SelectRequest { downsampling, ..all }).await.unwrap();
+    assert_eq!(selection.resolution().coarsest_ms, RESOLUTIONS_MS[1]);
+    let (mut count, mut scratch) = (0, SampleColumns::default());
+    while let Some(batch) = selection.next_batch().await.unwrap() {
+        let samples = batch.samples(0, &mut scratch).unwrap();
+        let sealed = (0..samples.ts.len()).filter(|at| samples.ts[*at] < 3 * BLOCK_MS);
+        count += sealed.map(|at| 1 + samples.left_out.get(at).unwrap_or(&0)).sum::<i64>();
+    }
+    count
+}
+
+#[tokio::test]
+async fn a_rule_for_one_series_leaves_the_downsampled_data_of_others_for_its_whole_retention() {
+    let node = downsampled().await;
+    let cutoff = with_hourly(None, HOURLY_MS - 1);
+    assert_eq!(look(&node, &SeriesExpiry::default(), &cutoff).await, ExpiryPlan::default());
+    maintain(&node, cutoff, TimestampMs::MIN).await;
+    assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
+
+    maintain(&node, with_hourly(None, HOURLY_MS), TimestampMs::MIN).await;
+    assert_eq!([hourly_count(&node, "more").await, hourly_count(&node, "bills").await], [0, SEALED_SAMPLES]);
+}
+
+#[tokio::test]
+async fn a_rewrite_for_a_deletion_keeps_the_downsampled_data_of_expired_series() {
+    let node = downsampled().await;
+    let matchers = [Matcher::equal("__name__", "debug")];
+    let deletion = Deletion { tenant: &tenant(), matchers: &matchers, range: TimeRange::ALL };
+    deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
+    maintain(&node, with_hourly(None, 10 * BLOCK_MS), TimestampMs::MIN).await;
+    assert_eq!([hourly_count(&node, "more").await, hourly_count(&node, "debug").await], [SEALED_SAMPLES, 0]);
+}
+
+#[tokio::test]
+async fn a_merge_keeps_the_downsampled_data_of_expired_series() {
+    let node = downsampled().await;
+    node.append(&series("bills"), 90 * BLOCK_MS, 1.0);
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    maintain(&node, with_hourly(None, 87 * BLOCK_MS), 84 * BLOCK_MS).await;
+    assert_eq!(node.manifest().await.files[0].level, 2);
+    assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
+}
+
+#[tokio::test]
+async fn a_fully_expired_file_is_deleted_and_its_hourly_data_stays() {
+    let node = downsampled().await;
+    maintain(&node, with_hourly(Some(5 * BLOCK_MS), 2 * BLOCK_MS), TimestampMs::MIN).await;
+    maintain(&node, with_hourly(Some(5 * BLOCK_MS), 5 * BLOCK_MS), TimestampMs::MIN).await;
+    assert_eq!(node.manifest().await.files, []);
+    assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
 }

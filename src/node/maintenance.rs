@@ -3,6 +3,7 @@
 //! Only a partition's leader changes the partition's data files.
 
 pub mod deletion;
+mod newest_samples;
 pub mod repair;
 pub mod retention;
 pub mod retention_preview;

@@ -39,6 +39,14 @@ pub struct Newest {
     pub settled_ms: TimestampMs,
 }
 
+impl Newest {
+    /// Advances the newest sample to `sample_ms` if that is later.
+    #[must_use]
+    pub fn or_later(self, sample_ms: Option<TimestampMs>) -> Self {
+        Self { sample_ms: self.sample_ms.max(sample_ms.unwrap_or(TimestampMs::MIN)), ..self }
+    }
+}
+
 /// The retention of one tenant's files in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
@@ -49,6 +57,8 @@ pub struct Keep {
     /// The retention time of downsampled files, for each of [`RESOLUTIONS_MS`]. They are kept at least as long as their
     /// raw files, and `None` means exactly as long.
     pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
+    /// The result of [`tenant_newest_ms`]. Without it, age is measured from the newest sample of the partition.
+    pub tenant_newest_ms: Option<TimestampMs>,
 }
 
 impl Keep {
@@ -102,9 +112,23 @@ pub fn newest_ms(manifest: &Manifest, newest: Newest) -> TimestampMs {
     newest_ms.min(newest.settled_ms)
 }
 
+/// Returns the timestamp of a tenant's newest sample, given the newest timestamp of some of its heads and some of its
+/// manifests. Leaving out a partition can only delay retention.
+///
+/// Heads and files that reach beyond `settled_ms` are ignored, so that a sample from the future expires nothing in other
+/// partitions.
+pub fn tenant_newest_ms(
+    in_heads: impl IntoIterator<Item = TimestampMs>,
+    manifests: &[Arc<Manifest>],
+    settled_ms: TimestampMs,
+) -> Option<TimestampMs> {
+    let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
+    in_heads.into_iter().chain(in_files).filter(|ts| *ts <= settled_ms).max()
+}
+
 /// Returns the keys of the expired files, newest first. Downsampled files are evaluated and listed individually.
 pub fn expired(manifest: &Manifest, keep: &Keep, newest: Newest) -> Vec<String> {
-    let newest_ms = newest_ms(manifest, newest);
+    let newest_ms = newest_ms(manifest, newest.or_later(keep.tenant_newest_ms));
     let is_old =
         |file: &FileEntry| keep.time_of(file).is_some_and(|keep_ms| newest_ms.saturating_sub(file.end_ms) >= keep_ms);
     let has_no_space = |end_ms: TimestampMs| keep.after_ms.is_some_and(|after_ms| end_ms <= after_ms);

@@ -8,6 +8,7 @@ use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::retention::{ExpiryContext, Newest, SeriesCutoff, SeriesExpiry, SeriesRetention, newest_ms};
 use serde::Serialize;
 
+use super::newest_samples::NewestSamples;
 use crate::node::{Node, RetentionRules};
 
 /// The usage of one rule within one tenant.
@@ -52,7 +53,8 @@ impl Node {
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let sample_ms = in_heads.max().unwrap_or(TimestampMs::MIN);
-        let newest = Newest { sample_ms, settled_ms: self.clock.settled_ms() };
+        let of_tenant_ms = NewestSamples::default().of(tenant, &self.local, &*self.clock).await;
+        let newest = Newest { sample_ms, settled_ms: self.clock.settled_ms() }.or_later(of_tenant_ms);
         let expiry = SeriesExpiry::default();
         let catalogs: Vec<&Arc<Catalog>> = self.local.catalogs.iter().collect();
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {

@@ -28,6 +28,7 @@ use tracing::{debug, warn};
 
 pub(crate) use self::compaction::has_downsampled;
 pub(crate) use self::damage::Damage;
+use super::newest_samples::NewestSamples;
 use crate::flags::node_config::Downsampling;
 use crate::node::Retention;
 use crate::node::WriteRouter;
@@ -159,11 +160,12 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
         maintenance.resign();
         let after_ms = maintenance.expired_by_size_until().await;
         maintenance.local.report_damage();
+        let mut newest = NewestSamples::default();
         for (reader, owner) in maintenance.local.led_partitions() {
             if stop.is_cancelled() {
                 return;
             }
-            maintenance.seal(&reader, owner, after_ms).await;
+            maintenance.seal(&reader, owner, after_ms, &mut newest).await;
         }
     }
 }
@@ -263,7 +265,13 @@ impl Maintenance {
 
     /// Seals the blocks that are ready in a partition that this node leads, and deletes the files that end at or before
     /// `after_ms`. A failure is logged and retried at the next check.
-    async fn seal(&self, reader: &PartitionReader, owner: WriterTerm, after_ms: Option<TimestampMs>) {
+    async fn seal(
+        &self,
+        reader: &PartitionReader,
+        owner: WriterTerm,
+        after_ms: Option<TimestampMs>,
+        newest: &mut NewestSamples,
+    ) {
         let (block_ms, partition) = (self.seal_interval.as_millis() as i64, reader.catalog().partition());
         let rule = SealRule::default();
         let delay_ms = seal_delay_ms(block_ms, partition, self.local.cluster.cluster().partitions);
@@ -280,7 +288,7 @@ impl Maintenance {
                 settled_ms: self.clock.settled_ms(),
                 ..rule
             },
-            retention: Keep { time_ms: None, after_ms, downsampled_ms: self.downsampling.keep_ms },
+            retention: Keep { after_ms, downsampled_ms: self.downsampling.keep_ms, ..Keep::default() },
             damage: OnDamage::Fail,
         };
         let tenants = match tenants(reader).await {
@@ -298,6 +306,10 @@ impl Maintenance {
             // Retention by series is enforced together with compaction, not here.
             let is_alike = self.retention.of_series(&tenant).is_none();
             sealer.retention.time_ms = self.retention.rule().time_ms.filter(|_| is_alike);
+            sealer.retention.tenant_newest_ms = match sealer.retention.time_ms {
+                Some(_) => newest.of(&tenant, &self.local, &*self.clock).await,
+                None => None,
+            };
             let sealed = sealer.run(&tenant, owner, self.clock.now_ms()).await;
             self.damage.note(head, &sealed, now);
             if let Err(error) = sealed {

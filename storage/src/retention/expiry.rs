@@ -108,7 +108,8 @@ impl SeriesExpiry {
         }
         let (whole, part): (Vec<_>, Vec<_>) = due.into_iter().partition(|file| file.is_whole());
         // Downsampled files have their own retention, but are kept at least as long as the longest rule requires.
-        let keep = Keep { time_ms: cutoff.rules.longest_ms(), after_ms: None, downsampled_ms: cutoff.downsampled_ms };
+        let keep =
+            Keep { time_ms: cutoff.rules.longest_ms(), downsampled_ms: cutoff.downsampled_ms, ..Keep::default() };
         let is_old = |copy: &&FileEntry| {
             keep.time_of(copy).is_some_and(|keep_ms| cutoff.newest_ms.saturating_sub(copy.end_ms) >= keep_ms)
         };

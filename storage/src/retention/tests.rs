@@ -2,6 +2,7 @@ use pharos_model::{BlockSpan, PartitionId, TenantId};
 
 use super::*;
 use crate::manifest::{Edit, FileEntry, WriterTerm};
+use crate::test_node::{BLOCK_MS, TestNode, labels, owner, tenant};
 
 /// Returns a manifest with consecutive files of 100 ms and 10 bytes each, starting at 0.
 fn manifest(files: i64) -> Manifest {
@@ -95,7 +96,7 @@ fn copies_stay_as_long_as_is_said_and_never_less_than_their_files() {
     };
     files.downsampled = files.files.iter().flat_map(|file| RESOLUTIONS_MS.map(|of| copy(file, of))).collect();
     let found = |downsampled_ms| {
-        let keep = Keep { time_ms: Some(100), after_ms: None, downsampled_ms };
+        let keep = Keep { time_ms: Some(100), downsampled_ms, ..Keep::default() };
         let mut found = expired(&files, &keep, newest(0));
         found.sort();
         found.join(" ")
@@ -103,4 +104,36 @@ fn copies_stay_as_long_as_is_said_and_never_less_than_their_files() {
     assert_eq!(found([None, None]), "0 0/5m 0/60m 1 1/5m 1/60m");
     assert_eq!(found([Some(200), Some(1_000)]), "0 0/5m 1");
     assert_eq!(found([Some(1), Some(1)]), "0 0/5m 0/60m 1 1/5m 1/60m");
+}
+
+#[test]
+fn the_newest_sample_of_a_tenant_is_in_any_head_or_file_but_not_in_the_future() {
+    // The last samples of the files are at 99, 199 and 299.
+    let manifests = [Arc::new(manifest(1)), Arc::new(manifest(3))];
+    assert_eq!(tenant_newest_ms([50, 400], &manifests, 1_000), Some(400));
+    assert_eq!(tenant_newest_ms([50], &manifests, 1_000), Some(299));
+    assert_eq!(tenant_newest_ms([50, 1_001], &manifests, 1_000), Some(299));
+    assert_eq!(tenant_newest_ms([400], &manifests, 250), Some(199));
+    assert_eq!(tenant_newest_ms([400], &manifests, TimestampMs::MIN), None);
+}
+
+#[tokio::test]
+async fn an_idle_partition_expires_by_the_newest_sample_of_the_tenant() {
+    let node = TestNode::new();
+    for block in 0..4 {
+        node.append(&labels(&[("__name__", "up")]), block * BLOCK_MS + 50_000, 1.0);
+    }
+    let blocks_left = async |tenant_newest_ms, settled_ms| {
+        let mut sealer = node.sealer();
+        sealer.retention = Keep { time_ms: Some(10 * BLOCK_MS), tenant_newest_ms, ..Keep::default() };
+        sealer.rule.settled_ms = settled_ms;
+        sealer.run(&tenant(), owner(1), 0).await.unwrap();
+        node.dump().await.into_values().flatten().map(|(ts, _)| ts / BLOCK_MS).collect::<Vec<_>>()
+    };
+    let now_ms = 100 * BLOCK_MS;
+    assert_eq!(blocks_left(None, now_ms).await, [0, 1, 2, 3]);
+    assert_eq!(blocks_left(Some(11 * BLOCK_MS - 1), now_ms).await, [0, 1, 2, 3]);
+    assert_eq!(blocks_left(Some(now_ms), 11 * BLOCK_MS - 1).await, [0, 1, 2, 3], "the settled time is still a cap");
+    assert_eq!(blocks_left(Some(11 * BLOCK_MS), now_ms).await, [1, 2, 3]);
+    assert_eq!(blocks_left(Some(13 * BLOCK_MS), now_ms).await, [3]);
 }

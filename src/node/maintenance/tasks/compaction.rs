@@ -14,7 +14,7 @@ use pharos_storage::select::PartitionReader;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{Maintenance, look_pause, tenants};
+use super::{Maintenance, NewestSamples, look_pause, tenants};
 
 /// The first peer protocol version in which files are compacted. An older leader would not recognize that a block is
 /// part of a compacted file.
@@ -87,7 +87,7 @@ impl Maintenance {
 
     /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
     async fn compact_in_turn(&self) -> usize {
-        let mut compacted = 0;
+        let (mut compacted, mut newest) = (0, NewestSamples::default());
         for (reader, _) in self.local.led_partitions() {
             // If the tenants cannot be listed, sealing logs the error.
             let tenants = tenants(&reader).await.unwrap_or_default();
@@ -95,20 +95,28 @@ impl Maintenance {
             for tenant in tenants {
                 // Check leadership again, because the previous merge may have outlasted it.
                 let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
-                compacted += usize::from(self.compact_one(&reader, &tenant, shares, owner).await);
+                compacted += usize::from(self.compact_one(&reader, &tenant, shares, owner, &mut newest).await);
             }
         }
         compacted
     }
 
-    async fn compact_one(&self, reader: &PartitionReader, tenant: &TenantId, shares: u64, owner: WriterTerm) -> bool {
+    async fn compact_one(
+        &self,
+        reader: &PartitionReader,
+        tenant: &TenantId,
+        shares: u64,
+        owner: WriterTerm,
+        newest: &mut NewestSamples,
+    ) -> bool {
         let block_ms = self.seal_interval.as_millis() as i64;
         let extent = reader.partition().extent(tenant);
-        let newest_sample_ms = extent.as_ref().and_then(|extent| extent.max_ts);
         let (left_out, default_ms) = match self.retention.of_series(tenant) {
             None => (None, self.retention.rule().time_ms),
             Some(rules) => {
                 let default_ms = rules.default_ms;
+                let in_head_ms = extent.as_ref().and_then(|extent| extent.max_ts);
+                let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
                 (self.expire_series(reader, tenant, rules, owner, newest_sample_ms).await, default_ms)
             }
         };

@@ -150,7 +150,7 @@ impl Cluster {
             self.append("scraped", &[clock.now_ms()]).await;
             self.push(&clock).await;
             for (reader, owner) in self.first.local.led_partitions() {
-                self.first.seal(&reader, owner, None).await;
+                self.first.seal(&reader, owner, None, &mut NewestSamples::default()).await;
             }
             self.first.compact().await;
         }

@@ -14,7 +14,7 @@ use crate::exec::QueryContext;
 use crate::memory::{Account, MemoryBudget, MemoryKind, Reclaimable};
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
-use crate::results_cache::lru::{retained_range, extent_bytes};
+use crate::results_cache::lru::{extent_bytes, retained_range};
 use crate::results_cache::{
     Entry, Extent, ExtentLru, InputRange, Key, Metrics, Outcome, Steps, extents, is_of_each_step, reach_of,
 };

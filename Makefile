@@ -113,6 +113,7 @@ test-upgrade:
 # `--examples` gives the dependencies the same features as in the clippy run, so `cargo doc` does not check DataFusion again.
 verify:
 	$(CARGO) fmt --all --check
+	tests/lint.sh
 	$(CARGO) clippy --workspace --all-targets --features pharos-fuzz/targets -- -D warnings
 	$(CARGO) clippy --workspace --test upgrade --features pharos-fuzz/targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items --lib --bins --examples

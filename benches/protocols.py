@@ -6,7 +6,18 @@
 CPU time is the user and system time of the server's process. Everything listens on loopback. Rounds alternate between
 the servers, so that other load on the machine affects both equally.
 """
-import http.client, http.server, json, os, socket, struct, subprocess, sys, tempfile, threading, time, urllib.parse
+import http.client
+import http.server
+import json
+import os
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.parse
 
 PHAROS, PROMETHEUS = sys.argv[1:3]
 ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 5
@@ -158,8 +169,11 @@ def sender(server, scrapes, destination):
 
     The cost is the difference between a round with remote_write and one without.
     """
-    total = lambda: sum(float(line.rsplit(' ', 1)[1]) for line in server.ask('GET', '/metrics')[1].decode().splitlines()
-                         if line.startswith('prometheus_remote_storage_samples_total'))
+
+    def total():
+        return sum(float(line.rsplit(' ', 1)[1]) for line in server.ask('GET', '/metrics')[1].decode().splitlines()
+                   if line.startswith('prometheus_remote_storage_samples_total'))
+
     costs, sent = [], 0
     for config in (scrapes, scrapes + destination):
         server.configure(config)

@@ -40,6 +40,7 @@ pack() {
 	(cd "$WORK/new" && sha256sum --check --quiet sha256sums.txt)
 	took "packages: built"
 	if [ -n "$RELEASED" ]; then
+		# shellcheck disable=SC2097,SC2098 # RUNS defaults to the outer value of PHAROS.
 		RUNS="${RUNS:-$PHAROS}" PHAROS="$RELEASED" RELEASE=0 OUT="$WORK/old" "$DEPLOY/package/build.sh" >/dev/null
 	else
 		cp --recursive --link "$WORK/new" "$WORK/old"

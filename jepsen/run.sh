@@ -51,6 +51,7 @@ upgrade() {
 # What it says is printed at once, for others run beside it. Disks are kept only where something was found.
 trouble() {
 	local said status=0
+	# shellcheck disable=SC2154 # `troubles` passes alerts in the environment.
 	said="$("$jepsen" trouble "$1" --pharos="$pharos" --alerts="$alerts" --out="$out/troubles/$1" 2>&1)" || status=1
 	printf '== %s\n%s\n' "$1" "$said"
 	if [ "$status" = 0 ]; then rm -rf "$out/troubles/$1"/*/disk.img "$out/troubles/$1/observer/data"; fi

@@ -14,10 +14,10 @@ cd "$(dirname "$0")/.." || exit 1
 
 debian_packages=(
 	prometheus prometheus-alertmanager prometheus-node-exporter prometheus-pushgateway victoria-metrics
-	chromium curl mount procps python3-venv util-linux xz-utils
+	chromium curl mount procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
-python_packages=(duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pyspark)
+python_packages=(duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pyspark ruff==0.17.8)
 command -v java >/dev/null || debian_packages+=(default-jre-headless)
 command -v systemd-analyze >/dev/null || debian_packages+=(systemd)
 

@@ -3,6 +3,7 @@
 
 . "$DEPLOY/../tests/skip.sh"
 # The name under which a skip is reported.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
 CHECK="deploy/check.sh${WAY:+ $WAY}"
 
 # Only a fault has to wait this long.

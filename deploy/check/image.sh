@@ -2,6 +2,7 @@
 # The image, in the namespaces that check.sh gives it: its own command, user, volume and health check, on a read-only root folder.
 # buildah runs it by chroot, which needs no container runtime and no control groups.
 set -euo pipefail
+# shellcheck disable=SC2034 # common.sh uses it.
 WAY="$1"
 [ $$ = 1 ] || { echo "deploy/check.sh calls this" >&2; exit 1; }
 . "$DEPLOY/check/common.sh"

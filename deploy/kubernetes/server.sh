@@ -10,6 +10,7 @@ skip_without deploy/kubernetes/server.sh etcd kube-apiserver kube-controller-man
 folder="$(mktemp -d "${TMPDIR:-/tmp}/pharos-kubernetes.XXXXXX")"
 end() {
 	touch "$folder/ends"
+	# shellcheck disable=SC2046 # The output is a list of words.
 	kill $(cat "$folder"/*.pid) 2>/dev/null || true
 	wait
 	rm -rf "$folder"

@@ -10,6 +10,7 @@ set -eu
 cd "$(dirname "$0")"
 seconds=${1:-60}
 [ $# -eq 0 ] || shift
+# shellcheck disable=SC2046 # The output is a list of words.
 [ $# -gt 0 ] || set -- $(basename -s .rs targets/*.rs)
 export RUSTC_BOOTSTRAP=1
 # Targets that need files make and remove many small ones.

@@ -237,7 +237,7 @@ mod tests {
         for flag in OF_THE_ALERTMANAGER.split_whitespace() {
             parse(&[&format!("--{flag}")]).unwrap_or_else(|error| panic!("--{flag}: {error}"));
         }
-        assert!(parse(&["--cluster.tls-config=x"]).unwrap_err().contains("give --cluster.tls-cert-file"));
+        assert!(parse(&["--cluster.tls-config=x"]).unwrap_err().contains("use --cluster.tls-cert-file"));
         assert!(parse(&["--no-such-flag"]).is_err());
     }
 

@@ -229,7 +229,7 @@ fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
     let output = several.run(&["status"]);
     assert!(text(&output.stdout).contains("metadata without a leader"), "{output:?}");
     let (status, body) = several.nodes[0].1.post_form("/api/v1/admin/cluster/drain", &[("node", &id)]);
-    assert!(status == 503 && error_of(&body).contains("voters of the metadata group"), "{status} {body}");
+    assert!(status == 503 && error_of(&body).contains("a quorum of the metadata group"), "{status} {body}");
 }
 
 /// Asserts that a sample can be written and queried through a node, which may be shutting down.

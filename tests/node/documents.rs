@@ -105,7 +105,7 @@ fn versions_are_kept_compared_and_taken_back() {
     let versions = &all["documents"][0]["versions"];
     assert_eq!((versions.as_array().unwrap().len(), &versions[2]["rolled_back_to"]), (3, &1.into()), "{all}");
     let (status, body) = node.post(&format!("{DOCUMENT}/rollback?to=7&expected=3"), &[], b"");
-    assert!(status == 404 && body.contains("1 to 3 are"), "{body}");
+    assert!(status == 404 && body.contains("the retained versions are 1 to 3"), "{body}");
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     assert_eq!(ask(&node.url(""), "a", &client), Ok("a 1".to_owned()));
     std::fs::write(&client, "basic_auth: {username: ann, password: two}\n").unwrap();
     let refused = ask(&node.url(""), "a", &client).unwrap_err();
-    assert!(refused.contains("401 Unauthorized: --http.config.file=FILE"), "{refused}");
+    assert!(refused.contains("401 Unauthorized: pass --http.config.file=FILE"), "{refused}");
     std::fs::write(&web, "").unwrap();
     assert_eq!(node.number("a", None), Some(1.0));
 }

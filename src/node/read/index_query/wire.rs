@@ -340,7 +340,7 @@ mod tests {
         assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);
         let busy = MemoryError::Busy { limit_bytes: 7 };
         assert_eq!(failed(busy.into()), r#"{"Err":{"memory_busy":7}}"#);
-        assert!(failed_for(MEMORY_SINCE - 1, busy.into()).starts_with(r#"{"Err":"the memory"#));
+        assert!(failed_for(MEMORY_SINCE - 1, busy.into()).starts_with(r#"{"Err":"the query memory budget"#));
         for error in [busy, MemoryError::TooMuch { limit_bytes: 8 }] {
             let Err(failure) = serde_json::from_str::<FindAnswer>(&failed(error.into())).unwrap() else {
                 panic!("{error}")

@@ -33,7 +33,8 @@ fn check(release: &str) {
     let alertmanager = folder.path().join("alertmanager.yml");
     std::fs::write(&alertmanager, "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
     let alertmanager = format!("--alertmanager.config.file={}", alertmanager.display());
-    let flags = ["--storage.tsdb.retention.time=100y", "--web.enable-pushgateway", &alertmanager];
+    let flags =
+        ["--storage.tsdb.retention.time=100y", "--cluster.partitions=2", "--web.enable-pushgateway", &alertmanager];
     let mut node = Node::start_in(folder.path(), NO_SCRAPES, &flags);
     compare(&node, &expected);
 

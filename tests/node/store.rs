@@ -85,7 +85,10 @@ fn data_files_are_listed_measured_checked_and_repaired() {
 fn what_is_no_store_is_said() {
     let folder = tempfile::tempdir().unwrap();
     let output = store(&["ls", folder.path().to_str().unwrap()]);
-    assert!(output.status.code() == Some(1) && text(&output.stderr).contains("contains neither v1 nor objects/v1"), "{output:?}");
+    assert!(
+        output.status.code() == Some(1) && text(&output.stderr).contains("contains neither v1 nor objects/v1"),
+        "{output:?}"
+    );
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     let output = store(&["check", "/no/such/folder"]);
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("no such directory"), "{output:?}");

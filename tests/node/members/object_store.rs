@@ -165,12 +165,12 @@ fn a_member_restarts_and_serves_recent_samples_while_the_bucket_is_down() {
     let Some(mut cluster) = Cluster::start() else { return };
     cluster.proxy.heal();
     let start_ms = aligned_past_ms(3);
-    write(&cluster.nodes[0], start_ms, 0..64);
+    write(&cluster.nodes[0], start_ms, 0..75);
     eventually("there are data files", || {
         String::from_utf8_lossy(&cluster.store(&["ls"]).stdout).contains("anonymous")
     });
     let secs = |number| time_ms(start_ms, number) as f64 / 1000.0;
-    let newest = format!("/api/v1/query?query=fed&time={}", secs(127));
+    let newest = format!("/api/v1/query?query=fed&time={}", secs(149));
     // Sealing may commit another manifest just before the outage, which the node would not know.
     eventually("the outage starts while the node has the newest manifests", || {
         cluster.proxy.set_down(false);
@@ -181,13 +181,13 @@ fn a_member_restarts_and_serves_recent_samples_while_the_bucket_is_down() {
 
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
-    write(&cluster.nodes[0], start_ms, 64..65);
-    assert_eq!(cluster.nodes[0].number("sum(fed)", Some(secs(129))), Some((129 * SERIES) as f64));
+    write(&cluster.nodes[0], start_ms, 75..76);
+    assert_eq!(cluster.nodes[0].number("sum(fed)", Some(secs(151))), Some((151 * SERIES) as f64));
     let reports_the_outage = |node: &Node| node.get("/api/v1/status/cluster").1.contains("object_store_error");
     assert!(reports_the_outage(&cluster.nodes[0]));
 
     cluster.proxy.set_down(false);
     eventually("all nodes can use the bucket", || !reports_the_outage(&cluster.nodes[0]));
-    let all = cluster.nodes[0].number("sum(count_over_time(fed[2h]))", Some(secs(129)));
-    assert_eq!(all, Some((130 * SERIES) as f64));
+    let all = cluster.nodes[0].number("sum(count_over_time(fed[2h]))", Some(secs(151)));
+    assert_eq!(all, Some((152 * SERIES) as f64));
 }

@@ -11,7 +11,7 @@ WAY="$1"
 skip_without "$CHECK" curl jq ip
 [ -z "${EMULATOR:-}" ] || skip "$CHECK" "the program is built for another architecture"
 case "$WAY" in
-archive) heading="By hand" ;;
+archive) heading="Install from the archive" ;;
 deb) skip_without "$CHECK" apt && heading="Debian and Ubuntu" ;;
 rpm) skip_without "$CHECK" rpm && heading="Fedora and RHEL" ;;
 esac

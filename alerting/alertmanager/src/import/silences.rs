@@ -197,7 +197,7 @@ mod tests {
             (MeshSilence { receiver_matcher_sets: vec![set.clone()], ..stored() }, "only to some receivers"),
             (MeshSilence { ends_at: None, ..stored() }, "no end"),
             (MeshSilence { matchers: matcher(1, "("), ..stored() }, "pattern \"(\""),
-            (MeshSilence { matchers: matcher(9, "b"), ..stored() }, "unknown kind 9"),
+            (MeshSilence { matchers: matcher(9, "b"), ..stored() }, "unknown type 9"),
         ] {
             let found = read(&written(silence));
             assert_eq!(found.items, []);

@@ -207,7 +207,7 @@ async fn a_new_leader_deposes_those_before_and_deletes_what_they_left() {
     let refused = old.begin_change(&tenant()).await.commit(&add, WriterTerm { node: 2, term: 1 }, 0).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "no longer the leader of partition 7 (term 1 is over): the new leader continues, no action needed"
+        "no longer the leader of partition 7 (term 1 has ended): the new leader continues, no action needed"
     );
     assert_eq!(new.current(&tenant()).await.unwrap().files, [kept]);
     let anew = old.begin_change(&tenant()).await.commit(&add, owner(1), 0).await.unwrap();

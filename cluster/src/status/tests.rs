@@ -79,6 +79,8 @@ fn a_partition_is_as_good_as_its_replicas() {
     let states = |topology: &Topology, observed: &Observed| {
         status(topology, observed).partitions.iter().map(|partition| partition.state).collect::<Vec<_>>()
     };
+    assert_eq!(states(&topology, &observed), [PartitionState::Degraded; 2], "there could be three replicas");
+    topology.drain(NodeId(3), 7).unwrap();
     assert_eq!(states(&topology, &observed), [PartitionState::Ok, PartitionState::Ok]);
     for report in observed.partitions.values_mut() {
         report.voters.insert(NodeId(3));

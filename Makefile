@@ -103,7 +103,7 @@ test: peers
 	@. tests/skip.sh && print_skips
 
 test-workspace:
-	$(CARGO) test --workspace
+	$(CARGO) test --workspace --no-fail-fast
 
 test-upgrade:
 	$(if $(wildcard $(RELEASED)),,$(error set RELEASED to the pharos binary of an earlier release))

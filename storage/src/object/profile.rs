@@ -232,6 +232,6 @@ mod tests {
         tokio::time::pause();
         let slow = command("sleep 600; echo");
         let error = slow.get_credential().await.unwrap_err().to_string();
-        assert!(error.ends_with("does not end within 60 s"), "{error}");
+        assert!(error.ends_with("does not exit within 60 s"), "{error}");
     }
 }

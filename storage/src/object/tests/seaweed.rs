@@ -38,10 +38,22 @@ async fn a_real_s3_service_lists_and_aborts_unfinished_uploads() {
     let bucket = open_at(service.address, "some/prefix");
     let mut upload = bucket.upload("v1/a/00001/data/x.parquet");
     upload.write(&vec![7; UPLOAD_PART_BYTES + 1]).await.unwrap();
+    let config = bucket.multipart.as_ref().unwrap();
+    let client = config.connect().unwrap();
+    let unfinished = async || client.list("some/prefix/v1/", None).await.unwrap().uploads;
+    let [listed] = &unfinished().await[..] else { panic!("the service does not list exactly one upload") };
+    assert_eq!(listed.key, "some/prefix/v1/a/00001/data/x.parquet");
+
+    // Older versions of SeaweedFS report no start time. Such an upload may be in progress, so it must be left alone.
+    let is_dated = listed.initiated_ms().is_some();
     let now_ms = SystemClock::default().now_ms();
-    for (hours, aborted) in [(23, 0), (25, 1), (26, 1)] {
+    for (hours, is_aborted) in [(23, false), (25, is_dated), (26, is_dated)] {
         bucket.abort_abandoned_uploads(now_ms + hours * 3_600_000).await;
         assert_eq!(bucket.metrics.operations("list_multipart", "error"), 0);
-        assert_eq!(bucket.metrics.operations("abort_multipart", "ok"), aborted, "after {hours} hours");
+        assert_eq!(bucket.metrics.operations("abort_multipart", "ok"), u64::from(is_aborted), "after {hours} hours");
     }
+    if !is_dated {
+        client.abort(listed).await.unwrap();
+    }
+    assert!(unfinished().await.is_empty());
 }

@@ -1,7 +1,7 @@
 //! Sending of alerts to external Alertmanagers.
 //!
 //! Each Alertmanager has its own queue and gets one request at a time, so a slow one does not delay the others.
-//! [`Alertmanagers`] discovers them and passes them to [`NotifierManager`], which is independent of HTTP and of
+//! [`Alertmanagers`] discovers them and passes them to `NotifierManager`, which is independent of HTTP and of
 //! relabeling rules.
 
 mod address;

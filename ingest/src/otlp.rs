@@ -1,6 +1,6 @@
 //! Receives OTLP metrics over HTTP, as protobuf or JSON, and translates them to series as Prometheus does.
 //!
-//! JSON is first converted to protobuf ([`json`]). [`translation`] walks the protobuf in place and encodes each point
+//! JSON is first converted to protobuf (`json`). `translation` walks the protobuf in place and encodes each point
 //! as remote write 1.0 series for the [pipeline](crate::receive), which enforces the limits, caches known series and
 //! writes to the store. HTTP handling and the configuration file are left to the caller.
 //!

@@ -1,6 +1,6 @@
 //! The shared pipeline of all push protocols: admission, limits, the series cache, appending to the store, and metrics.
 //!
-//! A protocol implements [`Decode`], obtains a [`RequestPermit`] from the [`Receiver`] and writes through it.
+//! A protocol implements [`Decode`], obtains a `RequestPermit` from the [`Receiver`] and writes through it.
 //! [`Decoder`] is the synchronous part. It walks the series, looks them up by the hash of their raw label bytes, and
 //! builds the batch. Labels are parsed only on a cache miss. HTTP handling, tenant resolution and storage are done
 //! elsewhere.

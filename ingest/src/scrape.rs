@@ -1,9 +1,9 @@
 //! Scraping: one task per target fetches it at its interval and appends the exposed samples to the [`Sink`].
 //!
-//! [`ScrapeManager`] turns discovered groups into targets ([`target`]), runs one loop for each ([`scrape_loop`]) and
+//! [`ScrapeManager`] turns discovered groups into targets ([`target`]), runs one loop for each (`scrape_loop`) and
 //! reports their state ([`status`], and [`target_report`] for other nodes). In a cluster, it scrapes only the targets
-//! that it owns ([`ownership`]). A loop fetches the body ([`fetch`]), parses it against the cached series
-//! ([`parse_body`]) and appends the samples ([`append`]) together with the target's report series ([`report`]).
+//! that it owns ([`ownership`]). A loop fetches the body (`fetch`), parses it against the cached series
+//! (`parse_body`) and appends the samples (`append`) together with the target's report series (`report`).
 //!
 //! Invariants:
 //!

@@ -110,7 +110,7 @@ pub struct QueryOptions {
     pub timeout: Option<Duration>,
     /// Overrides [`EngineOptions::lookback`].
     pub lookback: Option<Duration>,
-    /// Whether to fill in [`QueryStats::samples_per_step`].
+    /// Whether to fill in `QueryStats::samples_per_step`.
     pub per_step_stats: bool,
     /// Whether to skip both reading from and writing to the results cache.
     pub bypass_cache: bool,

@@ -1,7 +1,7 @@
 //! Senders, which deliver notifications to receivers.
 //!
 //! Each kind of integration has its own module. For HTTP services, that module does no network I/O: it builds the
-//! requests for a message with a [`renderer::Renderer`] and interprets the responses ([`service::Service`]). [`http`]
+//! requests for a message with a `renderer::Renderer` and interprets the responses (`service::Service`). `http`
 //! sends the requests.
 
 mod address;

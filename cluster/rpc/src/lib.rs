@@ -1,4 +1,4 @@
-//! RPC between nodes: a [`Peers`](crate::peers::Peers) client for calling other nodes, and a server for their calls.
+//! RPC between nodes: a [`Peers`] client for calling other nodes, and a server for their calls.
 //!
 //! A node listens on one port and keeps one HTTP/2 connection to each node that it calls. Small calls are multiplexed
 //! on one stream in each direction and batched into packets; each upload or download has its own stream

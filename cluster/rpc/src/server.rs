@@ -1,7 +1,7 @@
 //! The RPC server: accepts connections, authenticates the peers and passes their requests to the [`Service`].
 //!
 //! Invariant: no frame, request or piece is read before `identity::authenticate` has accepted its caller. An
-//! unidentified peer can only reach the [`JoinHandler`](super::introduction::JoinHandler), whose requests are limited
+//! unidentified peer can only reach the [`JoinHandler`], whose requests are limited
 //! in size and concurrency.
 
 mod caller;

@@ -1,7 +1,7 @@
 //! The macro that defines a section of the configuration file: its keys, their types, and how it is parsed and printed.
 //!
 //! Prometheus' sections share keys: `basic_auth`, `tls_config` and others appear next to a job's own keys. Serde's
-//! `flatten` is unsuitable for this, because it buffers values and loses their position in the file. [`block!`]
+//! `flatten` is unsuitable for this, because it buffers values and loses their position in the file. `block!`
 //! therefore reads a section key by key, passes unknown keys to its inline sections, and rejects the remaining keys
 //! with their line and column.
 //!
@@ -26,7 +26,7 @@ pub trait IsZero: Sized {
     fn zero() -> Result<Self, Invalid>;
 }
 
-/// A section that [`block!`] defines.
+/// A section that `block!` defines.
 pub trait ConfigSection: Default {
     /// Reads the value of `key` if the section has that key. Otherwise leaves the value unread and returns `false`.
     fn set<'de, M: MapAccess<'de>>(&mut self, key: &str, map: &mut M) -> Result<bool, M::Error>;

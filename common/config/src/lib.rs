@@ -80,7 +80,7 @@ fn default_global() -> GlobalConfig {
     global
 }
 
-/// Rules that span sections are checked by [`Config::complete`], because their violations have no single position.
+/// Rules that span sections are checked by `Config::complete`, because their violations have no single position.
 impl Validate for Config {
     fn check(&mut self) -> Result<(), Invalid> {
         // These two sections are treated as absent if they have no value.

@@ -1,11 +1,11 @@
 //! Regular expressions for matchers: RE2 syntax on Rust's regex engine, anchored at both ends, with a dot that matches
 //! newlines.
 //!
-//! - [`parser`] parses the pattern into a small syntax tree as Go's `regexp/syntax` does, with the same syntax, the
+//! - `parser` parses the pattern into a small syntax tree as Go's `regexp/syntax` does, with the same syntax, the
 //!   same rejected patterns and the same error messages.
-//! - [`emit`] prints the tree in the syntax of the `regex` crate, without relying on any of that crate's defaults.
-//! - [`fast_matcher`] detects patterns that are simple enough to match without the engine.
-//! - [`template`] expands captures in a replacement, for `label_replace` and relabelling.
+//! - `emit` prints the tree in the syntax of the `regex` crate, without relying on any of that crate's defaults.
+//! - `fast_matcher` detects patterns that are simple enough to match without the engine.
+//! - `template` expands captures in a replacement, for `label_replace` and relabelling.
 //!
 //! Three limits are stricter than in Go, so that a query cannot exhaust the node's memory: [`PATTERN_BYTES_MAX`],
 //! [`COMPILED_BYTES_MAX`] and a nesting depth of 250.

@@ -1,6 +1,6 @@
 //! A zero-copy reader for `prometheus.WriteRequest`. Samples may also carry the start timestamps of version 2.0.
 //!
-//! It reads the samples and locates the labels, but leaves parsing them to [`super::labels`]. The returned items borrow
+//! It reads the samples and locates the labels, but leaves parsing them to `super::labels`. The returned items borrow
 //! from the body and from buffers that the next call reuses.
 
 use pharos_model::{MetricType, Sample, TimestampMs};
@@ -31,7 +31,7 @@ pub enum RequestField<'w> {
 pub struct Series<'w> {
     /// The offset of the series' field in the body, for use with [`RequestReader::series_at`].
     pub at: usize,
-    /// The raw label fields, including their tags. They are not validated (see [`super::labels`]).
+    /// The raw label fields, including their tags. They are not validated (see `super::labels`).
     pub labels: &'w [u8],
     /// The float samples, sorted by timestamp regardless of the order in which they were sent.
     pub samples: &'w [Sample],

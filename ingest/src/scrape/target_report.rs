@@ -1,5 +1,5 @@
 //! Serializable snapshots of the scrape [`status`](super::status). Nodes send them to each other, and API responses are
-//! built from them. [`merge`] and [`merge_metadata`] combine the snapshots of several nodes.
+//! built from them. `merge` and [`merge_metadata`] combine the snapshots of several nodes.
 //!
 //! Metadata is transferred separately from targets, because it is much larger and different requests need it. A target
 //! takes about 1 KiB in JSON.

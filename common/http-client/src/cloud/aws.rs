@@ -1,4 +1,4 @@
-//! Authenticates requests to AWS: [`chain`] finds the credentials, and [`sign`] computes the signatures.
+//! Authenticates requests to AWS: `chain` finds the credentials, and `sign` computes the signatures.
 
 mod chain;
 mod profile;

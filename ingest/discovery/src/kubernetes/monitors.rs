@@ -4,7 +4,7 @@
 //! The output matches what the operator generates for a `Prometheus` object with default settings, with two exceptions.
 //! There is no sharding, which Pharos does itself, and certificates are inlined.
 //!
-//! [`objects`] holds the objects, read from files or by [`cluster`]. [`job`], [`probe`] and their helpers are pure
+//! `objects` holds the objects, read from files or by `cluster`. `job`, `probe` and their helpers are pure
 //! translation.
 //!
 //! Invariant: an object is either translated completely or skipped with a reason.

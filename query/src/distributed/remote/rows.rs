@@ -76,7 +76,7 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
     }
 }
 
-/// Decodes the output of [`write`]. Fails if the stream ends in the middle of a frame or an Arrow message.
+/// Decodes the output of `write`. Fails if the stream ends in the middle of a frame or an Arrow message.
 pub(super) fn read(pieces: ByteStream) -> impl Stream<Item = Result<RecordBatch>> {
     let rest = Buffer::from(Vec::<u8>::new());
     let reader = Reader { pieces, came: BytesMut::new(), decoder: StreamDecoder::new(), rest };

@@ -6,8 +6,8 @@ mod circles;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The top-level folders from the lowest layer to the highest. A crate may use the crates of its own folder and of lower
-/// layers. Folders of the same layer do not use each other.
+/// The top-level folders from the lowest layer to the highest. A crate may use the crates of its own folder and of
+/// lower layers. Folders of the same layer do not use each other.
 const LAYERS: [&[&str]; 4] = [&["common"], &["cluster", "ingest", "storage"], &["query"], &["alerting", "jepsen"]];
 
 /// The directory of each crate, with the other crates of the workspace that it may use.

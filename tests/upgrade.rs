@@ -1,7 +1,7 @@
 //! Tests a rolling upgrade from a released version to this one, while the cluster serves writes and queries.
 //!
-//! The test needs the binary of a release, so `cargo test` does not include it. Run `make test-upgrade RELEASED=FILE` after
-//! every change to a stored format or to a message between nodes.
+//! The test needs the binary of a release, so `cargo test` does not include it. Run `make test-upgrade RELEASED=FILE`
+//! after every change to a stored format or to a message between nodes.
 
 #[path = "node/harness.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the harness is shared with the whole-node tests, which use all of it")]

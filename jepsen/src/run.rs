@@ -203,7 +203,8 @@ fn choose_faults(wanted: &[String], abilities: &Abilities) -> Result<(Vec<Fault>
     Ok((chosen, skipped))
 }
 
-/// Reports the faults that are left out for lack of a tool or a privilege. Under `PHAROS_REQUIRE_PEERS=1` that is an error.
+/// Reports the faults that are left out for lack of a tool or a privilege. Under `PHAROS_REQUIRE_PEERS=1` that is an
+/// error.
 fn record_skips(skipped: &BTreeMap<String, String>, abilities: &Abilities) -> Result<()> {
     for fault in Fault::ALL.into_iter().filter(|fault| skipped.contains_key(fault.name())) {
         if let Some(reason) = abilities.missing_on_machine(fault.needs()) {

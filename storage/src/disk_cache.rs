@@ -1,7 +1,7 @@
 //! A cache of indexes and pages of data files on the local disk, so that a restart does not send every query to the
 //! bucket.
 //!
-//! Cached data is neither synced nor trusted. The reader of a piece verifies it, and [removes](DiskCache::remove) it if
+//! Cached data is neither synced nor trusted. The reader of a piece verifies it, and removes it if
 //! it is corrupt. The directory may be emptied at any time. Layout: `docs/format/disk-cache.md`.
 
 mod lru;

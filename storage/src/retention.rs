@@ -115,8 +115,8 @@ pub fn newest_ms(manifest: &Manifest, newest: Newest) -> TimestampMs {
 /// Returns the timestamp of a tenant's newest sample, given the newest timestamp of some of its heads and some of its
 /// manifests. Leaving out a partition can only delay retention.
 ///
-/// Heads and files that reach beyond `settled_ms` are ignored, so that a sample from the future expires nothing in other
-/// partitions.
+/// Heads and files that reach beyond `settled_ms` are ignored, so that a sample from the future expires nothing in
+/// other partitions.
 pub fn tenant_newest_ms(
     in_heads: impl IntoIterator<Item = TimestampMs>,
     manifests: &[Arc<Manifest>],

@@ -26,8 +26,8 @@ impl Backoff {
         Duration::from_nanos(nanos as u64).min(self.max)
     }
 
-    /// Returns [`Self::delay`] multiplied by a value within `spread`, which `random` (from 0 to 1) selects. Jitter keeps
-    /// clients that failed together from retrying together.
+    /// Returns [`Self::delay`] multiplied by a value within `spread`, which `random` (from 0 to 1) selects. Jitter
+    /// keeps clients that failed together from retrying together.
     pub fn jittered(&self, failures: u32, spread: RangeInclusive<f64>, random: f64) -> Duration {
         let (low, high) = spread.into_inner();
         self.delay(failures).mul_f64(low + (high - low) * random.clamp(0.0, 1.0))

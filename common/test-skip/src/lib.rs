@@ -25,7 +25,8 @@ pub fn skip(reason: &str) {
     }
 }
 
-/// Returns whether a program is on the `PATH`, or exists if it is given as an absolute path. If it is not, this calls [`skip`].
+/// Returns whether a program is on the `PATH`, or exists if it is given as an absolute path. If it is not, this calls
+/// [`skip`].
 #[track_caller]
 pub fn installed(program: &str) -> bool {
     first_installed(&[program]).is_some()

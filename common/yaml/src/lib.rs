@@ -3,9 +3,9 @@
 //! `serde-saphyr` parses the syntax. This crate adds the document tree with positions, the meaning of scalars (`010` is
 //! 8 and `on` is true), merge keys, the limit on aliases, and conversion to typed values.
 //!
-//! Two front ends share all of that and differ in how they report errors. [`deserialize()`] drives serde and stops at the
-//! first error, with its line and column. [`decode`] collects all errors in Go's wording, as promtool and amtool print
-//! them.
+//! Two front ends share all of that and differ in how they report errors. [`deserialize()`] drives serde and stops at
+//! the first error, with its line and column. [`decode`] collects all errors in Go's wording, as promtool and amtool
+//! print them.
 
 mod aliases;
 pub mod decode;

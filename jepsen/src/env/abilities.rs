@@ -29,7 +29,8 @@ pub enum Need {
 }
 
 impl Need {
-    /// Returns whether this depends on a tool or a privilege. The other needs depend on the nodes that the run was given.
+    /// Returns whether this depends on a tool or a privilege. The other needs depend on the nodes that the run was
+    /// given.
     fn is_of_the_machine(self) -> bool {
         match self {
             Self::Image | Self::PowerCut | Self::Throttle | Self::Freeze | Self::Firewall | Self::ShiftClock => true,

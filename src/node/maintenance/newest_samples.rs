@@ -8,12 +8,14 @@ use pharos_storage::retention::tenant_newest_ms;
 
 use crate::node::replicas::local_partitions::LocalPartitions;
 
-/// The newest samples that one pass over the partitions has looked up. A value that is out of date only delays retention.
+/// The newest samples that one pass over the partitions has looked up. A value that is out of date only delays
+/// retention.
 #[derive(Debug, Default)]
 pub(super) struct NewestSamples(HashMap<TenantId, Option<TimestampMs>>);
 
 impl NewestSamples {
-    /// Returns the timestamp of the tenant's newest sample in the heads on this node and in the data files of all partitions.
+    /// Returns the timestamp of the tenant's newest sample in the heads on this node and in the data files of all
+    /// partitions.
     pub(super) async fn of(
         &mut self,
         tenant: &TenantId,

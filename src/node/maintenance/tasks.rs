@@ -241,7 +241,8 @@ impl Maintenance {
             .ok()?;
         let mut manifests = Vec::new();
         for tenant in tenants {
-            // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files are not counted.
+            // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files
+            // are not counted.
             manifests.extend(Catalog::current_of(&catalogs, &tenant).await.into_iter().flatten());
         }
         let excess = retention::excess(&manifests, bytes_max, self.local.bytes());

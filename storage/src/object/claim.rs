@@ -51,7 +51,8 @@ pub enum ClaimError {
 }
 
 impl ClaimError {
-    /// Returns whether a remote store failed to respond, as opposed to rejecting the credentials or being the wrong one.
+    /// Returns whether a remote store failed to respond, as opposed to rejecting the credentials or being the wrong
+    /// one.
     pub fn is_outage(&self) -> bool {
         matches!(
             self,

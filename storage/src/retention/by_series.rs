@@ -90,8 +90,8 @@ impl SeriesCutoff {
 
     /// Returns whether a raw file has a downsampled file that is still within the retention of its resolution.
     ///
-    /// Expired series must then stay in the raw file. A rewrite replaces the downsampled files too, and they always have
-    /// the same series as their raw file.
+    /// Expired series must then stay in the raw file. A rewrite replaces the downsampled files too, and they always
+    /// have the same series as their raw file.
     pub(crate) fn protects(&self, manifest: &Manifest, file: &FileEntry) -> bool {
         let is_retained = |copy: &FileEntry| {
             let age_ms = self.newest_ms.saturating_sub(copy.end_ms);

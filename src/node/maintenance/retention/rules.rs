@@ -78,8 +78,8 @@ impl RetentionRules {
     }
 
     /// Reads a document that an operator submits. Unlike [`Self::read`], which also reads documents that older releases
-    /// accepted, it rejects a `tenant` or `match` without a value. An unset template variable leaves such a key, and the
-    /// rule would then apply to everything.
+    /// accepted, it rejects a `tenant` or `match` without a value. An unset template variable leaves such a key, and
+    /// the rule would then apply to everything.
     pub fn read_new(text: &str, options: &ParserOptions) -> Result<Self, String> {
         let rules = Self::read(text, options)?;
         let keys: Option<EmptyKeys> = parse(text).map_err(|error| error.to_string())?;

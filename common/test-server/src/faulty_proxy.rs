@@ -129,8 +129,7 @@ impl State {
         let head = request.head.trim_end();
         service.write_all(format!("{head}\r\nConnection: close\r\n\r\n").as_bytes())?;
         service.write_all(&request.body)?;
-        let mut answer = Vec::new();
-        service.read_to_end(&mut answer)?;
+        let answer = read_response(&mut BufReader::new(service), head.starts_with("HEAD "))?;
         match fault {
             Some(Fault::AnswerLost) => {}
             Some(Fault::AnswerCut) => client.write_all(&answer[..answer.len() / 2])?,
@@ -162,6 +161,47 @@ fn refuse(client: &mut TcpStream, status: &str, header: &str) -> io::Result<()> 
     client.shutdown(Shutdown::Both)
 }
 
+/// Reads one response as it was sent. The end is taken from its framing, because SeaweedFS sometimes keeps the
+/// connection open in spite of `Connection: close`.
+fn read_response(reader: &mut impl BufRead, is_head: bool) -> io::Result<Vec<u8>> {
+    let mut response = Vec::new();
+    let status = append_line(reader, &mut response)?;
+    let (mut body_len, mut is_chunked) = (None, false);
+    loop {
+        let line = append_line(reader, &mut response)?.to_ascii_lowercase();
+        match line.split_once(':') {
+            Some(("content-length", len)) => body_len = Some(len.trim().parse().map_err(io::Error::other)?),
+            Some(("transfer-encoding", coding)) => is_chunked = coding.contains("chunked"),
+            Some(_) => {}
+            None => break,
+        }
+    }
+    if is_head || matches!(status.split(' ').nth(1), Some("204" | "304")) {
+        return Ok(response);
+    }
+    if !is_chunked {
+        reader.take(body_len.unwrap_or(u64::MAX)).read_to_end(&mut response)?;
+        return Ok(response);
+    }
+    loop {
+        let len = u64::from_str_radix(&append_line(reader, &mut response)?, 16).map_err(io::Error::other)?;
+        reader.take(len).read_to_end(&mut response)?;
+        append_line(reader, &mut response)?;
+        if len == 0 {
+            return Ok(response);
+        }
+    }
+}
+
+/// Appends the next line to `bytes`, and returns it without its line ending.
+fn append_line(reader: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<String> {
+    let start = bytes.len();
+    if reader.read_until(b'\n', bytes)? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(String::from_utf8_lossy(&bytes[start..]).trim_end().to_owned())
+}
+
 fn read_request(reader: &mut BufReader<TcpStream>) -> io::Result<Request> {
     let (mut head, mut body_len) = (String::new(), 0);
     loop {
@@ -184,4 +224,23 @@ fn read_request(reader: &mut BufReader<TcpStream>) -> io::Result<Request> {
     let mut body = vec![0; body_len];
     reader.read_exact(&mut body)?;
     Ok(Request { head, body })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_ends_with_its_framing_and_not_with_the_connection() {
+        let cases = [
+            ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nab", false),
+            ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", true),
+            ("HTTP/1.1 204 No Content\r\n\r\n", false),
+            ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\na\r\n0123456\r\n9\r\n0\r\n\r\n", false),
+        ];
+        for (response, is_head) in cases {
+            let stream = format!("{response}more");
+            assert_eq!(read_response(&mut stream.as_bytes(), is_head).unwrap(), response.as_bytes());
+        }
+    }
 }

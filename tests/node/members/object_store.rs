@@ -52,9 +52,8 @@ impl Cluster {
                 "--web.enable-admin-api".to_owned(),
                 // Blocks span one minute, and are compacted in groups of twelve.
                 "--storage.seal-interval=1m".to_owned(),
-                // A query reads about a hundred tiny files, and a fifth of its requests are retried.
-                "--query.timeout=50s".to_owned(),
-                "--object-store.delete-delay=51s".to_owned(),
+                "--query.timeout=20s".to_owned(),
+                "--object-store.delete-delay=21s".to_owned(),
             ];
             let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
             Node::launch_by(launcher, Path::new(BINARY), &folder, NO_SCRAPES, &flags)

@@ -30,7 +30,7 @@
 #   make simulate-alerts  Does the same for alerts and notifications. FROM=1000 SEEDS=500 starts at seed 1000.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
-#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about seven minutes.
+#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about nine minutes.
 #   make jepsen           Does the same for about an hour.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
 #   make bench            Runs the micro-benchmarks.

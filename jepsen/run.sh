@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs of the harness, one after the other; stops at the first that finds something. Everything is in the folder OUT.
-#   run.sh short   seven minutes, fixed seeds
+#   run.sh short   nine minutes, fixed seeds
 #   run.sh long    about an hour, new seeds
 #   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all
 # PHAROS and JEPSEN are the two programs, RATE is how many writes a second there are. NODES is how many nodes a cluster has; with 1 there is
@@ -75,6 +75,8 @@ deaths=kill,kill-leader,kill-majority,kill-all,terminate,rolling,pause-leader,pa
 deaths+=,power-loss,power-loss-leader,power-loss-majority,power-loss-all,power-loss-and-pause
 links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-full,full-restart,slow-disk,hung-disk
 members=replace,resize
+sick=lasting-full-disk,lasting-hung-disk
+lasting=$sick,lasting-crawling-disk,lasting-starved-link,lasting-store-down,lasting-no-quorum
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
 # What is sealed is listed anew, so that there is something to delete; slowly enough that nodes look for it in between.
 listing=(--hours-of-samples=2 --flag=--storage.seal-interval=5m)
@@ -90,6 +92,7 @@ short)
 	cluster links --seed=2 --seconds=60 --quiet-ms=1000 --faults="$links" "${few[@]}"
 	cluster members --seed=3 --seconds=40 --quiet-ms=2000 --faults="$members" "${often[@]}" "${few[@]}"
 	cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}"
+	cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}"
 	upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}"
 	run alone --seed=1 --seconds=40 --quiet-ms=1000 "${often[@]}"
 	run sealing --seed=3 --seconds=30 --quiet-ms=6000 --faults=kill,terminate "${often[@]}" "${sealing[@]}"
@@ -103,6 +106,7 @@ long)
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"
 		cluster "sealing-$round" --seconds=180 --quiet-ms=8000 --faults=kill,terminate,power-loss,replace "${often[@]}" "${sealing[@]}"
 		cluster "accidents-$round" --seconds=180 --faults="$accidents,damaged-manifests,kill-leader,power-loss" "${often[@]}" "${listing[@]}"
+		cluster "lasting-$round" --seconds=300 --quiet-ms=3000 --faults="$lasting"
 		upgrade "upgrade-$round" --seconds=120 --faults="upgrade,$deaths,partition"
 		run "alone-$round" --seconds=180 --quiet-ms=2500 --faults=kill,power-loss,full-restart,hung-disk "${often[@]}"
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"

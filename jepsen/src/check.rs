@@ -4,6 +4,7 @@ pub mod alerts;
 pub mod append;
 pub mod availability;
 pub mod graceful_stop;
+pub mod health;
 pub mod lease;
 pub mod limit;
 pub mod partial;

@@ -4,7 +4,7 @@ pub mod cluster;
 mod encode;
 mod reading;
 
-pub use encode::encode;
+pub use encode::{encode, encode_ballast};
 pub use reading::Reading;
 
 use std::time::Duration;

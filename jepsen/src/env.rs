@@ -11,6 +11,7 @@ pub mod disk;
 pub mod isolation;
 pub mod net;
 pub mod node;
+pub mod status_command;
 mod throttle;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -74,6 +74,8 @@ pub enum Action {
     ContactLost,
     /// R-ends: the event's node shut down after SIGTERM.
     Farewell(ShutdownReport),
+    /// R-health: `pharos cluster status` against the event's node. `all_well` is false in an invocation.
+    Health { all_well: bool },
     /// A fault begins.
     Fault(FaultEvent),
     /// The fault is healed, and all nodes are ready again.
@@ -99,6 +101,7 @@ impl Action {
             Self::Notice(_) => "notice",
             Self::ContactLost => "contact-lost",
             Self::Farewell(_) => "farewell",
+            Self::Health { .. } => "health",
             Self::Fault(_) => "fault",
             Self::Heal(_) => "heal",
             Self::Mark(_) => "mark",
@@ -123,6 +126,10 @@ pub struct FaultEvent {
 pub enum Mark {
     /// All nodes are ready, and the clients start.
     LoadBegins,
+    /// The current fault has been injected completely.
+    FaultInEffect,
+    /// The current fault is about to be healed.
+    RepairBegins,
     /// The last fault has been healed.
     Healed,
     /// Receivers have had time to be notified of all resolved alerts.

@@ -4,12 +4,14 @@
 //! applies the steps to processes, disks and networks.
 
 mod act;
+mod lasting;
 mod members;
 pub mod partition;
 pub mod schedule;
 
 pub use act::{Nemesis, Outcome};
 pub(crate) use act::{heal, inject};
+pub use lasting::Lasting;
 
 use crate::env::abilities::Need;
 use crate::env::damage::Files;
@@ -40,6 +42,7 @@ pub enum Fault {
     Reload,
     Replace,
     Resize,
+    Lasting(Lasting),
 }
 
 /// The nodes that a fault affects, for faults that exist in several sizes.
@@ -64,7 +67,7 @@ pub enum Reach {
 }
 
 impl Fault {
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 44] = [
         Self::Kill(Extent::One),
         Self::Kill(Extent::Leader),
         Self::Kill(Extent::Majority),
@@ -103,6 +106,12 @@ impl Fault {
         Self::Reload,
         Self::Replace,
         Self::Resize,
+        Self::Lasting(Lasting::FullDisk),
+        Self::Lasting(Lasting::HungDisk),
+        Self::Lasting(Lasting::CrawlingDisk),
+        Self::Lasting(Lasting::StarvedLink),
+        Self::Lasting(Lasting::StoreDown),
+        Self::Lasting(Lasting::NoQuorum),
     ];
 
     pub fn name(self) -> &'static str {
@@ -146,6 +155,7 @@ impl Fault {
             Self::Reload => "reload",
             Self::Replace => "replace",
             Self::Resize => "resize",
+            Self::Lasting(fault) => fault.name(),
         }
     }
 
@@ -189,6 +199,7 @@ impl Fault {
             }
             Self::Replace => "one node is lost permanently, and an empty one joins at its address",
             Self::Resize => "a new node joins, then any one node leaves: drained and removed, or killed and removed",
+            Self::Lasting(fault) => fault.about(),
         }
     }
 
@@ -217,6 +228,7 @@ impl Fault {
             Self::Damage(_) | Self::Certificate => &[Need::ThreeNodes],
             Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes],
             Self::Replace | Self::Resize => &[Need::ThreeNodes, Need::Join],
+            Self::Lasting(fault) => fault.needs(),
         }
     }
 
@@ -235,6 +247,7 @@ impl Fault {
             Self::PowerLossAndPause => Reach::Two,
             Self::Partition | Self::LeaderAlone | Self::Rolling | Self::Undeletable => Reach::Across,
             Self::ClocksApart | Self::Reload => Reach::Across,
+            Self::Lasting(fault) => fault.reach(),
             _ => Reach::One,
         }
     }
@@ -243,6 +256,12 @@ impl Fault {
     pub fn aims_at_leader(self) -> bool {
         use Extent::Leader;
         matches!(self, Self::Kill(Leader) | Self::Pause(Leader) | Self::PowerLoss(Leader) | Self::LeaderAlone)
+            || self.is_lasting() && self.reach() == Reach::One
+    }
+
+    /// Returns whether the fault lasts so long that the status must report it.
+    pub fn is_lasting(self) -> bool {
+        matches!(self, Self::Lasting(_))
     }
 
     /// Returns whether the fault stops node processes without warning.
@@ -279,6 +298,7 @@ impl Fault {
             | Self::Certificate => 5_000..15_000,
             // Nodes compare their clocks every ten seconds, and only then check for objects to delete.
             Self::Undeletable => 20_000..25_000,
+            Self::Lasting(fault) => fault.hold_ms(),
         }
     }
 }

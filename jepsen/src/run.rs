@@ -108,6 +108,9 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     if has(|action| matches!(action, Action::Farewell(_))) {
         verdicts.push(check::graceful_stop::check(events, facts.nodes > 1, facts.time_bounds));
     }
+    if facts.faults.keys().filter_map(|name| Fault::named(name)).any(Fault::is_lasting) {
+        verdicts.push(check::health::check(events, facts.time_bounds, several));
+    }
     verdicts.push(nodes_live(facts));
     verdicts
 }
@@ -251,7 +254,12 @@ impl Run<'_> {
             paths: self.options.paths,
         };
         let writers = self.writers();
-        let workers = self.start_clients(&writers, &shared);
+        let mut workers = self.start_clients(&writers, &shared);
+        if faults.iter().any(|fault| fault.is_lasting()) {
+            for at in 0..environment.nodes.len() {
+                workers.spawn(workload::read_status_until_stopped(self.options.pharos.clone(), at, shared.clone()));
+            }
+        }
         let mut watching = JoinSet::new();
         watching.spawn(workload::note_lost_contacts(shared.clone()));
         let mut moods = JoinSet::new();

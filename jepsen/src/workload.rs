@@ -3,6 +3,7 @@
 mod alerts;
 mod claims;
 mod contacts;
+mod health;
 pub mod pace;
 mod query;
 mod readers;
@@ -12,6 +13,7 @@ mod writers;
 pub use alerts::{Source, fire_until_stopped, rules};
 pub use claims::ask_until_stopped;
 pub use contacts::note_lost_contacts;
+pub use health::read_status_until_stopped;
 pub use query::{count_query, read_query};
 pub use readers::{count_balanced_until_stopped, count_until_stopped, read_everything, read_until_stopped};
 pub use registers::swap_until_stopped;

@@ -146,11 +146,7 @@ impl<'a> Scene<'a> {
             Cause::FewDescriptors => self.environment.nodes[0].limit_descriptors(DESCRIPTORS_FEW).await?,
             Cause::DiskRefuses => self.environment.nodes[0].disk.pin_files(true)?,
             Cause::StoreFull => self.store()?.fill()?,
-            Cause::StoreAway => {
-                // Sync first, so that the store becomes unavailable without losing data.
-                rustix::fs::syncfs(fs::File::open(&self.store()?.path)?)?;
-                self.store()?.cut_power().await?;
-            }
+            Cause::StoreAway => self.store()?.sync_and_cut_power().await?,
             Cause::Join => drop(self.environment.grow().await?),
             Cause::ServiceAway => self.service.stop().await,
             Cause::ServiceAnswers(status) => self.service.answer(*status).await?,

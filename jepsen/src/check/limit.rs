@@ -11,6 +11,10 @@ pub const RESUMPTION_MEDIAN_MAX: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// The longest allowed recovery from one node failure.
 const RESUMPTION_MAX: Duration = Duration::from_secs(15);
+/// While a healthy quorum exists, writes succeed within this time, however long another node stays sick (R3).
+const SICK_NODE_GAP_MAX: Duration = Duration::from_secs(15);
+/// What lenient bounds add to the limits that apply during a lasting fault.
+const LASTING_FAULT_SLACK: Duration = Duration::from_secs(12);
 /// The allowed scrape gap in addition to one missed scrape (W5).
 const FAILOVER_MAX: Duration = Duration::from_secs(10);
 
@@ -45,6 +49,15 @@ impl TimeBounds {
 
     pub fn failover(self) -> Limit {
         self.limit(FAILOVER_MAX, Duration::from_secs(60))
+    }
+
+    pub fn writes_beside_a_sick_node(self) -> Limit {
+        self.limit(SICK_NODE_GAP_MAX, SICK_NODE_GAP_MAX + LASTING_FAULT_SLACK)
+    }
+
+    /// Returns the limit for the time until the status reports a fault.
+    pub fn status(self, promised: Duration) -> Limit {
+        self.limit(promised, promised + LASTING_FAULT_SLACK)
     }
 
     fn limit(self, promised: Duration, lenient: Duration) -> Limit {

@@ -4,21 +4,54 @@ use bytes::Bytes;
 
 use crate::history::Sample;
 
+const BALLAST_SERIES: u32 = 32;
+const BALLAST_LABEL_BYTES: usize = 32 << 10;
+/// Nodes reject future samples before the WAL, but old ones only when they apply them.
+const BALLAST_TS_MS: i64 = 1;
+
 /// Encodes the request that carries a writer's samples. The samples of each series must be adjacent.
 pub fn encode(metric: &str, writer: u32, samples: &[Sample]) -> Bytes {
     let mut body = Vec::new();
     for run in samples.chunk_by(|a, b| a.series == b.series) {
         let mut fields = labels(metric, writer, run[0].series);
-        for sample in run {
-            let mut message = vec![0x09];
-            message.extend_from_slice(&(sample.value as f64).to_le_bytes());
-            message.push(0x10);
-            varint(&mut message, sample.ts_ms as u64);
-            field(&mut fields, 0x12, &message);
-        }
+        run.iter().for_each(|sample| put_sample(&mut fields, sample));
         field(&mut body, 0x0a, &fields);
     }
-    snap::raw::Encoder::new().compress_vec(&body).expect("a body far below snappy's limit").into()
+    compress(&body)
+}
+
+/// Encodes about 1 MiB of incompressible series whose samples are too old. They pass through the WAL of
+/// every replica and are then rejected, so they use disk space and leave nothing behind.
+pub fn encode_ballast(seed: u64) -> Bytes {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut body = Vec::new();
+    for series in 0..BALLAST_SERIES {
+        let padding: String = std::iter::repeat_with(|| rng.alphanumeric()).take(BALLAST_LABEL_BYTES).collect();
+        let mut fields = labels("jepsen_ballast", 0, series);
+        put_label(&mut fields, "z", &padding);
+        put_sample(&mut fields, &Sample { series, ts_ms: BALLAST_TS_MS, value: 0 });
+        field(&mut body, 0x0a, &fields);
+    }
+    compress(&body)
+}
+
+fn compress(body: &[u8]) -> Bytes {
+    snap::raw::Encoder::new().compress_vec(body).expect("a body far below snappy's limit").into()
+}
+
+fn put_sample(fields: &mut Vec<u8>, sample: &Sample) {
+    let mut message = vec![0x09];
+    message.extend_from_slice(&(sample.value as f64).to_le_bytes());
+    message.push(0x10);
+    varint(&mut message, sample.ts_ms as u64);
+    field(fields, 0x12, &message);
+}
+
+fn put_label(fields: &mut Vec<u8>, name: &str, value: &str) {
+    let mut label = Vec::new();
+    field(&mut label, 0x0a, name.as_bytes());
+    field(&mut label, 0x12, value.as_bytes());
+    field(fields, 0x0a, &label);
 }
 
 /// Encodes the labels of a series. `instance` differs for each series, so that a writer's series spread over the
@@ -30,10 +63,7 @@ fn labels(metric: &str, writer: u32, series: u32) -> Vec<u8> {
         [("__name__", metric), ("instance", &instance), ("job", "jepsen"), ("series", &series), ("writer", &writer)];
     let mut fields = Vec::new();
     for (name, value) in labels {
-        let mut label = Vec::new();
-        field(&mut label, 0x0a, name.as_bytes());
-        field(&mut label, 0x12, value.as_bytes());
-        field(&mut fields, 0x0a, &label);
+        put_label(&mut fields, name, value);
     }
     fields
 }

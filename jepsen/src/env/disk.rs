@@ -73,6 +73,12 @@ impl Disk {
         Ok(())
     }
 
+    /// Makes the disk unavailable like [`Self::cut_power`], but without losing data.
+    pub async fn sync_and_cut_power(&self) -> Result<()> {
+        rustix::fs::syncfs(File::open(&self.path)?)?;
+        self.cut_power().await
+    }
+
     /// Remounts the disk after [`Self::cut_power`]. No process may be using it.
     pub async fn restore_power(&self) -> Result<()> {
         self.unmount().await?;

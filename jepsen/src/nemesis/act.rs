@@ -13,7 +13,7 @@ use crate::env::Environment;
 use crate::env::certificates::Validity;
 use crate::env::net::{Filter, set_filter};
 use crate::env::node::{Clock, Node};
-use crate::history::{Action, EventDetails, FaultEvent, Kind, Recorder};
+use crate::history::{Action, EventDetails, FaultEvent, Kind, Mark, Recorder};
 
 /// The seconds by which clocks are set ahead while objects are undeletable. Objects are due for deletion 15 minutes
 /// after their last use.
@@ -77,12 +77,18 @@ impl Nemesis {
         for (node, report) in environment.take_farewells() {
             self.recorder.record(self.process, Kind::Info, Action::Farewell(report), EventDetails::node(&node));
         }
+        self.mark(Mark::FaultInEffect);
         hold(environment, step).await?;
+        self.mark(Mark::RepairBegins);
         heal(environment, step).await?;
         environment.wait_ready().await?;
         self.recorder.record(self.process, Kind::Info, Action::Heal(trouble), EventDetails::default());
         *self.outcome.steps.entry(step.fault.name()).or_default() += 1;
         Ok(())
+    }
+
+    fn mark(&self, mark: Mark) {
+        self.recorder.record(self.process, Kind::Info, Action::Mark(mark), EventDetails::default());
     }
 
     async fn trouble(&self, environment: &Environment, step: &Step) -> FaultEvent {
@@ -169,6 +175,7 @@ pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result
         (Fault::Rolling, _) => members::roll(environment, step).await?,
         (Fault::Replace, _) => members::replace(environment, step).await?,
         (Fault::Resize, _) => members::resize(environment, step).await?,
+        (Fault::Lasting(fault), _) => fault.inject(environment, step).await?,
         (fault, detail) => {
             for &at in step.victims() {
                 inject_one(environment, at, fault, detail).await?;
@@ -200,6 +207,10 @@ async fn hold(environment: &mut Environment, step: &Step) -> Result<()> {
     if is_over(step.fault) {
         return Ok(());
     }
+    if let Fault::Lasting(fault) = step.fault {
+        fault.hold(environment, step).await;
+        return Ok(());
+    }
     let Detail::Cut(shape @ Shape::Flapping) = step.detail else {
         sleep(step.hold).await;
         return Ok(());
@@ -218,6 +229,9 @@ async fn hold(environment: &mut Environment, step: &Step) -> Result<()> {
 pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<()> {
     if is_over(step.fault) {
         return Ok(());
+    }
+    if let Fault::Lasting(fault) = step.fault {
+        return fault.heal(environment, step).await;
     }
     // The node that lost power restarts while the other one is still paused.
     if step.fault == Fault::PowerLossAndPause {

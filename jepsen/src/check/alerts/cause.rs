@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use crate::history::{Action, Event, Kind};
-use crate::nemesis::Fault;
+use crate::nemesis::{Fault, Lasting};
 
 /// The duration of the longest delivery attempt, plus the time for the other nodes to learn of it.
 const ATTEMPT_NS: u64 = 35_000_000_000;
@@ -92,6 +92,11 @@ impl Cause {
             | Fault::Resize => Some(Self::SenderDied),
             Fault::Pause(_) | Fault::HungDisk | Fault::SlowDisk | Fault::DiskFull => Some(Self::SenderStoodStill),
             Fault::Partition | Fault::LeaderAlone | Fault::Loss(_) | Fault::SlowLink(_) => Some(Self::Split),
+            Fault::Lasting(Lasting::NoQuorum) => Some(Self::SenderDied),
+            Fault::Lasting(Lasting::FullDisk | Lasting::HungDisk | Lasting::CrawlingDisk) => {
+                Some(Self::SenderStoodStill)
+            }
+            Fault::Lasting(Lasting::StarvedLink) => Some(Self::Split),
             // A node that shuts down gracefully has time to inform the others, and notifications do not depend on
             // clocks.
             Fault::Terminate
@@ -100,6 +105,7 @@ impl Cause {
             | Fault::Clock(_)
             | Fault::ClocksApart
             | Fault::Undeletable
+            | Fault::Lasting(Lasting::StoreDown)
             | Fault::Reload => None,
         }
     }

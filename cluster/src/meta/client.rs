@@ -23,6 +23,8 @@ use crate::read_index::ReadIndexer;
 
 /// The first protocol version that stores silences in the metadata.
 const SILENCES_SINCE: u32 = 4;
+/// The first protocol version in which a manifest pointer can skip versions.
+const ADOPTION_SINCE: u32 = 7;
 
 /// The reason why the metadata could not be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -323,6 +325,11 @@ impl MetaClient {
         Ok(self.machine.manifests())
     }
 
+    /// Returns the locally applied manifest pointers. Not linearizable, and does not need a quorum.
+    pub fn local_manifests(&self) -> Vec<ManifestRow> {
+        self.machine.manifests()
+    }
+
     /// Sets the manifest pointer to `object` if it is still at version `expected` (0 if there is none). Repeating a
     /// successful swap succeeds.
     pub async fn swap_manifest(
@@ -333,7 +340,27 @@ impl MetaClient {
         object: String,
     ) -> Result<ManifestPointer, SwapError> {
         let tenant = tenant.as_str().to_owned();
-        match self.change(Command::SwapManifest { partition: partition.0, tenant, expected, object }).await? {
+        self.swap(Command::SwapManifest { partition: partition.0, tenant, expected, object }).await
+    }
+
+    /// Like [`Self::swap_manifest`], but `next` may have any version above `expected`.
+    pub async fn adopt_manifest(
+        &self,
+        partition: PartitionId,
+        tenant: &TenantId,
+        expected: u64,
+        next: ManifestPointer,
+    ) -> Result<ManifestPointer, SwapError> {
+        let in_force = self.machine.topology().borrow().protocol();
+        if in_force < ADOPTION_SINCE {
+            return Err(MetaError::Protocol { needed: ADOPTION_SINCE, in_force }.into());
+        }
+        let (tenant, ManifestPointer { version, object }) = (tenant.as_str().to_owned(), next);
+        self.swap(Command::AdoptManifest { partition: partition.0, tenant, expected, version, object }).await
+    }
+
+    async fn swap(&self, command: Command) -> Result<ManifestPointer, SwapError> {
+        match self.change(command).await? {
             Answer::Swapped(pointer) => Ok(pointer),
             Answer::Conflict(current) => Err(SwapError::Conflict { current }),
             _ => Err(MetaError::UnexpectedAnswer.into()),

@@ -26,7 +26,7 @@ pub struct FirstMember {
 /// Points to the current manifest of one tenant in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestPointer {
-    /// The version, which starts at 1 and is incremented by each swap.
+    /// The version, which starts at 1 and is incremented by each swap. Adopting a manifest skips versions.
     pub version: u64,
     /// The manifest's name in the object store.
     pub object: String,
@@ -53,6 +53,14 @@ pub(super) enum Command {
         partition: u16,
         tenant: String,
         expected: u64,
+        object: String,
+    },
+    /// Like `SwapManifest`, but skips ahead to `version`, which continues the versions in the object store.
+    AdoptManifest {
+        partition: u16,
+        tenant: String,
+        expected: u64,
+        version: u64,
         object: String,
     },
     /// Adds a node, or updates its addresses and zone.

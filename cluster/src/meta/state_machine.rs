@@ -220,13 +220,14 @@ impl State {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::SwapManifest { partition, tenant, expected, object } => {
-                if object.len() > OBJECT_NAME_BYTES_MAX {
-                    let bytes = object.len();
-                    return Answer::Refused(format!(
-                        "object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"
-                    ));
-                }
-                self.swap_manifest(partition, tenant, expected, object)
+                let wanted = ManifestPointer { version: expected.saturating_add(1), object };
+                self.swap_manifest(partition, tenant, expected, wanted)
+            }
+            Command::AdoptManifest { expected, version, .. } if version <= expected => {
+                Answer::Refused(format!("manifest version {version} is not above {expected}"))
+            }
+            Command::AdoptManifest { partition, tenant, expected, version, object } => {
+                self.swap_manifest(partition, tenant, expected, ManifestPointer { version, object })
             }
             Command::PutNode { node, replaces, force, at_ms } => {
                 self.member(|topology| topology.put_member(node, replaces, force, at_ms))
@@ -302,14 +303,17 @@ impl State {
         }
     }
 
-    fn swap_manifest(&mut self, partition: u16, tenant: String, expected: u64, object: String) -> Answer {
+    fn swap_manifest(&mut self, partition: u16, tenant: String, expected: u64, wanted: ManifestPointer) -> Answer {
+        let bytes = wanted.object.len();
+        if bytes > OBJECT_NAME_BYTES_MAX {
+            return Answer::Refused(format!("object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"));
+        }
         let partitions = self.topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
         if partition >= partitions {
             return Answer::Refused(format!("there is no partition {partition}, the cluster has {partitions}"));
         }
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
-        let wanted = ManifestPointer { version: expected.saturating_add(1), object };
         // Treat a retry of a swap that has already been applied as a success. The caller missed the first result.
         if current == Some(&wanted) {
             return Answer::Swapped(wanted);

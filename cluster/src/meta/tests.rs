@@ -529,6 +529,27 @@ proptest! {
 }
 
 #[test]
+fn an_adopted_manifest_skips_versions_but_never_goes_back() {
+    let mut state = state(&[NodeId(1)], &[]);
+    let (tenant, object) = (|| "t".to_owned(), || "o".to_owned());
+    let adopt = |expected, version| Command::AdoptManifest {
+        partition: 0,
+        tenant: tenant(),
+        expected,
+        version,
+        object: object(),
+    };
+    let at = |version| ManifestPointer { version, object: object() };
+    for _ in 0..2 {
+        assert_eq!(state.apply_command(adopt(0, 107)), Answer::Swapped(at(107)));
+    }
+    assert_eq!(state.apply_command(adopt(0, 200)), Answer::Conflict(Some(at(107))));
+    assert!(state.apply_command(adopt(107, 5)).is_rejection());
+    let swap = Command::SwapManifest { partition: 0, tenant: tenant(), expected: 107, object: object() };
+    assert_eq!(state.apply_command(swap), Answer::Swapped(at(108)));
+}
+
+#[test]
 fn the_first_mark_of_a_store_stays() {
     let mut state = State::default();
     let mark = |mark: &str| Command::MarkStore { mark: mark.to_owned() };

@@ -102,6 +102,11 @@ pub(crate) fn pointer_key(tenant: &TenantId, partition: PartitionId, version: u6
     format!("{}/pointers/{version:020}.json", folder(tenant, partition))
 }
 
+/// Parses the number with which the name of a manifest, a pointer or a state object begins.
+pub(crate) fn version_of(key: &str) -> Option<u64> {
+    key.rsplit('/').next()?.split(['-', '.']).next()?.parse().ok()
+}
+
 /// The placeholder for the block name in the key of a file that was compacted from imported files.
 pub(crate) const SEVERAL_BLOCKS: &str = "several";
 

@@ -6,7 +6,7 @@
 //! `docs/format/manifest.md`.
 //!
 //! Invariants:
-//! - Versions increase by one.
+//! - Versions increase by one, except when a manifest is [adopted](Change::adopt).
 //! - No two files of the same level cover the same time.
 //! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 
@@ -17,7 +17,7 @@ mod pointer;
 mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
+pub use catalog::{Adoption, COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
 pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;

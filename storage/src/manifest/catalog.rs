@@ -1,5 +1,6 @@
 //! Reads and caches the manifests of one partition, and serializes changes to them.
 
+mod adopt;
 mod change;
 mod compaction;
 mod garbage;
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
+pub use self::adopt::Adoption;
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
 use self::garbage::Garbage;

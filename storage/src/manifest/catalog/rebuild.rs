@@ -4,7 +4,7 @@
 //! lost, so deleted series reappear.
 
 use bytes::Bytes;
-use pharos_model::{BlockSpan, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 use tracing::error;
 
 use super::{Catalog, Change, CommitError};
@@ -51,24 +51,8 @@ impl Change<'_> {
         let Self { catalog, tenant, .. } = self;
         catalog.bucket.check_claim().await?;
         let Some(pointer) = catalog.pointer(tenant).await? else { return Ok(()) };
-        let (mut found, mut retired) = (Vec::<FileEntry>::new(), Vec::new());
-        for key in catalog.bucket.list(&format!("{}/data", folder(tenant, catalog.partition))).await? {
-            let Some(named) = Named::parse(&key) else { continue };
-            let Some(entry) = catalog.entry_of(key.clone(), named, pointer.version).await? else {
-                // The remains of this file exist nowhere else. If the manifest did not mention it, the next leader
-                // would delete it.
-                retired.push(Retired { key, since_ms: Retired::NEVER_DELETED });
-                continue;
-            };
-            found.push(entry);
-        }
-        let mut files: Vec<_> =
-            found.iter().filter(|file| !found.iter().any(|of| supersedes(of, file))).cloned().collect();
-        // It is no longer known whether a file had its whole block, so let the head seal whatever it still has of that
-        // block again.
-        files.iter_mut().for_each(FileEntry::narrow);
-        files.sort_by_key(|file| (file.start_ms, file.level, file.owner.term, file.owner.node));
-        let downsampled = files.extract_if(.., |file| file.resolution_ms > 0).collect();
+        let rebuilt = catalog.manifest_of_files(tenant, pointer.version).await?;
+        let files = &rebuilt.files;
         error!(
             error = lost as &dyn std::error::Error,
             %tenant,
@@ -78,10 +62,7 @@ impl Change<'_> {
             to_ms = files.last().map(|file| file.end_ms),
             "manifest and its copy are lost, rebuilt it from the data files. No samples are lost, but series that were deleted by request reappear"
         );
-        let version = pointer.version + 1;
-        let leader = Some(owner);
-        let next =
-            Manifest { version, leader, files, downsampled, retired, ..Manifest::empty(tenant, catalog.partition) };
+        let next = Manifest { version: pointer.version + 1, leader: Some(owner), ..rebuilt };
         // If another writer committed first, its manifest is equally good.
         self.make_current(pointer.version, next, owner, now_ms).await.map(drop)
     }
@@ -103,6 +84,29 @@ fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
 }
 
 impl Catalog {
+    /// Builds a manifest with the given version and without a leader from the tenant's data files.
+    pub(super) async fn manifest_of_files(&self, tenant: &TenantId, version: u64) -> Result<Manifest, CommitError> {
+        let (mut found, mut retired) = (Vec::<FileEntry>::new(), Vec::new());
+        for key in self.bucket.list(&format!("{}/data", folder(tenant, self.partition))).await? {
+            let Some(named) = Named::parse(&key) else { continue };
+            let Some(entry) = self.entry_of(key.clone(), named, version).await? else {
+                // The remains of this file exist nowhere else. If the manifest did not mention it, the next leader
+                // would delete it.
+                retired.push(Retired { key, since_ms: Retired::NEVER_DELETED });
+                continue;
+            };
+            found.push(entry);
+        }
+        let mut files: Vec<_> =
+            found.iter().filter(|file| !found.iter().any(|of| supersedes(of, file))).cloned().collect();
+        // It is no longer known whether a file had its whole block, so let the head seal whatever it still has of that
+        // block again.
+        files.iter_mut().for_each(FileEntry::narrow);
+        files.sort_by_key(|file| (file.start_ms, file.level, file.owner.term, file.owner.node));
+        let downsampled = files.extract_if(.., |file| file.resolution_ms > 0).collect();
+        Ok(Manifest { version, files, downsampled, retired, ..Manifest::empty(tenant, self.partition) })
+    }
+
     /// Builds the manifest entry of a data file from its index. Logs an error and returns `None` if the file itself is
     /// corrupt.
     async fn entry_of(

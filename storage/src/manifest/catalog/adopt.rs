@@ -1,0 +1,173 @@
+//! Makes the newest manifest in the object store current when the metadata has no pointer to it, or an outdated one.
+//!
+//! The Raft group that takes over may have lower terms than the group that wrote the manifest. The adopted version
+//! therefore names a leader of term 0, which fences nobody, and the first real leader replaces it.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
+use pharos_model::{TenantId, TimestampMs};
+use tracing::error;
+
+use super::{Catalog, Change, CommitError};
+use crate::keys::{copy_key, folder, owner_of, version_of};
+use crate::manifest::{FileEntry, Manifest, ManifestPointer, Retired, WriterTerm};
+use crate::record::{self, AppendLimits, AppendRecordBuilder};
+use crate::seal::{HeadLog, SealError};
+
+/// The number of versions that an adoption skips. A previous leader that is still running may commit a few more
+/// versions before it notices, and their objects must not be mistaken for the newest.
+const VERSION_GAP: u64 = 100;
+/// The term of adopted manifests. No Raft leader has it.
+const NO_TERM: u64 = 0;
+
+/// The parameters of [`Change::adopt`].
+#[derive(Clone, Copy, Debug)]
+pub struct Adoption<'a> {
+    /// The Raft log of the partition.
+    pub log: &'a dyn HeadLog,
+    /// The node that adopts the manifest. It need not lead the partition.
+    pub node: u64,
+    /// The version that the metadata has now, or 0 if it has no pointer.
+    pub expected: u64,
+    /// The width of a sealed block.
+    pub block_ms: i64,
+    pub now_ms: TimestampMs,
+}
+
+/// The newest manifest that the store has.
+struct Found {
+    manifest: Manifest,
+    /// The highest version that any object in the store has.
+    version: u64,
+    /// The keys of all manifests, copies and pointers.
+    keys: Vec<String>,
+}
+
+impl Change<'_> {
+    /// Commits the store's newest manifest as a new version, and closes the head for the blocks that it covers. Returns
+    /// false if the store has nothing to adopt, or if the current version is not the expected one. It is safe to repeat
+    /// after a failure at any point.
+    pub async fn adopt(&self, adoption: Adoption<'_>) -> Result<bool, SealError> {
+        let Self { catalog, tenant, .. } = self;
+        let Some(Found { mut manifest, version, keys }) = catalog.find_newest(tenant).await? else { return Ok(false) };
+        // Without this, the head would acknowledge samples in a block that has a file, and later drop them as sealed.
+        if let Some(until_ms) = sealed_until_ms(&manifest, adoption.block_ms) {
+            // A floor applies only to a head that exists, and an append without samples creates one.
+            let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
+            adoption.log.propose(catalog.partition, AppendRecordBuilder::new(tenant.clone(), limits).finish()).await?;
+            adoption.log.propose(catalog.partition, record::drop_covered(tenant, until_ms)).await?;
+        }
+        let owner = WriterTerm { node: adoption.node, term: NO_TERM };
+        manifest.version = version.max(adoption.expected) + VERSION_GAP;
+        // A backup has no leader, which tells the next commit that its last blocks are incomplete.
+        manifest.leader = manifest.leader.map(|_| owner);
+        let retired: HashSet<String> = manifest.retired.iter().map(|retired| retired.key.clone()).collect();
+        let obsolete = keys.into_iter().filter(|key| !retired.contains(key));
+        manifest.retired.extend(obsolete.map(|key| Retired { key, since_ms: adoption.now_ms }));
+        if self.make_current(adoption.expected, manifest, owner, adoption.now_ms).await?.is_none() {
+            return Ok(false);
+        }
+        catalog.publish(tenant, adoption.now_ms).await;
+        Ok(true)
+    }
+}
+
+impl Catalog {
+    async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Found>, CommitError> {
+        let published = self.recover_pointer(tenant).await?;
+        let mut keys = Vec::new();
+        for part in ["manifests", "copies", "pointers"] {
+            keys.extend(self.bucket.list(&format!("{}/{part}", folder(tenant, self.partition))).await?);
+        }
+        let candidates = candidates(&keys, published);
+        // Leave the manifests of unfinished adoptions to the orphan collector, because one of them may yet be committed.
+        keys.retain(|key| {
+            owner_of(key).is_none_or(|owner| owner.term != NO_TERM)
+                || candidates.iter().any(|of| of.pointer.key == *key || copy_key(&of.pointer.key) == *key)
+        });
+        let version = keys.iter().filter_map(|key| version_of(key)).max().unwrap_or_default();
+
+        let (mut older, mut is_lost) = (None, false);
+        for Candidate { pointer, is_committed } in &candidates {
+            match self.read(pointer).await {
+                Ok(manifest) if !is_lost => return Ok(Some(Found { manifest, version, keys })),
+                Ok(manifest) => {
+                    older = Some(manifest);
+                    break;
+                }
+                Err(CommitError::Lost { .. }) => is_lost |= is_committed,
+                Err(error) => return Err(error),
+            }
+        }
+        let mut manifest = self.manifest_of_files(tenant, version).await?;
+        if manifest.all_files().next().is_none() && keys.is_empty() {
+            return Ok(None);
+        }
+        error!(
+            %tenant,
+            partition = %self.partition,
+            "the newest manifest in the object store is lost, rebuilt it from the data files. Series that were deleted by request may reappear"
+        );
+        if let Some(older) = older {
+            keep_deletions(&mut manifest, older);
+        }
+        Ok(Some(Found { manifest, version, keys }))
+    }
+}
+
+/// A manifest in the store.
+#[derive(Debug, PartialEq, Eq)]
+struct Candidate {
+    pointer: ManifestPointer,
+    /// Whether it has a copy or a pointer object, which are written only after the commit.
+    is_committed: bool,
+}
+
+/// Returns the manifests among `keys`, best first. `published` is the content of the newest pointer object.
+///
+/// A manifest that is not known to be committed still comes before all lower versions. Its leader may have acknowledged
+/// a deletion and failed before it wrote the pointer object. If it was not committed, it is a valid change anyway.
+fn candidates(keys: &[String], published: Option<ManifestPointer>) -> Vec<Candidate> {
+    let of_key = |key: &String| {
+        let checksum = u32::from_str_radix(key.rsplit('/').next()?.split('-').nth(1)?, 16).ok()?;
+        let (directory, name) = key.rsplit_once('/')?;
+        let original = directory.strip_suffix("/copies").map(|folder| format!("{folder}/manifests/{name}"));
+        let is_committed = original.is_some();
+        let pointer = ManifestPointer { version: version_of(key)?, key: original.unwrap_or(key.clone()), checksum };
+        Some(Candidate { pointer, is_committed })
+    };
+    let published = published.map(|pointer| Candidate { pointer, is_committed: true });
+    let mut candidates: Vec<_> = keys.iter().filter_map(of_key).chain(published).collect();
+    let leader = |of: &Candidate| owner_of(&of.pointer.key).map(|owner| (owner.term, owner.node));
+    candidates.retain(|of| of.is_committed || leader(of).is_some_and(|(term, _)| term != NO_TERM));
+    candidates.sort_by_key(|of| Reverse((of.pointer.version, of.is_committed, leader(of))));
+    candidates
+}
+
+/// Carries the deletions that an older version knows over to a manifest that was rebuilt from the data files.
+fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
+    for files in [&mut rebuilt.files, &mut rebuilt.downsampled] {
+        files.retain(|file| older.retired.iter().all(|retired| retired.key != file.key));
+        for file in files {
+            if let Some(known) = older.all_files().find(|known| known.key == file.key) {
+                file.read_at_version = known.read_at_version;
+            }
+        }
+    }
+    rebuilt.tombstones = older.tombstones;
+    rebuilt.retired.extend(older.retired);
+}
+
+/// Returns the end of the last block that a file covers completely.
+fn sealed_until_ms(manifest: &Manifest, block_ms: i64) -> Option<TimestampMs> {
+    let last_block_end = |file: &FileEntry| {
+        let mut file = file.clone();
+        if manifest.leader.is_none() {
+            file.narrow();
+        }
+        let end_ms = file.end_ms.saturating_sub(file.end_ms.rem_euclid(block_ms));
+        (end_ms.saturating_sub(block_ms) >= file.start_ms).then_some(end_ms)
+    };
+    manifest.files.iter().filter(|file| !file.is_imported()).filter_map(last_block_end).max()
+}

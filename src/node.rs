@@ -12,6 +12,7 @@ pub mod config;
 mod lifecycle;
 mod open;
 mod peer_api;
+mod restore;
 mod start;
 mod start_error;
 
@@ -28,6 +29,7 @@ mod open_error;
 mod peers;
 mod process_metrics;
 mod replicas;
+mod restore_error;
 mod signals;
 
 use std::sync::Arc;
@@ -108,6 +110,7 @@ pub struct Node {
     downsampling: Downsampling,
     seal_interval: Duration,
     snapshots: maintenance::snapshot::SnapshotDir,
+    store_monitor: maintenance::store_monitor::StoreMonitor,
 }
 
 impl Node {
@@ -185,6 +188,11 @@ impl Node {
     /// Waits until the WAL or a Raft group can no longer be written, and returns the reason.
     pub async fn log_failed(&self) -> String {
         self.cluster.failed().await
+    }
+
+    /// Waits until the object store turns out to be newer than the metadata, and returns the error.
+    pub async fn store_is_newer(&self) -> OpenError {
+        self.store_monitor.refusal().await
     }
 
     /// Transfers this node's leaderships while it still serves requests.

@@ -8,7 +8,7 @@ use pharos_storage::record::StartTimestampMode;
 use super::FlagError;
 use super::cluster::read_cluster;
 use super::reader::FlagReader;
-use super::table::{DELETE_DELAY, DOWNSAMPLING, RETENTION_TIME};
+use super::table::{DELETE_DELAY, DOWNSAMPLING, RESTORE_FROM, RETENTION_TIME, STATE_KEY_FILE};
 use crate::flags::node_config::{Downsampling, NodeConfig};
 
 /// The allowance on top of the query timeout for transit between nodes and for clock skew.
@@ -22,6 +22,8 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         storage_path: PathBuf::from(&texts["storage.path"]),
         object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
         object_delete_delay: delete_delay(read)?,
+        restore_from: restore_from(read)?,
+        state_key_file: Some(&texts[STATE_KEY_FILE]).filter(|path| !path.is_empty()).map(PathBuf::from),
         cache_bytes: match texts["storage.cache.size"].as_str() {
             "" => None,
             _ => Some(read.bytes("storage.cache.size")?),
@@ -48,6 +50,17 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
         is_only_alertmanager: false,
     })
+}
+
+fn restore_from(read: &FlagReader<'_>) -> Result<Option<String>, FlagError> {
+    match read.0[RESTORE_FROM].as_str() {
+        "" => Ok(None),
+        id if id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit()) => Ok(Some(id.to_ascii_lowercase())),
+        _ => Err(read.error(
+            RESTORE_FROM,
+            "must be a cluster id of 32 hexadecimal digits: see v1/cluster.json in the object store",
+        )),
+    }
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

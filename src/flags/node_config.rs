@@ -8,6 +8,9 @@ use std::time::Duration;
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::record::StartTimestampMode;
 
+/// Maximum number of partitions of a cluster.
+pub const PARTITIONS_MAX: u16 = 1024;
+
 /// The settings that do not change while a node runs.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -16,6 +19,10 @@ pub struct NodeConfig {
     pub object_store: Option<String>,
     /// How long an object is kept after no manifest references it any more.
     pub object_delete_delay: Duration,
+    /// The id of the cluster whose data in the object store this one takes over.
+    pub restore_from: Option<String>,
+    /// The file with the keys that encrypt the backup of documents.
+    pub state_key_file: Option<PathBuf>,
     /// The size of the disk cache. `None` derives it from the free disk space.
     pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,

@@ -7,6 +7,7 @@ use pharos_model::{byte_size, duration, number};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 
 use super::FlagError;
+use super::node_config::PARTITIONS_MAX;
 
 /// A typed view of the flag values, which are keyed by flag name.
 pub(super) struct FlagReader<'a>(pub(super) &'a BTreeMap<String, String>);
@@ -59,8 +60,8 @@ impl FlagReader<'_> {
 
     pub(super) fn partitions(&self, flag: &'static str) -> Result<u16, FlagError> {
         match self.number(flag, 1)? {
-            n if n <= 1024 => Ok(n as u16),
-            _ => Err(self.error(flag, "must be at most 1024")),
+            n if n <= usize::from(PARTITIONS_MAX) => Ok(n as u16),
+            _ => Err(self.error(flag, format!("must be at most {PARTITIONS_MAX}"))),
         }
     }
 

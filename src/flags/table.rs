@@ -71,6 +71,8 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, re
 }
 
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
+pub(super) const RESTORE_FROM: &str = "object-store.restore-from";
+pub(super) const STATE_KEY_FILE: &str = "object-store.state-key-file";
 pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
 pub(super) const RETENTION_TIME: &str = "storage.tsdb.retention.time";
 /// The flag that enables agent mode in Prometheus.
@@ -180,6 +182,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "DURATION",
         "",
         "How long data files stay in the store after they were compacted, deleted or expired. It must exceed --query.timeout, because running queries may still read them. Default: 15m, or --query.timeout plus 5m if that is longer.",
+    ),
+    text(
+        RESTORE_FROM,
+        "CLUSTER_ID",
+        "",
+        "Take over the data that this cluster left in the object store. With an empty --storage.path, it restores a lost cluster, and has no effect afterwards. With an old backup of --storage.path, it adds the newer data. The old nodes must be stopped.",
+    ),
+    text(
+        STATE_KEY_FILE,
+        "FILE",
+        "",
+        "File with keys that encrypt the backup of prometheus.yml and alertmanager.yml in the object store: 64 hexadecimal digits per line, of which the first line encrypts. Without it, these documents are not backed up.",
     ),
     text(
         RETENTION_TIME,

@@ -29,6 +29,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
             },
             () = app.stop.cancelled() => { warn!("Received termination request via web service, exiting gracefully..."); return Ok(()); }
             reason = app.node.log_failed() => return Err(StartError::Log(reason)),
+            error = app.node.store_is_newer() => return Err(error.into()),
             () = app.node.removed() => return Err(StartError::Removed),
         }
     }

@@ -9,5 +9,6 @@ pub mod retention;
 pub mod retention_preview;
 pub mod retention_rules;
 pub mod snapshot;
+pub mod state_backup;
 pub mod store_monitor;
 pub mod tasks;

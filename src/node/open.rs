@@ -28,16 +28,19 @@ use tokio::sync::watch;
 use crate::flags::node_config::NodeConfig;
 use crate::node::maintenance::retention::Retention;
 use crate::node::maintenance::snapshot::SnapshotDir;
-use crate::node::maintenance::store_monitor::StoreMonitor;
-use crate::node::maintenance::tasks::{Damage, Maintenance, Tasks};
+use crate::node::maintenance::state_backup::StateBackup;
+use crate::node::maintenance::store_monitor::{StoreMonitor, open_bucket};
+use crate::node::maintenance::tasks::{Damage, Maintenance, RaftHeadLog, Tasks};
 use crate::node::peer_api::{PeerApi, PeerApiState};
 use crate::node::peers::load;
 use crate::node::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::node::peers::partition_locator::PartitionLocator;
 use crate::node::read::disk_cache;
+use crate::node::replicas::adoption::Adopter;
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::manifest_pointers::MetaPointers;
 use crate::node::replicas::stores::{StoreOptions, Stores};
+use crate::node::restore::{self, Restore};
 use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
 use crate::node::{Node, OpenError, disk_space, random_bytes};
@@ -72,12 +75,24 @@ impl Node {
     pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
         let clock: Arc<dyn Clock> = context.clock.clone();
         let peer_api = Arc::new(PeerApi::default());
+        let object_metrics = ObjectMetrics::register(&context.registry)?;
+        if config.restore_from.is_some() && !config.storage_path.join(CLUSTER_DIR).exists() {
+            Box::pin(restore::check_flags(config, &open_bucket(config, object_metrics.clone())?)).await?;
+        }
         let (stores, opened) = open_groups(config, &context, &peer_api).await?;
         let clock_file = ClockFile::new(Arc::new(Disk), &config.storage_path.join(CLUSTER_DIR), context.clock.clone());
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
-        let object_metrics = ObjectMetrics::register(&context.registry)?;
-        let store_monitor = StoreMonitor::open(config, opened.cluster.clone(), object_metrics.clone()).await?;
+        let state_backup = StateBackup::new(config, opened.cluster.clone(), clock.clone(), &context.registry)?;
+        let adopter = Adopter {
+            cluster: opened.cluster.clone(),
+            bucket: open_bucket(config, object_metrics.clone())?,
+            log: Arc::new(RaftHeadLog(opened.cluster.clone())),
+            clock: clock.clone(),
+            block_ms: config.seal_interval.as_millis() as i64,
+        };
+        Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
+        let store_monitor = Box::pin(StoreMonitor::open(config, adopter)).await?;
         let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context.registry, &stores, &opened, &bucket)?;
@@ -107,12 +122,17 @@ impl Node {
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
         };
+        let tasks = Tasks::start(maintenance, store_monitor.clone(), &supervisor);
+        if !config.is_only_alertmanager {
+            tasks.back_up_state(state_backup.clone(), bucket.clone(), &supervisor);
+        }
         Ok(Arc::new(Self {
             locator: locator(&cluster, member.as_ref()),
-            tasks: Tasks::start(maintenance, store_monitor, &supervisor),
+            tasks,
+            store_monitor,
             downsampling: config.downsampling,
             seal_interval: config.seal_interval,
-            snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics),
+            snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
             cluster,
             member,
             local,

@@ -5,6 +5,8 @@ use pharos_cluster::node::{DirError, NodeError};
 use pharos_gossip::SecretError;
 use pharos_storage::object::{ClaimError, UrlError};
 
+use crate::node::restore_error::RestoreError;
+
 /// The reason why the node could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -18,6 +20,8 @@ pub enum OpenError {
     ObjectStore(#[from] UrlError),
     #[error(transparent)]
     Claim(#[from] ClaimError),
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
     #[error(
         "this node uses a different object store than the other nodes: set the same --object-store on all nodes, either a bucket or a directory on a shared file system"
     )]

@@ -82,6 +82,7 @@ pub async fn open(
     let clock: Arc<dyn Clock> = agreed_clock.clone();
     let config_metrics = config::Metrics::register(&registry)?;
     let retention = Retention::new(&flags.node);
+    retention.register(&registry)?;
     let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
     let budget = query_memory(&flags);
     registry.register(Box::new(budget.metrics().clone()))?;
@@ -96,15 +97,16 @@ pub async fn open(
         web: begun.web,
     };
     let node = Node::open(&flags.node, retention, context).await?;
+    let (limits, retention_rules) = (AppliedVersion::default(), AppliedVersion::default());
+    let documents = node.meta().documents().borrow().clone();
+    // Maintenance is already running, so the exceptions must be in effect before the global retention is.
+    let options = parser_options(|name| flags.feature(name));
+    retention_rules::apply_new_version(&retention_rules, &documents, &node, &options);
     let (config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
-    let (limits, retention_rules) = (AppliedVersion::default(), AppliedVersion::default());
-    let documents = node.meta().documents().borrow().clone();
     tenant_limits::apply_new_version(&limits, &documents, &node, flags.node.series_limit);
-    let options = parser_options(|name| flags.feature(name));
-    retention_rules::apply_new_version(&retention_rules, &documents, &node, &options);
 
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);
     stores.set(stores.open(&loaded.config)?);

@@ -22,6 +22,7 @@ pub mod disk_cache;
 pub mod downsample;
 pub mod import;
 pub mod inspect;
+pub mod restore;
 pub mod retention;
 pub mod seal;
 pub mod snapshot;

@@ -16,11 +16,12 @@ mod metrics;
 mod multipart;
 mod profile;
 mod s3;
+mod takeover;
 mod upload;
 mod url;
 mod url_error;
 
-pub use claim::{ClaimError, UnverifiedBucket};
+pub use claim::{Claim, ClaimError, UnverifiedBucket};
 pub use metrics::ObjectMetrics;
 pub use profile::ProfileError;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
@@ -67,8 +68,12 @@ pub enum ObjectError {
     },
     #[error("object {key}: no response within {after:?}")]
     Timeout { key: String, after: Duration },
-    #[error("object {key}: the object store has been unavailable since this node started")]
+    #[error(
+        "object {key}: the object store is not in use until this node has verified it, see `pharos cluster status`"
+    )]
     Unverified { key: String },
+    #[error("cluster {cluster} has taken over the object store with --object-store.restore-from: stop this cluster")]
+    TakenOver { cluster: String },
     #[error("object {key} is being written by another client")]
     Conflict { key: String },
     #[error("object {key} cannot be made durable")]
@@ -115,6 +120,8 @@ pub struct Bucket {
     multipart: Option<Arc<MultipartConfig>>,
     /// False while requests are held back because the store is not known to belong to this cluster.
     is_verified: Arc<AtomicBool>,
+    /// The cluster that must still hold the claim for this handle to delete or commit. `None` skips the check.
+    owner: Option<Arc<str>>,
     pub(crate) metrics: ObjectMetrics,
 }
 
@@ -145,6 +152,7 @@ impl Bucket {
             local: None,
             multipart: None,
             is_verified: Arc::new(AtomicBool::new(true)),
+            owner: None,
             metrics,
         }
     }
@@ -269,6 +277,7 @@ impl Bucket {
 
     /// Deletes an object. Deleting a missing object succeeds.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
+        self.ensure_owned().await?;
         match self.store.delete(&self.path(key)?).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             other => self.record_result("delete", key, other),
@@ -278,6 +287,15 @@ impl Bucket {
     /// Returns the sorted keys under a directory. Only for recovery and cleanup: normal operation lists nothing.
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, ObjectError> {
         Ok(self.sizes(folder).await?.into_keys().collect())
+    }
+
+    /// Returns the sorted names of the directories directly under a directory.
+    pub(crate) async fn directories(&self, folder: &str) -> Result<Vec<String>, ObjectError> {
+        let listed = self.store.list_with_delimiter(Some(&self.path(folder)?)).await;
+        let paths = self.record_result("list", folder, listed)?.common_prefixes;
+        let mut names: Vec<_> = paths.iter().filter_map(Path::filename).map(str::to_owned).collect();
+        names.sort_unstable();
+        Ok(names)
     }
 
     /// Returns the keys under a directory, with the size of each object in bytes.

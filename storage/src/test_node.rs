@@ -109,6 +109,11 @@ impl TestNode {
         Self::over(self.objects.clone(), self.pointers.clone())
     }
 
+    /// Returns a node of a new cluster, which has only the object store of this one.
+    pub(crate) fn successor(&self) -> Self {
+        Self::over(self.objects.clone(), Arc::default())
+    }
+
     fn over(objects: Arc<InMemory>, pointers: Arc<MemoryPointers>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let metrics = crate::partition::Metrics::register(&Registry::new()).unwrap();

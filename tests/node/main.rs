@@ -31,6 +31,7 @@ mod query_log;
 mod released_data;
 mod remote_read;
 mod remote_write;
+mod restore;
 mod routes;
 mod rule_files;
 mod rule_tests;

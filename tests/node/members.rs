@@ -9,6 +9,7 @@ mod pushgateway;
 mod queries;
 mod remote_read;
 mod remote_write;
+mod restore;
 mod rules;
 mod silences;
 

@@ -108,6 +108,10 @@ pub enum Phase {
     Forming {
         replicas: usize,
     },
+    /// The cluster is new, and is being restored from its object store. `reason` is the error of the last attempt.
+    Restoring {
+        reason: Option<String>,
+    },
     Member,
 }
 
@@ -141,6 +145,10 @@ impl fmt::Display for Phase {
                 f,
                 "waiting until each partition of the new cluster has {replicas} replicas: all of --cluster.initial-nodes must be running"
             ),
+            Self::Restoring { reason: None } => f.write_str("restoring the cluster from the object store"),
+            Self::Restoring { reason: Some(reason) } => {
+                write!(f, "cannot restore the cluster from the object store yet, retrying: {reason}")
+            }
             Self::Member => f.write_str("member of the cluster"),
         }
     }

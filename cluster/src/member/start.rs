@@ -331,7 +331,7 @@ impl MemberStarter<'_> {
         }
         match phase {
             Phase::Waiting { .. } | Phase::Joining { .. } | Phase::Opening => info!("{phase}"),
-            Phase::Asking | Phase::Forming { .. } | Phase::Member => {}
+            Phase::Asking | Phase::Forming { .. } | Phase::Restoring { .. } | Phase::Member => {}
         }
     }
 

@@ -15,6 +15,7 @@ use pharos_config::server::RetentionConfig;
 use pharos_config::{ByteSize, Config, PromDuration};
 use pharos_model::TenantId;
 use pharos_storage::retention::{RetentionRule, SeriesRetention};
+use prometheus::{IntGauge, Registry};
 use tracing::{info, warn};
 
 pub use self::rules::RetentionRules;
@@ -32,6 +33,8 @@ pub struct Retention {
     folder: Option<PathBuf>,
     limits: Arc<Mutex<RetentionConfig>>,
     rules: Arc<Mutex<RetentionRules>>,
+    /// Nonzero while nothing may be deleted, because a restore could not bring back all retention settings.
+    suspended: IntGauge,
 }
 
 impl Retention {
@@ -41,14 +44,34 @@ impl Retention {
             Some(url) => url.strip_prefix("file://").map(PathBuf::from),
             None => Some(config.storage_path.clone()),
         };
-        Self { flags: default_retention(config), folder, limits: Arc::default(), rules: Arc::default() }
+        Self::unlimited(default_retention(config), folder)
+    }
+
+    fn unlimited(flags: RetentionConfig, folder: Option<PathBuf>) -> Self {
+        let suspended = IntGauge::new(
+            "pharos_retention_suspended",
+            "Whether retention deletes nothing, because documents have not been pushed again since a restore.",
+        );
+        let suspended = suspended.expect("the name of the metric is valid");
+        Self { flags, folder, limits: Arc::default(), rules: Arc::default(), suspended }
+    }
+
+    pub fn register(&self, registry: &Registry) -> prometheus::Result<()> {
+        registry.register(Box::new(self.suspended.clone()))
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.suspended.get() != 0
+    }
+
+    pub fn set_suspended(&self, is_suspended: bool) {
+        self.suspended.set(is_suspended.into());
     }
 
     #[cfg(test)]
     pub fn of(time: Option<Duration>, bytes: Option<u64>) -> Self {
         let limits = of_flags(time, bytes);
-        let (flags, limits) = (limits.clone(), Arc::new(Mutex::new(limits)));
-        Self { flags, folder: None, limits, rules: Arc::default() }
+        Self { limits: Arc::new(Mutex::new(limits.clone())), ..Self::unlimited(limits, None) }
     }
 
     /// Applies the retention settings of a configuration. They take effect at the next check for expired files.
@@ -65,6 +88,9 @@ impl Retention {
     }
 
     pub fn rule(&self) -> RetentionRule {
+        if self.is_suspended() {
+            return RetentionRule::default();
+        }
         let limits = self.limits.lock().clone();
         let bytes = if limits.percentage > 0.0 {
             self.capacity().map(|bytes| (bytes as f64 * limits.percentage / 100.0) as u64)
@@ -83,7 +109,7 @@ impl Retention {
     /// Returns the retention rules for a tenant's series, or `None` if only the global retention applies.
     pub fn of_series(&self, tenant: &TenantId) -> Option<Arc<SeriesRetention>> {
         let otherwise_ms = self.rule().time_ms;
-        self.rules.lock().of(tenant, otherwise_ms)
+        self.rules.lock().of(tenant, otherwise_ms).filter(|_| !self.is_suspended())
     }
 
     /// Returns the usable bytes on the disk that holds the data files, or `None` if that is unknown.
@@ -163,7 +189,7 @@ mod tests {
     }
 
     fn retention(flags: RetentionConfig, folder: Option<PathBuf>, section: &str) -> Retention {
-        let retention = Retention { flags, folder, limits: Arc::default(), rules: Arc::default() };
+        let retention = Retention::unlimited(flags, folder);
         retention.apply(&file(section));
         retention
     }

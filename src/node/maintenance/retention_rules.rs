@@ -2,16 +2,35 @@
 
 use pharos_cluster::meta::Documents;
 use pharos_promql::ParserOptions;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::node::applied_version::AppliedVersion;
 use crate::node::{App, Node, RetentionRules};
 
 /// The name of the document with the retention rules.
 pub const RETENTION_DOCUMENT: &str = "retention.yml";
+/// The document in which a restore lists, one per line, the documents that it could not bring back and that may set the
+/// retention. Nothing is deleted until all of them exist.
+pub const AWAITED_DOCUMENT: &str = "awaited-documents";
 
 /// Applies the newest version of the document, unless it has already been tried. An invalid version changes nothing.
 pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, node: &Node, options: &ParserOptions) {
+    // The rules must be in effect before a suspension ends.
+    apply_rules(seen, documents, node, options);
+    let listed = documents.get(AWAITED_DOCUMENT).map_or("", |listed| listed.current().content.as_str());
+    let awaited: Vec<&str> = listed.split_whitespace().filter(|name| documents.get(name).is_none()).collect();
+    match (node.retention().is_suspended(), awaited.is_empty()) {
+        (false, false) => warn!(
+            documents = awaited.join(","),
+            "retention is suspended, because the restore could not bring back documents that may set it: push them with `pharos cluster config push`, or push an empty file if there was none"
+        ),
+        (true, true) => info!("retention is no longer suspended"),
+        _ => {}
+    }
+    node.retention().set_suspended(!awaited.is_empty());
+}
+
+fn apply_rules(seen: &AppliedVersion, documents: &Documents, node: &Node, options: &ParserOptions) {
     let Some(current) = seen.take_new(documents, RETENTION_DOCUMENT) else { return };
     let version = current.version;
     match RetentionRules::read(&current.content, options) {

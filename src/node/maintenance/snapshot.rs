@@ -1,4 +1,5 @@
-//! The snapshot of the admin API: a backup of all tenants' data, in the layout of an object store.
+//! The snapshot of the admin API: a backup of all tenants' data, the documents and the silences. It is an object store
+//! that `--object-store.restore-from` can restore.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,12 +8,19 @@ use chrono::DateTime;
 use pharos_fs::Disk;
 use pharos_model::PartitionId;
 use pharos_storage::manifest::{PointerError, WriterTerm};
-use pharos_storage::object::{Bucket, ObjectMetrics, UrlError};
+use pharos_storage::object::{Bucket, Claim, ObjectError, ObjectMetrics, UrlError};
 use pharos_storage::seal::SealError;
 use pharos_storage::snapshot::DataSnapshot;
 
+use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::tasks::tenants;
+use crate::node::restore_error::RestoreError;
 use crate::node::{Node, random_bytes};
+
+/// The owner of a snapshot until it is complete. It is not a valid cluster id, so a partial snapshot cannot be restored.
+const INCOMPLETE: &str = "incomplete-snapshot";
+/// The mark of a snapshot, which keeps the cluster's nodes from mistaking it for their store.
+const MARK: &str = "snapshot";
 
 /// The reason why a snapshot failed. Its partial output is in a directory that no other snapshot uses.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +33,10 @@ pub enum SnapshotError {
     Pointers(#[from] PointerError),
     #[error(transparent)]
     Copy(#[from] SealError),
+    #[error(transparent)]
+    Claim(#[from] ObjectError),
+    #[error(transparent)]
+    State(#[from] RestoreError),
     #[error("cannot name the snapshot: {0}")]
     Name(String),
     #[error(
@@ -38,11 +50,12 @@ pub enum SnapshotError {
 pub(crate) struct SnapshotDir {
     path: PathBuf,
     metrics: ObjectMetrics,
+    state: StateBackup,
 }
 
 impl SnapshotDir {
-    pub(crate) fn new(path: PathBuf, metrics: ObjectMetrics) -> Self {
-        Self { path, metrics }
+    pub(crate) fn new(path: PathBuf, metrics: ObjectMetrics, state: StateBackup) -> Self {
+        Self { path, metrics, state }
     }
 
     fn create(&self, name: &str) -> Result<Bucket, SnapshotError> {
@@ -65,6 +78,7 @@ impl Node {
             return Err(SnapshotError::NoLocalReplica(partition));
         }
         let target = self.snapshots.create(&name)?;
+        target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
         for reader in &readers {
             let partition = reader.catalog().partition();
             // The term only names the files, in a directory that has no other writer, so this node need not be the
@@ -81,6 +95,8 @@ impl Node {
                 snapshot.write(&tenant, &target).await?;
             }
         }
+        self.snapshots.state.write_to(&target).await?;
+        target.replace_claim(&Claim::new(self.cluster_id(), MARK, Vec::new())).await?;
         Ok(name)
     }
 }

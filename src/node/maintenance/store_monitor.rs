@@ -1,4 +1,5 @@
-//! Opens the object store, verifies that it belongs to this cluster, and keeps checking that it works.
+//! Opens the object store, verifies that it belongs to this cluster and is not newer than the metadata, and keeps
+//! checking that it works.
 //!
 //! A member of an existing cluster starts even if its bucket is down, so that ingestion and alerting survive a restart
 //! during an outage. Invariant: nothing else uses the store until it has been verified.
@@ -10,12 +11,15 @@ use std::time::Duration;
 use pharos_cluster::node::RaftNode;
 use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
-use pharos_storage::object::{Bucket, ObjectMetrics, UnverifiedBucket};
+use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics, UnverifiedBucket};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::flags::node_config::NodeConfig;
+use crate::node::replicas::adoption::{Adopter, Outdated};
+use crate::node::restore_error::RestoreError;
 use crate::node::{OpenError, random_bytes};
 
 /// The default store, below the storage path.
@@ -24,26 +28,55 @@ const OBJECTS_DIR: &str = "objects";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
+/// Maximum number of manifests that a starting node compares with the store. Each costs one listing.
+const COMPARED_MANIFESTS_MAX: usize = 2_048;
+/// The pause between attempts to reach the metadata quorum.
+const QUORUM_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum time that a starting node waits for the metadata quorum, if the store seems to be newer than its disk.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct StoreMonitor {
     store: UnverifiedBucket,
     cluster: Arc<RaftNode>,
+    adopter: Adopter,
     /// False for a node that is only an Alertmanager, which has no data files to share.
     is_shared: bool,
-    is_verified: Arc<AtomicBool>,
+    /// Whether the operator allows this cluster to take over newer manifests of its own.
+    may_catch_up: bool,
+    /// Whether the store is known not to be newer than the metadata.
+    is_compared: Arc<AtomicBool>,
+    /// The evidence that the store is newer, if it was found after the node had started.
+    outdated: watch::Sender<Option<Outdated>>,
 }
 
 impl StoreMonitor {
-    pub async fn open(config: &NodeConfig, cluster: Arc<RaftNode>, metrics: ObjectMetrics) -> Result<Self, OpenError> {
-        let bucket = Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?;
+    pub(crate) async fn open(config: &NodeConfig, adopter: Adopter) -> Result<Self, OpenError> {
+        let cluster = adopter.cluster.clone();
         // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
         let can_wait = config.has_bucket() && cluster.meta().store().is_some();
-        let store = UnverifiedBucket::new(bucket);
-        let monitor = Self { store, cluster, is_shared: !config.is_only_alertmanager, is_verified: Arc::default() };
-        match monitor.verify(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
-            Err(OpenError::Claim(error)) if can_wait && error.is_outage() => monitor.report(Some(with_causes(&error))),
+        let monitor = Self {
+            store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
+            is_shared: !config.is_only_alertmanager,
+            may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
+            is_compared: Arc::default(),
+            outdated: watch::Sender::new(None),
+            cluster,
+            adopter,
+        };
+        match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
+            Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
+                monitor.report(Some(with_causes(&error)));
+                return Ok(monitor);
+            }
             verified => verified?,
+        }
+        let suspects = monitor.find_outdated().await;
+        // A node without a quorum must still start, because it sends notifications.
+        let wait = if monitor.may_catch_up { Duration::MAX } else { QUORUM_WAIT_MAX };
+        match timeout(wait, monitor.release_unless_outdated(suspects)).await {
+            Ok(released) => released?,
+            Err(_) => monitor.report(Some("waiting for a quorum, to check that the store is not newer".to_owned())),
         }
         Ok(monitor)
     }
@@ -53,9 +86,19 @@ impl StoreMonitor {
         self.store.guarded()
     }
 
+    /// Waits until a check finds that the store is newer than the metadata. The node must then stop.
+    pub async fn refusal(&self) -> OpenError {
+        let mut outdated = self.outdated.subscribe();
+        let found = outdated.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        self.store_is_newer(found.expect("the sender outlives this call")).into()
+    }
+
     /// Checks the store periodically until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
         let checks = async {
+            if !self.store.is_released() {
+                self.report(self.check().await.err());
+            }
             loop {
                 let is_failing = self.cluster.health().object_store_error.is_some();
                 sleep(if is_failing { CHECK_INTERVAL_WHILE_FAILING } else { CHECK_INTERVAL }).await;
@@ -66,22 +109,87 @@ impl StoreMonitor {
     }
 
     async fn check(&self) -> Result<(), String> {
-        if !self.is_verified.load(Ordering::Relaxed) {
-            return self.verify(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error));
+        if !self.store.is_released() {
+            self.verify_claim(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error))?;
         }
-        let checked = timeout(CHECK_TIMEOUT, self.bucket().check_claim()).await;
+        if !self.store.is_released() || !self.is_compared.load(Ordering::Relaxed) {
+            let suspects = self.find_outdated().await;
+            self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
+        }
+        let claim = async {
+            self.bucket().check_claim().await?;
+            self.bucket().ensure_owned().await
+        };
+        let checked = timeout(CHECK_TIMEOUT, claim).await;
         checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))?.map_err(|error| with_causes(&error))
     }
 
-    async fn verify(&self, timeout: Duration) -> Result<(), OpenError> {
+    async fn verify_claim(&self, timeout: Duration) -> Result<(), OpenError> {
+        let id = &self.cluster.cluster().id;
         let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
-        let mark = self.store.claim(&self.cluster.cluster().id, &fresh_mark, timeout).await?;
+        let mark = match (self.store.claim(id, &fresh_mark, timeout).await, self.cluster.meta().store()) {
+            // The metadata says that the restore has ended, so a delayed write of a former leader has undone its end.
+            (Err(ClaimError::Restoring), Some(mark)) => {
+                self.adopter
+                    .bucket
+                    .replace_claim(&Claim::new(id, &mark, Vec::new()))
+                    .await
+                    .map_err(ClaimError::from)?;
+                mark
+            }
+            (claimed, _) => claimed?,
+        };
         if self.is_shared {
             self.compare_with_cluster(mark).await?;
         }
-        self.store.release();
-        self.is_verified.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed.
+    async fn find_outdated(&self) -> Option<Vec<Outdated>> {
+        let (manifests_max, wait) =
+            if self.may_catch_up { (usize::MAX, Duration::MAX) } else { (COMPARED_MANIFESTS_MAX, CHECK_TIMEOUT) };
+        let error = match timeout(wait, self.adopter.find_outdated(manifests_max)).await {
+            Ok(Ok(suspects)) => return Some(suspects),
+            Ok(Err(error)) => with_causes(&error),
+            Err(_) => format!("no result within {wait:?}"),
+        };
+        warn!(error, "cannot check that the object store is not newer than --storage.path, retrying");
+        None
+    }
+
+    /// Lets the node use the store, unless the metadata has been rolled back. If there are suspects, it waits for a
+    /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
+    async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
+        let is_compared = suspects.is_some();
+        let mut suspects = suspects.unwrap_or_default();
+        while !suspects.is_empty() {
+            let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
+                sleep(QUORUM_PAUSE).await;
+                continue;
+            };
+            suspects = confirmed;
+            let Some(first) = suspects.first() else { break };
+            if !self.may_catch_up {
+                self.outdated.send_replace(Some(first.clone()));
+                return Err(self.store_is_newer(first.clone()));
+            }
+            info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
+            match self.adopter.catch_up(suspects.clone()).await {
+                Err(error) if error.is_temporary() => {
+                    warn!(error = with_causes(&error), "cannot take over the newer manifests yet, retrying");
+                    sleep(CHECK_INTERVAL_WHILE_FAILING).await;
+                }
+                done => done?,
+            }
+        }
+        self.is_compared.store(is_compared, Ordering::Relaxed);
+        self.store.release();
+        Ok(())
+    }
+
+    fn store_is_newer(&self, Outdated { tenant, partition, stored, known }: Outdated) -> RestoreError {
+        RestoreError::StoreIsNewer { tenant, partition, stored, known, cluster: self.cluster.cluster().id.clone() }
     }
 
     /// Checks that the other nodes use the same store. They could not read data files in a folder that is not shared.
@@ -114,6 +222,11 @@ impl StoreMonitor {
         }
         self.cluster.set_object_store_error(error);
     }
+}
+
+/// Opens the store without any check.
+pub(crate) fn open_bucket(config: &NodeConfig, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
+    Ok(Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?)
 }
 
 /// Returns the URL from the flag, or that of a folder below the storage path.

@@ -19,6 +19,7 @@ use pharos_model::{Clock, PartitionId, Supervisor, TenantId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
+use pharos_storage::object::Bucket;
 use pharos_storage::retention::{self, Keep, Notice, SeriesExpiry, Verdict};
 use pharos_storage::seal::{HeadLog, HeadLogError, OnDamage, Sealer};
 use pharos_storage::select::PartitionReader;
@@ -32,6 +33,7 @@ use super::newest_samples::NewestSamples;
 use crate::flags::node_config::Downsampling;
 use crate::node::Retention;
 use crate::node::WriteRouter;
+use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::store_monitor::StoreMonitor;
 use crate::node::read::disk_cache;
 use crate::node::replicas::local_partitions::LocalPartitions;
@@ -130,6 +132,14 @@ impl Tasks {
             tokio::spawn(aborting),
         ];
         Self { stop, running: Mutex::new(running) }
+    }
+
+    /// Adds the task that backs up documents and silences to `bucket`.
+    pub(crate) fn back_up_state(&self, backup: StateBackup, bucket: Bucket, supervisor: &Supervisor) {
+        let stop = self.stop.clone();
+        let task =
+            supervisor.run("state-backup", Need::Optional, move || backup.clone().run(bucket.clone(), stop.clone()));
+        self.running.lock().push(tokio::spawn(task));
     }
 
     /// Stops the tasks and waits for the steps in progress. Every step can be repeated, so no work stays half done

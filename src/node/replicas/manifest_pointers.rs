@@ -1,7 +1,7 @@
 //! Stores manifest pointers in the metadata group.
 
 use async_trait::async_trait;
-use pharos_cluster::meta::{MetaClient, SwapError};
+use pharos_cluster::meta::{self, MetaClient, SwapError};
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
 
@@ -35,7 +35,13 @@ impl PointerStore for MetaPointers {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError> {
-        match self.0.swap_manifest(partition, tenant, expected, write(&next)).await {
+        let (version, object) = (next.version, write(&next));
+        let swapped = if version == expected.saturating_add(1) {
+            self.0.swap_manifest(partition, tenant, expected, object).await
+        } else {
+            self.0.adopt_manifest(partition, tenant, expected, meta::ManifestPointer { version, object }).await
+        };
+        match swapped {
             Ok(_) => Ok(SwapOutcome::Done),
             Err(SwapError::Conflict { .. }) => Ok(SwapOutcome::Conflict),
             Err(SwapError::Meta(error)) => Err(pointer_error(error)),

@@ -4,7 +4,7 @@
 //! bootstrapped a new cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,8 +17,8 @@ use super::{Bucket, ObjectError, PutOutcome};
 use crate::keys::{ROOT, is_manifest_key};
 
 /// The key of the claim. It cannot collide with a tenant directory, because tenant ids contain no dot.
-const CLAIM_KEY: &str = "v1/cluster.json";
-const FORMAT: u32 = 1;
+pub(super) const CLAIM_KEY: &str = "v1/cluster.json";
+pub(super) const FORMAT: u32 = 1;
 
 /// The reason why a store cannot be claimed.
 #[derive(Debug, thiserror::Error)]
@@ -27,15 +27,18 @@ pub enum ClaimError {
     Object(#[from] ObjectError),
     #[error(
         "the object store has the data of cluster {found}, and this node belongs to cluster {ours}: \
-         give it a store of its own, or start it with the storage path that belongs to the data"
+         give it a store of its own, or start it with the storage path that belongs to the data. \
+         If that cluster is gone for good, restore it with --object-store.restore-from={found}"
     )]
     OtherCluster { found: String, ours: String },
     #[error(
         "the object store holds the data of a cluster (for example {manifest}), but its {CLAIM_KEY} is missing or \
-         corrupt. A cluster that claimed the store would delete that data: restore {CLAIM_KEY}, or use another \
-         --object-store and copy the data with `pharos store export` and `pharos import`"
+         corrupt. A cluster that claimed the store would delete that data: put {CLAIM_KEY} back, or, if that \
+         cluster is gone for good, restore it with --object-store.restore-from"
     )]
     UnclaimedData { manifest: String },
+    #[error("the cluster is still being restored from the object store: start this node again")]
+    Restoring,
     #[error(
         "the object store ignores `If-None-Match: *` and overwrites objects, so two clusters could claim it at once: use one with conditional writes"
     )]
@@ -71,8 +74,15 @@ pub struct UnverifiedBucket {
 }
 
 impl UnverifiedBucket {
-    pub fn new(direct: Bucket) -> Self {
-        Self { guarded: Bucket { is_verified: Arc::new(AtomicBool::new(false)), ..direct.clone() }, direct }
+    /// Guards a store on behalf of the cluster with the id `cluster`.
+    pub fn new(direct: Bucket, cluster: &str) -> Self {
+        let guarded = Bucket { is_verified: Arc::default(), owner: Some(cluster.into()), ..direct.clone() };
+        Self { guarded, direct }
+    }
+
+    /// Returns whether the guarded handles may use the store. This ends if another cluster takes it over.
+    pub fn is_released(&self) -> bool {
+        self.guarded.is_verified.load(Ordering::Acquire)
     }
 
     pub fn guarded(&self) -> &Bucket {
@@ -91,13 +101,28 @@ impl UnverifiedBucket {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Claim {
-    format: u32,
-    cluster: String,
+/// The content of the claim object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    pub(super) format: u32,
+    pub cluster: String,
     /// A random token generated when the store was claimed. Claims written by older releases have none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    mark: String,
+    pub mark: String,
+    /// The clusters whose data `cluster` is restoring, oldest first. It is empty once the restore has ended. There are
+    /// several if a cluster was lost before it had finished its own restore.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restoring_from: Vec<String>,
+}
+
+impl Claim {
+    pub fn new(cluster: &str, mark: &str, restoring_from: Vec<String>) -> Self {
+        Self { format: FORMAT, cluster: cluster.to_owned(), mark: mark.to_owned(), restoring_from }
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        Bytes::from(serde_json::to_vec(self).expect("a claim is plain data"))
+    }
 }
 
 impl Bucket {
@@ -105,8 +130,8 @@ impl Bucket {
     /// unclaimed. Returns the token of the store, which lets two nodes check that they use the same store. Call this
     /// before any other operation.
     pub async fn claim(&self, cluster: &str, fresh_mark: &str) -> Result<String, ClaimError> {
-        let claim = Claim { format: FORMAT, cluster: cluster.to_owned(), mark: fresh_mark.to_owned() };
-        let bytes = Bytes::from(serde_json::to_vec(&claim).expect("a claim is plain data"));
+        let claim = Claim::new(cluster, fresh_mark, Vec::new());
+        let bytes = claim.encode();
         // Read first, because a node with a full disk must still start and an attempt to create needs space.
         let found = match self.get(CLAIM_KEY).await {
             Err(ObjectError::NotFound { .. }) => {
@@ -129,6 +154,7 @@ impl Bucket {
             Ok(Claim { cluster: found, .. }) if found != cluster => {
                 Err(ClaimError::OtherCluster { found, ours: cluster.to_owned() })
             }
+            Ok(claim) if !claim.restoring_from.is_empty() => Err(ClaimError::Restoring),
             Ok(claim) if !claim.mark.is_empty() => {
                 // The store is already claimed and nothing else needs conditional writes, so a warning is enough.
                 if let Ok(false) = self.supports_conditional_writes(found).await {
@@ -262,7 +288,7 @@ mod tests {
     async fn a_store_is_not_used_until_it_is_released() {
         let bucket = memory_bucket(Arc::new(InMemory::new()));
         bucket.put("v1/a", Bytes::new()).await.unwrap();
-        let unverified = UnverifiedBucket::new(bucket);
+        let unverified = UnverifiedBucket::new(bucket, "aa");
         let guarded = unverified.guarded().clone();
         assert!(matches!(guarded.get("v1/a").await, Err(ObjectError::Unverified { .. })));
         assert!(matches!(guarded.delete("v1/a").await, Err(ObjectError::Unverified { .. })));

@@ -85,6 +85,7 @@ impl<'a> Change<'a> {
         now_ms: TimestampMs,
     ) -> Result<Option<Arc<Manifest>>, CommitError> {
         let Self { catalog, tenant, .. } = self;
+        catalog.bucket.ensure_owned().await?;
         let bytes = Bytes::from(next.encode());
         let checksum = crc32fast::hash(&bytes);
         let key = manifest_key(tenant, catalog.partition, next.version, checksum, owner);

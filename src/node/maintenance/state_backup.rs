@@ -1,0 +1,152 @@
+//! Backs up the partition count, the documents and the silences to the object store whenever they change, so that the
+//! store alone is enough to restore the cluster. The leader of the metadata group does this.
+
+mod keys;
+mod saved_state;
+
+pub(crate) use keys::StateKeys;
+pub(crate) use saved_state::SavedState;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_cluster::meta::{Documents, Silences};
+use pharos_cluster::node::RaftNode;
+use pharos_config::{ByteSize, PromDuration};
+use pharos_model::causes::with_causes;
+use pharos_model::{Clock, metrics};
+use pharos_storage::object::Bucket;
+use pharos_storage::restore::StateObjects;
+use prometheus::{IntCounter, IntGauge, Registry};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::flags::node_config::NodeConfig;
+use crate::node::OpenError;
+use crate::node::restore_error::RestoreError;
+
+/// The interval between checks for changes, which also limits the rate of backups.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The additional pause after a failed backup.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The documents and silences that a backup contains.
+type Contents = (Arc<Documents>, Arc<Silences>);
+
+#[derive(Clone, Debug)]
+pub(crate) struct StateBackup {
+    cluster: Arc<RaftNode>,
+    clock: Arc<dyn Clock>,
+    key_file: Option<PathBuf>,
+    retention_flags: String,
+    failures: IntCounter,
+    left_out: IntGauge,
+}
+
+impl StateBackup {
+    /// Fails if the key file is unusable, which would otherwise go unnoticed until a restore.
+    pub(crate) fn new(
+        config: &NodeConfig,
+        cluster: Arc<RaftNode>,
+        clock: Arc<dyn Clock>,
+        registry: &Registry,
+    ) -> Result<Self, OpenError> {
+        StateKeys::read(config.state_key_file.as_deref())?;
+        Ok(Self {
+            cluster,
+            clock,
+            key_file: config.state_key_file.clone(),
+            retention_flags: retention_flags(config),
+            failures: metrics::counter(
+                registry,
+                "pharos_state_backup_failures_total",
+                "Failed attempts to back up documents and silences to the object store.",
+            )?,
+            left_out: metrics::gauge(
+                registry,
+                "pharos_state_backup_documents_left_out",
+                "Documents that this node left out of its last backup because they may hold secrets and it has no key.",
+            )?,
+        })
+    }
+
+    /// Keeps the backup in `bucket` up to date until `stop` is cancelled.
+    pub(crate) async fn run(self, bucket: Bucket, stop: CancellationToken) {
+        let backups = async {
+            let (mut saved, mut is_failing) = (None, false);
+            loop {
+                sleep(CHECK_INTERVAL).await;
+                let meta = self.cluster.meta();
+                let current = (meta.documents().borrow().clone(), meta.silences().borrow().clone());
+                if !self.cluster.meta_group().status().is_leader {
+                    saved = None;
+                    self.left_out.set(0);
+                } else if saved != Some(current) {
+                    match self.back_up(&bucket, saved.is_none()).await {
+                        Ok(contents) => (saved, is_failing) = (Some(contents), false),
+                        Err(error) => {
+                            self.failures.inc();
+                            if !std::mem::replace(&mut is_failing, true) {
+                                let error = with_causes(&error);
+                                warn!(error, "cannot back up documents and silences to the object store, retrying");
+                            }
+                            sleep(RETRY_PAUSE).await;
+                        }
+                    }
+                }
+            }
+        };
+        stop.run_until_cancelled(backups).await;
+    }
+
+    /// Writes one backup to an empty store, for a snapshot.
+    pub(crate) async fn write_to(&self, target: &Bucket) -> Result<(), RestoreError> {
+        let (state, _) = self.capture(&StateKeys::read(self.key_file.as_deref())?).await?;
+        Ok(StateObjects::list(target).await?.add(&state.encode()).await?)
+    }
+
+    /// Writes one backup. `is_first` says whether it is the first of this leadership.
+    async fn back_up(&self, bucket: &Bucket, is_first: bool) -> Result<Contents, RestoreError> {
+        // The file is read each time, so that keys can be rotated without a restart.
+        let keys = StateKeys::read(self.key_file.as_deref())?;
+        let objects = StateObjects::list(bucket).await?;
+        // If the nodes were started from old copies of their disks, the backup has changes that they lack.
+        if is_first
+            && let Some(saved) = SavedState::newest(&objects).await?
+            && saved.cluster == self.cluster.cluster().id
+        {
+            let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
+            if changes > 0 {
+                info!(changes, "took over documents and silences that are newer in the object store than on disk");
+            }
+        }
+        let (state, contents) = self.capture(&keys).await?;
+        objects.add(&state.encode()).await?;
+        let left_out = state.left_out();
+        if left_out.len() as i64 > self.left_out.get() {
+            warn!(
+                documents = left_out.join(","),
+                "documents that may hold secrets are not backed up to the object store: set --object-store.state-key-file on all nodes, or keep your own copies"
+            );
+        }
+        self.left_out.set(left_out.len() as i64);
+        Ok(contents)
+    }
+
+    async fn capture(&self, keys: &StateKeys) -> Result<(SavedState, Contents), RestoreError> {
+        let meta = self.cluster.meta();
+        let (documents, silences) = (meta.read_documents().await?, meta.read_silences().await?);
+        let state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
+        Ok((state, (documents, silences)))
+    }
+}
+
+/// Returns the node's retention flags as they would be typed, or nothing if it uses the default.
+pub(crate) fn retention_flags(config: &NodeConfig) -> String {
+    let time = config.retention_time.map(|time| PromDuration(time.as_millis() as i64));
+    let time = time.map(|time| format!("--storage.tsdb.retention.time={time}"));
+    let size = config.retention_bytes.map(|bytes| format!("--storage.tsdb.retention.size={}", ByteSize(bytes)));
+    time.into_iter().chain(size).collect::<Vec<_>>().join(" ")
+}

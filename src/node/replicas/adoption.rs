@@ -1,0 +1,131 @@
+//! Brings the manifest pointers in the metadata up to date with the object store: all of them for a cluster that is
+//! being restored, and the outdated ones for a cluster that was started from old copies of its disks.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_cluster::meta::ManifestRow;
+use pharos_cluster::node::RaftNode;
+use pharos_model::{Clock, PartitionId, TenantId};
+use pharos_storage::manifest::{Adoption, Catalog};
+use pharos_storage::object::{Bucket, ObjectError};
+use pharos_storage::restore::{newer_version, stored_partitions, stored_tenants};
+use pharos_storage::seal::HeadLog;
+
+use crate::node::replicas::manifest_pointers::MetaPointers;
+use crate::node::restore_error::RestoreError;
+
+/// Maximum number of manifests that are listed or adopted concurrently.
+const MANIFESTS_AT_ONCE: usize = 16;
+
+/// A manifest of which the store has a newer version than the metadata.
+#[derive(Clone, Debug)]
+pub(crate) struct Outdated {
+    pub tenant: TenantId,
+    pub partition: PartitionId,
+    pub stored: u64,
+    pub known: u64,
+}
+
+/// Adopts manifests on behalf of the whole cluster. Any node may do so, and of two that race one succeeds.
+#[derive(Clone, Debug)]
+pub(crate) struct Adopter {
+    pub cluster: Arc<RaftNode>,
+    pub bucket: Bucket,
+    pub log: Arc<dyn HeadLog>,
+    pub clock: Arc<dyn Clock>,
+    /// The width of a sealed block.
+    pub block_ms: i64,
+}
+
+impl Adopter {
+    /// Adopts every manifest in the store that the metadata has no pointer for, and returns how many there were.
+    pub(crate) async fn adopt_missing(&self) -> Result<usize, RestoreError> {
+        let known = Versions::of(self.cluster.meta().manifests().await?);
+        let mut missing = stored_partitions(&self.bucket).await?;
+        missing.retain(|(tenant, partition)| known.get(tenant, *partition) == 0);
+        let count = missing.len();
+        self.adopt_all(missing.into_iter().map(|(tenant, partition)| (tenant, partition, 0)).collect()).await?;
+        Ok(count)
+    }
+
+    /// Adopts the store's version of each of these manifests, unless it has changed since.
+    pub(crate) async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
+        self.adopt_all(outdated.into_iter().map(|of| (of.tenant, of.partition, of.known)).collect()).await
+    }
+
+    async fn adopt_all(&self, manifests: Vec<(TenantId, PartitionId, u64)>) -> Result<(), RestoreError> {
+        let adopt = |(tenant, partition, expected)| self.adopt(tenant, partition, expected);
+        stream::iter(manifests).map(adopt).buffer_unordered(MANIFESTS_AT_ONCE).try_collect().await
+    }
+
+    /// Makes the store's newest manifest current and closes the head for its blocks, if the metadata is still at
+    /// version `expected` (0 for none). The new version does not fence leaders of lower terms.
+    pub(crate) async fn adopt(
+        &self,
+        tenant: TenantId,
+        partition: PartitionId,
+        expected: u64,
+    ) -> Result<(), RestoreError> {
+        let pointers = Arc::new(MetaPointers(self.cluster.meta().clone()));
+        let catalog = Catalog::new(partition, self.bucket.clone(), pointers, i64::MAX);
+        let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
+        let adoption = Adoption { log: &*self.log, node, expected, block_ms: self.block_ms, now_ms };
+        catalog.begin_change(&tenant).await.adopt(adoption).await?;
+        Ok(())
+    }
+
+    /// Compares about `manifests_max` manifests with this node's replica of the metadata, which needs no quorum. The
+    /// replica may merely lag, so the result must be [confirmed](Self::confirm).
+    pub(crate) async fn find_outdated(&self, manifests_max: usize) -> Result<Vec<Outdated>, ObjectError> {
+        let (known, partitions) =
+            (Versions::of(self.cluster.meta().local_manifests()), self.cluster.cluster().partitions);
+        let mut tenants = stored_tenants(&self.bucket).await?;
+        // Tenants that the metadata lacks are the most likely to be outdated, followed by those that change most.
+        tenants.sort_by_cached_key(|tenant| known.changes(tenant).map(Reverse));
+        tenants.truncate(manifests_max.div_ceil(partitions.into()));
+        let mut manifests = Vec::new();
+        for tenant in tenants {
+            let of = |partition| (tenant.clone(), partition, known.get(&tenant, partition));
+            manifests.extend((0..partitions).map(PartitionId).map(of));
+        }
+        let compare = |(tenant, partition, known): (TenantId, PartitionId, u64)| async move {
+            let stored = newer_version(&self.bucket, &tenant, partition, known).await?;
+            Ok::<_, ObjectError>(stored.map(|stored| Outdated { tenant, partition, stored, known }))
+        };
+        let found: Vec<_> = stream::iter(manifests).map(compare).buffered(MANIFESTS_AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Returns those of `suspects` that are outdated according to a linearizable read. A pointer object is written only
+    /// after its commit, so metadata that lacks its version has been rolled back.
+    pub(crate) async fn confirm(&self, mut suspects: Vec<Outdated>) -> Result<Vec<Outdated>, RestoreError> {
+        let known = Versions::of(self.cluster.meta().manifests().await?);
+        suspects.iter_mut().for_each(|of| of.known = known.get(&of.tenant, of.partition));
+        suspects.retain(|of| of.known < of.stored);
+        Ok(suspects)
+    }
+}
+
+/// The manifest versions in the metadata, by tenant and partition.
+struct Versions(HashMap<String, HashMap<u16, u64>>);
+
+impl Versions {
+    fn of(rows: Vec<ManifestRow>) -> Self {
+        let mut tenants = HashMap::<String, HashMap<u16, u64>>::new();
+        for row in rows {
+            tenants.entry(row.tenant).or_default().insert(row.partition, row.pointer.version);
+        }
+        Self(tenants)
+    }
+
+    fn get(&self, tenant: &TenantId, partition: PartitionId) -> u64 {
+        self.0.get(tenant.as_str()).and_then(|of| of.get(&partition.0)).copied().unwrap_or_default()
+    }
+
+    fn changes(&self, tenant: &TenantId) -> Option<u64> {
+        self.0.get(tenant.as_str()).map(|of| of.values().sum())
+    }
+}

@@ -1,0 +1,42 @@
+//! Transfers the claim on a store to a cluster that restores from it, and stops the previous owner.
+
+use std::sync::atomic::Ordering;
+
+use super::claim::{CLAIM_KEY, Claim, FORMAT};
+use super::{Bucket, ClaimError, ObjectError};
+
+impl Bucket {
+    /// Returns the claim, or `None` if it is missing or corrupt.
+    pub async fn read_claim(&self) -> Result<Option<Claim>, ClaimError> {
+        match self.read_claim_of_any_format().await? {
+            Some(Claim { format, .. }) if format != FORMAT => Err(ClaimError::Format { format }),
+            claim => Ok(claim),
+        }
+    }
+
+    /// Replaces the claim, whoever holds it.
+    pub async fn replace_claim(&self, claim: &Claim) -> Result<(), ObjectError> {
+        self.put(CLAIM_KEY, claim.encode()).await
+    }
+
+    /// Fails if another cluster has taken the store over, and then holds back all further requests. It is called before
+    /// each deletion and each commit. The claim is replaced before the new cluster writes anything, so an object that
+    /// was listed before a successful check is not one of the new cluster's.
+    pub async fn ensure_owned(&self) -> Result<(), ObjectError> {
+        let Some(ours) = &self.owner else { return Ok(()) };
+        match self.read_claim_of_any_format().await? {
+            Some(Claim { cluster, .. }) if cluster != **ours => {
+                self.is_verified.store(false, Ordering::Release);
+                Err(ObjectError::TakenOver { cluster })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn read_claim_of_any_format(&self) -> Result<Option<Claim>, ObjectError> {
+        match self.get(CLAIM_KEY).await {
+            Err(ObjectError::NotFound { .. }) => Ok(None),
+            read => Ok(serde_json::from_slice(&read?).ok()),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Finds out what an object store holds without the help of the metadata, for a cluster that restores from it or that
+//! checks whether its metadata is outdated. [`crate::manifest::Change::adopt`] then takes over each manifest.
+
+mod state_objects;
+
+pub use state_objects::{StateObjectError, StateObjects};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_model::{LabelSet, PartitionId, TenantId, partition};
+
+use crate::datafile::Index;
+use crate::keys::{ROOT, folder, version_of};
+use crate::object::{Bucket, ObjectError};
+use crate::read::{ReadError, run_blocking};
+
+/// Maximum number of concurrent listings.
+const LISTINGS_AT_ONCE: usize = 16;
+/// Maximum number of indexes that are read to determine the partition count.
+const INDEXES_MAX: usize = 256;
+/// Maximum number of series of one index that are hashed to determine the partition count.
+const SERIES_PER_INDEX_MAX: usize = 256;
+
+/// Returns the tenants that have objects in the store.
+pub async fn stored_tenants(bucket: &Bucket) -> Result<Vec<TenantId>, ObjectError> {
+    Ok(bucket.directories(ROOT).await?.iter().filter_map(|name| TenantId::new(name).ok()).collect())
+}
+
+/// Returns each pair of a tenant and a partition that has objects in the store.
+pub async fn stored_partitions(bucket: &Bucket) -> Result<Vec<(TenantId, PartitionId)>, ObjectError> {
+    let of_tenant = |tenant: TenantId| async move {
+        let names = bucket.directories(&format!("{ROOT}/{tenant}")).await?;
+        let partitions = names.iter().filter_map(|name| name.parse().ok());
+        Ok::<Vec<_>, ObjectError>(partitions.map(|number| (tenant.clone(), PartitionId(number))).collect())
+    };
+    stream::iter(stored_tenants(bucket).await?).map(of_tenant).buffered(LISTINGS_AT_ONCE).try_concat().await
+}
+
+/// Returns the newest version above `known` that the store proves to have been committed, if any.
+pub async fn newer_version(
+    bucket: &Bucket,
+    tenant: &TenantId,
+    partition: PartitionId,
+    known: u64,
+) -> Result<Option<u64>, ObjectError> {
+    let folder = folder(tenant, partition);
+    let newer = |keys: Vec<String>| -> Vec<u64> {
+        keys.iter().filter_map(|key| version_of(key)).filter(|version| *version > known).collect()
+    };
+    let published = newer(bucket.list(&format!("{folder}/pointers")).await?);
+    if published.is_empty() {
+        return Ok(None);
+    }
+    // A pointer whose manifest has been collected as an orphan hides nothing.
+    let mut present = newer(bucket.list(&format!("{folder}/manifests")).await?);
+    present.extend(newer(bucket.list(&format!("{folder}/copies")).await?));
+    Ok(published.into_iter().filter(|version| present.contains(version)).max())
+}
+
+/// Returns the partition counts up to `count_max` under which a sample of the stored series hashes to the partitions
+/// that hold them. It serves for stores of releases that did not record the count.
+pub async fn possible_partition_counts(bucket: &Bucket, count_max: u16) -> Result<Vec<u16>, ReadError> {
+    let stored = stored_partitions(bucket).await?;
+    let mut counts: Vec<u16> = (1..=count_max).collect();
+    counts.retain(|count| stored.iter().all(|(_, partition)| partition.0 < *count));
+    let indexes_each = (INDEXES_MAX / stored.len().max(1)).max(1);
+    for (tenant, partition) in stored.into_iter().take(INDEXES_MAX) {
+        let mut keys = bucket.list(&format!("{}/data", folder(&tenant, partition))).await?;
+        keys.retain(|key| key.ends_with(".idx"));
+        for key in keys.into_iter().rev().take(indexes_each) {
+            if counts.len() <= 1 {
+                return Ok(counts);
+            }
+            let bytes = match bucket.get(&key).await {
+                Err(ObjectError::NotFound { .. }) => continue,
+                read => read?,
+            };
+            let tenant = tenant.clone();
+            counts = run_blocking(move || {
+                // A corrupt index is rebuilt later, and the other indexes suffice here.
+                for labels in Index::open(&bytes).iter().flat_map(some_series) {
+                    counts.retain(|count| partition::of_series(&tenant, &labels, *count) == partition);
+                }
+                Ok(counts)
+            })
+            .await?;
+        }
+    }
+    Ok(counts)
+}
+
+fn some_series(index: &Index) -> Vec<LabelSet> {
+    let mut bytes = Vec::new();
+    let rows = (0..index.len()).step_by(index.len().div_ceil(SERIES_PER_INDEX_MAX).max(1));
+    rows.filter_map(|row| {
+        index.label_bytes(row as u32, &mut bytes);
+        LabelSet::from_canonical(&bytes).ok()
+    })
+    .collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -3,6 +3,7 @@
 //! Only a partition's leader changes the partition's data files.
 
 pub mod deletion;
+mod disk_counter;
 mod newest_samples;
 pub mod repair;
 pub mod retention;

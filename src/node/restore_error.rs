@@ -1,7 +1,6 @@
 //! The errors of backing up the cluster's state to the object store, and of restoring from it.
 
 use pharos_cluster::meta::{DocumentError, MetaError, SilenceError};
-use pharos_model::{PartitionId, TenantId};
 use pharos_query::source::ReadError;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{ClaimError, ObjectError};
@@ -40,12 +39,12 @@ pub enum RestoreError {
     #[error("cannot decode the backup of documents and silences")]
     Decode(#[from] serde_json::Error),
     #[error(
-        "the object store is newer than --storage.path, which is probably an old backup: tenant {tenant} has manifest \
-         version {stored} in partition {partition}, and the cluster knows only version {known}. Serving would hide \
-         data. Make sure that the original nodes are stopped, and start with --object-store.restore-from={cluster} to \
-         take over the newer data"
+        "the object store is newer than --storage.path, which is probably an old backup: {evidence}. Serving \
+         would hide data. If other nodes of the cluster have kept their disks, start this one with an empty storage \
+         path. Otherwise make sure that the original nodes are stopped, and start with \
+         --object-store.restore-from={cluster} to take over the newer data"
     )]
-    StoreIsNewer { tenant: TenantId, partition: PartitionId, stored: u64, known: u64, cluster: String },
+    StoreIsNewer { evidence: String, cluster: String },
     #[error("another node has changed the claim on the object store")]
     ClaimChanged,
     #[error("cannot get random numbers for encryption")]

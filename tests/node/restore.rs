@@ -266,9 +266,17 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
     let mut node = setup.start("node", &[]);
     store.seal(&node, 0..2);
     store.write(&node, "fed", 20..21);
+    let counters = store.path.join("state/nodes");
+    let counter = || fs::read(fs::read_dir(&counters).ok()?.next()?.ok()?.path()).ok();
+    eventually("the node has a counter", || counter().is_some());
     node.kill();
     run(setup.own.path(), "cp --archive --sparse=always node copy");
+    let copied = fs::read(setup.own.path().join("copy/data/counter.json")).ok();
+    let count = |bytes: Option<Vec<u8>>| serde_json::from_slice::<Value>(&bytes?).ok()?["count"].as_u64();
     node.restart();
+    eventually("the counter has advanced", || count(counter()) > count(copied.clone()));
+    setup.assert_refused("copy", &[], "kept running after its disk was copied");
+
     store.seal(&node, 30..32);
     assert_eq!(delete_first_series(&node).0, 204);
     push(&node, "retention.yml", RETENTION);
@@ -277,6 +285,9 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
 
     let flags = store.documented_flags("An old disk beside a newer object store");
     setup.assert_refused("copy", &[], &flags[0]);
+    // A disk of an earlier release has no counter.
+    fs::remove_file(setup.own.path().join("copy/data/counter.json")).unwrap();
+    setup.assert_refused("copy", &[], "has manifest version");
     let mut copy = setup.start("copy", &flags);
     assert_eq!(store.count(&copy), 5 * (SERIES - 1));
     eventually("the newer document is back", || document(&copy, "retention.yml") == RETENTION);

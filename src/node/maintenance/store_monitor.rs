@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::disk_counter::DiskCounter;
 use crate::flags::node_config::NodeConfig;
 use crate::node::replicas::adoption::{Adopter, Outdated};
 use crate::node::restore_error::RestoreError;
@@ -28,6 +29,8 @@ const OBJECTS_DIR: &str = "objects";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
+/// The interval at which the [`DiskCounter`] advances. A younger copy of the disk may go unnoticed.
+const COUNT_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of manifests that a starting node compares with the store. Each costs one listing.
 const COMPARED_MANIFESTS_MAX: usize = 2_048;
 /// The pause between attempts to reach the metadata quorum.
@@ -47,7 +50,9 @@ pub struct StoreMonitor {
     /// Whether the store is known not to be newer than the metadata.
     is_compared: Arc<AtomicBool>,
     /// The evidence that the store is newer, if it was found after the node had started.
-    outdated: watch::Sender<Option<Outdated>>,
+    evidence: watch::Sender<Option<String>>,
+    /// `None` if the store is inside the storage path, where it is copied together with the rest.
+    counter: Option<DiskCounter>,
 }
 
 impl StoreMonitor {
@@ -60,7 +65,11 @@ impl StoreMonitor {
             is_shared: !config.is_only_alertmanager,
             may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
             is_compared: Arc::default(),
-            outdated: watch::Sender::new(None),
+            evidence: watch::Sender::new(None),
+            counter: (config.object_store.is_some() && !config.is_only_alertmanager).then(|| {
+                let (path, bucket) = (config.storage_path.clone(), adopter.bucket.clone());
+                DiskCounter::new(path, &cluster.cluster().id, cluster.node_id(), bucket)
+            }),
             cluster,
             adopter,
         };
@@ -71,7 +80,7 @@ impl StoreMonitor {
             }
             verified => verified?,
         }
-        let suspects = monitor.find_outdated().await;
+        let suspects = monitor.find_outdated().await?;
         // A node without a quorum must still start, because it sends notifications.
         let wait = if monitor.may_catch_up { Duration::MAX } else { QUORUM_WAIT_MAX };
         match timeout(wait, monitor.release_unless_outdated(suspects)).await {
@@ -88,8 +97,8 @@ impl StoreMonitor {
 
     /// Waits until a check finds that the store is newer than the metadata. The node must then stop.
     pub async fn refusal(&self) -> OpenError {
-        let mut outdated = self.outdated.subscribe();
-        let found = outdated.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        let mut evidence = self.evidence.subscribe();
+        let found = evidence.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         self.store_is_newer(found.expect("the sender outlives this call")).into()
     }
 
@@ -105,7 +114,18 @@ impl StoreMonitor {
                 self.report(self.check().await.err());
             }
         };
-        stop.run_until_cancelled(checks).await;
+        stop.run_until_cancelled(futures::future::join(checks, self.count())).await;
+    }
+
+    /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.
+    async fn count(&self) {
+        let Some(counter) = &self.counter else { return };
+        loop {
+            let may_advance = self.store.is_released() && self.is_compared.load(Ordering::Relaxed);
+            // A full disk and a failing store are reported elsewhere.
+            let is_advanced = may_advance && matches!(timeout(CHECK_TIMEOUT, counter.advance()).await, Ok(Ok(())));
+            sleep(if is_advanced { COUNT_INTERVAL } else { CHECK_INTERVAL_WHILE_FAILING }).await;
+        }
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -113,7 +133,7 @@ impl StoreMonitor {
             self.verify_claim(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error))?;
         }
         if !self.store.is_released() || !self.is_compared.load(Ordering::Relaxed) {
-            let suspects = self.find_outdated().await;
+            let suspects = self.find_outdated().await.map_err(|error| with_causes(&error))?;
             self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
         }
         let claim = async {
@@ -145,17 +165,25 @@ impl StoreMonitor {
         Ok(())
     }
 
-    /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed.
-    async fn find_outdated(&self) -> Option<Vec<Outdated>> {
+    /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
+    /// this node's disk is an old copy.
+    async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
         let (manifests_max, wait) =
             if self.may_catch_up { (usize::MAX, Duration::MAX) } else { (COMPARED_MANIFESTS_MAX, CHECK_TIMEOUT) };
-        let error = match timeout(wait, self.adopter.find_outdated(manifests_max)).await {
-            Ok(Ok(suspects)) => return Some(suspects),
+        let compare = async {
+            match &self.counter {
+                Some(counter) if !self.may_catch_up && counter.is_behind().await? => Ok(None),
+                _ => self.adopter.find_outdated(manifests_max).await.map(Some),
+            }
+        };
+        let error = match timeout(wait, compare).await {
+            Ok(Ok(Some(suspects))) => return Ok(Some(suspects)),
+            Ok(Ok(None)) => return Err(self.refuse("this node kept running after its disk was copied".to_owned())),
             Ok(Err(error)) => with_causes(&error),
             Err(_) => format!("no result within {wait:?}"),
         };
         warn!(error, "cannot check that the object store is not newer than --storage.path, retrying");
-        None
+        Ok(None)
     }
 
     /// Lets the node use the store, unless the metadata has been rolled back. If there are suspects, it waits for a
@@ -169,10 +197,11 @@ impl StoreMonitor {
                 continue;
             };
             suspects = confirmed;
-            let Some(first) = suspects.first() else { break };
+            let Some(Outdated { tenant, partition, stored, known }) = suspects.first() else { break };
             if !self.may_catch_up {
-                self.outdated.send_replace(Some(first.clone()));
-                return Err(self.store_is_newer(first.clone()));
+                return Err(self.refuse(format!(
+                    "tenant {tenant} has manifest version {stored} in partition {partition}, and the cluster knows only version {known}"
+                )));
             }
             info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
             match self.adopter.catch_up(suspects.clone()).await {
@@ -188,8 +217,14 @@ impl StoreMonitor {
         Ok(())
     }
 
-    fn store_is_newer(&self, Outdated { tenant, partition, stored, known }: Outdated) -> RestoreError {
-        RestoreError::StoreIsNewer { tenant, partition, stored, known, cluster: self.cluster.cluster().id.clone() }
+    /// Makes the node stop, and returns the error.
+    fn refuse(&self, evidence: String) -> RestoreError {
+        self.evidence.send_replace(Some(evidence.clone()));
+        self.store_is_newer(evidence)
+    }
+
+    fn store_is_newer(&self, evidence: String) -> RestoreError {
+        RestoreError::StoreIsNewer { evidence, cluster: self.cluster.cluster().id.clone() }
     }
 
     /// Checks that the other nodes use the same store. They could not read data files in a folder that is not shared.

@@ -1,0 +1,83 @@
+//! Detects that the storage path is an old copy, even if no manifest has changed since it was made. The store may still
+//! have newer samples, which the node would replace with its own.
+//!
+//! Each node regularly increments a counter, first on its disk and then in the store. The store's counter can therefore
+//! be higher only if the disk has been rolled back. Layout: `docs/format/state.md`.
+
+use std::path::PathBuf;
+
+use pharos_fs::Disk;
+use pharos_model::NodeId;
+use pharos_storage::object::{Bucket, ObjectError};
+use serde::{Deserialize, Serialize};
+
+/// The name of the file in the storage path.
+const FILE: &str = "counter.json";
+const FORMAT: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct Encoded {
+    format: u32,
+    count: u64,
+    /// The bitwise complement of `count`. A corrupt counter must not keep a node from starting.
+    complement: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct DiskCounter {
+    path: PathBuf,
+    key: String,
+    bucket: Bucket,
+}
+
+impl DiskCounter {
+    pub(super) fn new(storage_path: PathBuf, cluster: &str, node: NodeId, bucket: Bucket) -> Self {
+        Self { path: storage_path.join(FILE), key: format!("state/nodes/{cluster}-{}.json", node.0), bucket }
+    }
+
+    /// Returns whether the disk is older than the store. A counter that is missing or corrupt proves nothing.
+    pub(super) async fn is_behind(&self) -> Result<bool, ObjectError> {
+        let in_store = self.in_store().await?;
+        Ok(self.on_disk().await.is_some_and(|on_disk| Some(on_disk) < in_store))
+    }
+
+    /// Raises both counters above their current values, which also accepts a disk that is behind.
+    pub(super) async fn advance(&self) -> Result<(), ObjectError> {
+        let count = self.in_store().await?.max(self.on_disk().await).unwrap_or_default().saturating_add(1);
+        let bytes = serde_json::to_vec(&Encoded { format: FORMAT, count, complement: !count });
+        let bytes = bytes.expect("a counter is plain data");
+        let (path, content) = (self.path.clone(), bytes.clone());
+        let written = tokio::task::spawn_blocking(move || pharos_fs::replace(&Disk, &path, &content)).await;
+        let written = written.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
+        written.map_err(|source| ObjectError::Sync { key: self.key.clone(), source })?;
+        self.bucket.put(&self.key, bytes.into()).await
+    }
+
+    async fn on_disk(&self) -> Option<u64> {
+        decode(&tokio::fs::read(&self.path).await.ok()?)
+    }
+
+    async fn in_store(&self) -> Result<Option<u64>, ObjectError> {
+        match self.bucket.get(&self.key).await {
+            Err(ObjectError::NotFound { .. }) => Ok(None),
+            read => Ok(decode(&read?)),
+        }
+    }
+}
+
+fn decode(bytes: &[u8]) -> Option<u64> {
+    let Encoded { format, count, complement } = serde_json::from_slice(bytes).ok()?;
+    (format == FORMAT && complement == !count).then_some(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_counter_of_format_1_is_read_unless_it_is_corrupt() {
+        let kept = include_str!("../../../storage/testdata/state-v1/counter.json");
+        assert_eq!(decode(kept.as_bytes()), Some(7));
+        assert_eq!(decode(kept.replace(":7,", ":3,").as_bytes()), None);
+    }
+}

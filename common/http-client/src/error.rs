@@ -9,6 +9,9 @@ use reqwest::Url;
 
 use super::shown;
 
+/// How rustls reports a server that shares no TLS version or cipher suite with it. Unlike Go, it has no CBC suites.
+const NO_COMMON_TLS: [&str; 3] = ["alert: HandshakeFailure", "alert: InsufficientSecurity", "alert: ProtocolVersion"];
+
 /// An error in building a client or preparing a request. It never contains a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -68,15 +71,15 @@ impl RequestError {
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(super) enum SendError {
-    Direct(#[from] reqwest::Error),
-    Socks(#[from] legacy::Error),
+    Reqwest(#[from] reqwest::Error),
+    Route(#[from] legacy::Error),
 }
 
 impl SendError {
     pub(super) fn is_connect(&self) -> bool {
         match self {
-            Self::Direct(error) => error.is_connect(),
-            Self::Socks(error) => error.is_connect(),
+            Self::Reqwest(error) => error.is_connect(),
+            Self::Route(error) => error.is_connect(),
         }
     }
 }
@@ -102,6 +105,9 @@ fn transport_problem(url: &Url, error: &SendError) -> String {
             format!("dial tcp {address}: connect: network is unreachable")
         }
         (true, Some(io::ErrorKind::HostUnreachable)) => format!("dial tcp {address}: connect: no route to host"),
+        (true, _) if NO_COMMON_TLS.iter().any(|alert| root.to_string().ends_with(alert)) => {
+            format!("{root} (the server must support TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20-Poly1305)")
+        }
         (false, Some(io::ErrorKind::UnexpectedEof)) => "EOF".into(),
         _ => root.to_string(),
     }

@@ -14,8 +14,8 @@ mod check;
 mod error;
 mod oauth2;
 mod redirect;
+mod route;
 mod send;
-mod socks;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -43,9 +43,9 @@ use error::SendError;
 use oauth2::TokenSource;
 pub use redirect::REDIRECTS_MAX;
 use redirect::RedirectChain;
-use socks::SocksClient;
+use route::{Route, RouteTls};
 use tls::TlsMaterial;
-pub use tls::tls_client;
+pub use tls::{tls_client, tls_client_trusting};
 
 /// How long an idle connection stays open. This is longer than any reasonable scrape interval.
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
@@ -189,19 +189,20 @@ struct Transport {
     current: Mutex<Option<(u128, Connections)>>,
 }
 
-/// Connection pools with the same settings: one for each SOCKS proxy, and one for all other requests.
+/// Connection pools with the same settings: one for each route, and one for all other requests.
 #[derive(Clone, Debug)]
 struct Connections {
     client: Client,
-    socks: Arc<[SocksClient]>,
+    /// The first route that takes a request sends it.
+    routes: Arc<[Route]>,
 }
 
 impl Connections {
     /// Sends a request that was built with [`Self::client`].
     async fn send(&self, request: RequestBuilder) -> Result<Response, SendError> {
         let request = request.build()?;
-        match self.socks.iter().find(|socks| socks.takes(&request)) {
-            Some(socks) => socks.send(request).await,
+        match self.routes.iter().find(|route| route.takes(&request)) {
+            Some(route) => route.send(request).await,
             None => Ok(self.client.execute(request).await?),
         }
     }
@@ -242,11 +243,13 @@ impl Transport {
     }
 
     fn build(&self, tls: &tls::TlsFiles) -> Result<Connections, ClientError> {
+        let server_name = tls.server_name().filter(|_| self.socket.is_none());
+        let tls = RouteTls { config: tls.client_config(self.enable_http2)?, server_name };
         let mut builder = Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .referer(false)
-            .use_preconfigured_tls(tls.client_config(self.enable_http2)?)
+            .use_preconfigured_tls(tls.config.clone())
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(PING_TIMEOUT)
             .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
@@ -262,16 +265,22 @@ impl Transport {
             }
             None => proxy::rules(&self.proxy, &self.proxies),
         };
-        let mut socks = Vec::new();
+        let mut routes = Vec::new();
         for rule in rules {
             if rule.is_socks5() {
-                socks.push(SocksClient::new(&rule, tls.client_config(self.enable_http2)?)?);
-            } else {
-                builder = builder.proxy(rule.proxy(&self.proxy)?);
+                routes.push(Route::socks(&rule, &tls)?);
+                continue;
+            }
+            builder = builder.proxy(rule.proxy(&self.proxy)?);
+            if tls.server_name.is_some() {
+                routes.push(Route::tunnel(&rule, &self.proxy, &tls)?);
             }
         }
+        if tls.server_name.is_some() {
+            routes.push(Route::direct(&tls));
+        }
         let client = builder.build().map_err(|_| ClientError::Build)?;
-        Ok(Connections { client, socks: socks.into() })
+        Ok(Connections { client, routes: routes.into() })
     }
 }
 

@@ -92,13 +92,13 @@ impl Rule<'_> {
         Ok(proxy.no_proxy(NoProxy::from_string(&self.direct)).headers(connect_headers(config)?))
     }
 
-    /// Returns the address of a SOCKS5 proxy and the credentials for it.
-    pub(super) fn socks_server(&self) -> Option<Intercept> {
+    /// Returns the address of the proxy and the credentials for it.
+    pub(super) fn server(&self) -> Option<Intercept> {
         // Omit the exceptions, because they may cover all hosts.
         Matcher::builder().all(self.url.expose().as_str()).build().intercept(&Uri::from_static("http://any/"))
     }
 
-    /// Returns the matcher for the requests that use a SOCKS5 proxy.
+    /// Returns the matcher for the requests that use the proxy.
     pub(super) fn matcher(&self) -> Matcher {
         let (builder, url) = (Matcher::builder().no(&self.direct), self.url.expose().as_str());
         match self.schemes {
@@ -110,7 +110,7 @@ impl Rule<'_> {
     }
 }
 
-fn connect_headers(config: &ProxyConfig) -> Result<HeaderMap, ClientError> {
+pub(super) fn connect_headers(config: &ProxyConfig) -> Result<HeaderMap, ClientError> {
     let mut headers = HeaderMap::new();
     for (name, values) in &config.proxy_connect_header {
         let header_name = HeaderName::try_from(name).map_err(|_| ClientError::Header(name.clone()))?;

@@ -1,6 +1,8 @@
 //! Tests against loopback servers: which hosts receive credentials, which certificates are accepted, and what errors
 //! say.
 
+mod server_name;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Implements `tls_config`: custom root certificates, a client certificate, a different server name, or no
-//! verification. TLS versions before 1.2 are never negotiated. A configured server name is used to verify the
-//! certificate, but the name sent to the server (SNI) is still that of the URL.
+//! verification. TLS versions before 1.2 are never negotiated. A configured server name is sent to the server (SNI)
+//! and used to verify its certificate.
 //!
 //! Certificates are verified as in Go, which is more lenient than rustls with certificates from `openssl req -x509` and
 //! similar tools.
@@ -44,6 +44,11 @@ pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn ConfigFiles>) -> Result<Clien
     let mut client = material.load()?.client_config(false)?;
     client.alpn_protocols.clear();
     Ok(client)
+}
+
+/// Builds a TLS client configuration that trusts only the certificates in a PEM file.
+pub fn tls_client_trusting(ca_file: &str, fs: &Arc<dyn ConfigFiles>) -> Result<ClientConfig, ClientError> {
+    tls_client(&TlsConfig { ca_file: ca_file.to_owned(), ..TlsConfig::default() }, fs)
 }
 
 /// A `tls_config` and the file system that holds its files.
@@ -110,6 +115,11 @@ impl TlsFiles<'_> {
         Ok(config)
     }
 
+    /// Returns the configured server name, if there is a valid one.
+    pub(super) fn server_name(&self) -> Option<ServerName<'static>> {
+        ServerName::try_from(self.config.server_name.clone()).ok()
+    }
+
     fn client_cert(&self) -> Result<CertifiedKey, ClientError> {
         let chain = certificates("client cert", &self.cert)?;
         let unusable = |problem: &str| ClientError::Certificate { what: "client key".into(), problem: problem.into() };
@@ -158,13 +168,10 @@ impl TlsFiles<'_> {
             problem: e.to_string(),
         };
         let roots = WebPkiServerVerifier::builder_with_provider(roots, PROVIDER.clone()).build().map_err(unusable)?;
-        let name = match &self.config.server_name {
-            name if name.is_empty() => None,
-            name => {
-                let parsed = ServerName::try_from(name.clone());
-                Some(parsed.map_err(|_| ClientError::ServerName(name.clone()))?)
-            }
-        };
+        let name = self.server_name();
+        if name.is_none() && !self.config.server_name.is_empty() {
+            return Err(ClientError::ServerName(self.config.server_name.clone()));
+        }
         Ok(ServerVerifier::Vouched { roots, own, name })
     }
 }

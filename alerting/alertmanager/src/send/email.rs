@@ -92,6 +92,7 @@ impl Mail {
             credentials.secret = secret("auth_secret", config.auth_secret.expose(), &config.auth_secret_file)?;
         }
         let tls = config.tls_config.clone().unwrap_or_default();
+        let tls_name = tls.server_name.clone();
         let tls = pharos_http_client::tls_client(&tls, &self.context.files);
         let tls = tls.map_err(|error| SendResult::later(FailureReason::Other, error.to_string()))?;
         Ok(Server {
@@ -99,6 +100,7 @@ impl Mail {
             port: self.port,
             security: security(config, self.port),
             tls: Arc::new(tls),
+            tls_name,
             hello: if config.hello.is_empty() { "localhost".to_owned() } else { config.hello.clone() },
             credentials,
         })

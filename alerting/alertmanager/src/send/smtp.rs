@@ -30,6 +30,8 @@ pub(super) struct Server {
     pub(super) port: u16,
     pub(super) security: Security,
     pub(super) tls: Arc<ClientConfig>,
+    /// The name that the TLS handshake asks for (SNI). If it is empty, the host is used.
+    pub(super) tls_name: String,
     /// The name that the client sends in `EHLO` or `HELO`.
     pub(super) hello: String,
     pub(super) credentials: Credentials,
@@ -118,7 +120,8 @@ pub(super) async fn send(server: &Server, envelope: &Envelope, in_doubt: &mut bo
 }
 
 async fn secure(server: &Server, stream: TcpStream) -> Result<TlsStream<TcpStream>, SmtpError> {
-    let name = ServerName::try_from(server.host.clone()).map_err(|_| SmtpError::ServerName(server.host.clone()))?;
+    let name = ServerName::try_from(server.tls_name.clone()).or_else(|_| ServerName::try_from(server.host.clone()));
+    let name = name.map_err(|_| SmtpError::ServerName(server.host.clone()))?;
     TlsConnector::from(server.tls.clone()).connect(name, stream).await.map_err(SmtpError::Tls)
 }
 

@@ -41,6 +41,19 @@ async fn converse(manners: Manners, more: &str) -> (String, SendResult) {
 const USER: &str = "to: a@example.org, auth_username: u, auth_password: p, auth_secret: s";
 
 #[tokio::test]
+async fn the_configured_server_name_is_sent_in_the_tls_handshake() {
+    let manners = Manners { has_implicit_tls: false, extensions: vec!["STARTTLS"], responses: vec![] };
+    let (server, test_context) = (MailServer::start(manners).await, test_context());
+    let receiver = format!(
+        "email_configs: [{{smarthost: '127.0.0.1:{}', from: a@example.org, to: b@example.org, \
+         tls_config: {{server_name: mail.example, insecure_skip_verify: true}}}}]",
+        server.port
+    );
+    assert_eq!(test_context.sender(&receiver).unwrap().send(&message(1)).await, SendResult::accepted());
+    assert!(server.received().contains(&"(TLS for mail.example)".to_owned()), "{:?}", server.received());
+}
+
+#[tokio::test]
 async fn the_server_says_how_to_log_in() {
     for (has_implicit_tls, extensions, more, received) in [
         (

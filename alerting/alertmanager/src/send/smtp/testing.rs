@@ -58,7 +58,8 @@ impl MailServer {
                 } else if let Some(stream) = host.converse(stream, true).await
                     && let Ok(stream) = tls.accept(stream).await
                 {
-                    host.received.lock().push("(TLS)".to_owned());
+                    let name = stream.get_ref().1.server_name().map(|name| format!(" for {name}"));
+                    host.received.lock().push(format!("(TLS{})", name.unwrap_or_default()));
                     host.converse(stream, false).await;
                 }
             }

@@ -1,6 +1,5 @@
-//! Cloud credentials for service discovery and remote write: AWS signatures, and Google and Azure tokens. [`Clouds`]
-//! resolves the endpoints of cloud services. By default it resolves none, so that a test contacts only the servers it
-//! has set up.
+//! Cloud credentials: AWS signatures, and Google and Azure tokens. [`Clouds`] resolves the endpoints of cloud services.
+//! By default it resolves none, so that a test contacts only the servers it has set up.
 
 pub mod aws;
 pub mod azure;
@@ -31,9 +30,13 @@ const VARIABLES: &[&str] = &[
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_DEFAULT_PROFILE",
     "AWS_DEFAULT_REGION",
     "AWS_EC2_METADATA_DISABLED",
     "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+    "AWS_ENDPOINT_URL_STS",
+    "AWS_IMDSV1_FALLBACK",
+    "AWS_METADATA_ENDPOINT",
     "AWS_PROFILE",
     "AWS_REGION",
     "AWS_ROLE_ARN",
@@ -41,6 +44,7 @@ const VARIABLES: &[&str] = &[
     "AWS_SECRET_ACCESS_KEY",
     "AWS_SESSION_TOKEN",
     "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_TOKEN",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AZURE_AUTHORITY_HOST",
     "AZURE_CLIENT_ID",
@@ -112,6 +116,11 @@ impl Clouds {
     pub fn variable(&self, name: &str) -> &str {
         debug_assert!(VARIABLES.contains(&name), "{name} is not read");
         self.variables.get(name).map(String::as_str).unwrap_or_default()
+    }
+
+    /// Returns the value of the first of several variables that is set, or an empty string.
+    fn first_variable(&self, names: &[&str]) -> &str {
+        names.iter().map(|name| self.variable(name)).find(|value| !value.is_empty()).unwrap_or_default()
     }
 
     /// Resolves the public URL of a service to the URL to use. A loopback URL is not a cloud service and is returned

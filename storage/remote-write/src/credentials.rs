@@ -55,7 +55,7 @@ impl CloudCredentials {
     /// Discards the cached credentials after they were rejected, so that the next request fetches new ones.
     pub(crate) async fn forget(&self) {
         match self {
-            Self::Aws(signer) => signer.forget_keys().await,
+            Self::Aws(signer) => signer.chain().forget_keys().await,
             Self::Azure(tokens) => tokens.forget().await,
             Self::Google(tokens) => tokens.forget().await,
         }

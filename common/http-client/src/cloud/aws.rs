@@ -1,5 +1,6 @@
 //! Authenticates requests to AWS: `chain` finds the credentials, and `sign` computes the signatures.
 
+mod cache;
 mod chain;
 mod profile;
 mod sign;
@@ -9,18 +10,18 @@ mod tests;
 use std::fmt;
 
 use http::{HeaderMap, Method};
+use pharos_config::http::ProxyUrl;
 use pharos_config::remote_auth::SigV4Config;
-use pharos_config::{HttpClientConfig, Secret};
+use pharos_config::{HttpClientConfig, RedactedUrl, Secret};
 use pharos_model::TimestampMs;
 use reqwest::Url;
 use tokio::sync::Mutex;
 
 use super::super::{ClientContext, ClientError};
 use super::{CloudError, Clouds, TokenClient};
+use cache::CachedKeys;
+pub use profile::Profile;
 pub use sign::{Scope, sign};
-
-/// How long before their expiry temporary credentials are refreshed, in milliseconds.
-const RENEWED_BEFORE_MS: i64 = 5 * 60 * 1000;
 
 /// The AWS credentials that requests are signed with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,28 +33,111 @@ pub struct Keys {
     pub expires_at: Option<TimestampMs>,
 }
 
-/// Signs requests to an AWS service. It looks up credentials on first use and again when they expire. Credentials from
-/// files and environment variables are read for each request, so changes take effect immediately.
-pub struct Signer {
+/// Finds the AWS credentials for service discovery, remote write, SNS and the object store. It looks them up on first
+/// use and again before they expire. Credentials from files and environment variables are read each time, so changes
+/// take effect immediately.
+pub struct CredentialChain {
     identity: SigV4Config,
-    service: String,
+    /// The session name of roles for which none is configured.
+    session_name: String,
     clouds: Clouds,
     context: ClientContext,
     /// The client for STS, which issues the credentials of roles.
     client: TokenClient,
     /// The client for the instance and container metadata services.
     near: TokenClient,
-    keys: Mutex<Option<Keys>>,
+    keys: Mutex<Option<CachedKeys>>,
     region: Mutex<Option<String>>,
 }
 
-impl fmt::Debug for Signer {
+impl fmt::Debug for CredentialChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Signer")
-            .field("identity", &self.identity)
-            .field("service", &self.service)
-            .finish_non_exhaustive()
+        f.debug_struct("CredentialChain").field("identity", &self.identity).finish_non_exhaustive()
     }
+}
+
+/// The settings of a chain that has no section in a configuration file.
+#[derive(Clone, Copy, Debug)]
+pub struct ChainSettings<'a> {
+    pub region: &'a str,
+    /// A file with the certificates to trust for STS, instead of those of the system.
+    pub ca_file: Option<&'a str>,
+    /// The proxy for STS, instead of that of the environment.
+    pub proxy_url: Option<&'a str>,
+}
+
+impl CredentialChain {
+    /// Creates a chain. `http` configures the client for STS.
+    pub fn new(
+        identity: SigV4Config,
+        http: HttpClientConfig,
+        clouds: Clouds,
+        context: ClientContext,
+    ) -> Result<Self, ClientError> {
+        let (client, near) = (TokenClient::new(http, &context)?, TokenClient::near(&context)?);
+        let (session_name, keys, region) = ("pharos".to_owned(), Mutex::default(), Mutex::default());
+        Ok(Self { identity, session_name, clouds, context, client, near, keys, region })
+    }
+
+    /// Creates a chain that takes its identity from the environment alone.
+    pub fn of_environment(
+        settings: ChainSettings<'_>,
+        clouds: Clouds,
+        context: ClientContext,
+    ) -> Result<Self, ClientError> {
+        let mut http = HttpClientConfig::default();
+        http.tls_config.ca_file = settings.ca_file.unwrap_or_default().to_owned();
+        let proxy = settings.proxy_url.and_then(|url| RedactedUrl::parse(url).ok());
+        http.proxy.proxy_from_environment = proxy.is_none();
+        http.proxy.proxy_url = proxy.map(ProxyUrl::Url);
+        Self::new(SigV4Config { region: settings.region.to_owned(), ..SigV4Config::default() }, http, clouds, context)
+    }
+
+    /// Sets the session name of roles for which none is configured. A role's trust policy may depend on it.
+    pub fn with_session_name(self, session_name: &str) -> Self {
+        Self { session_name: session_name.to_owned(), ..self }
+    }
+
+    /// Returns the region from the first source that has one: the configuration, the environment, the profile, or the
+    /// instance metadata.
+    pub async fn region(&self) -> Result<String, CloudError> {
+        let mut known = self.region.lock().await;
+        if known.is_none() {
+            *known = Some(self.find_region().await?);
+        }
+        Ok(known.clone().unwrap_or_default())
+    }
+
+    /// Returns the credentials. If they cannot be refreshed, the old ones are used until they expire.
+    pub async fn keys(&self) -> Result<Keys, CloudError> {
+        let mut cached = self.keys.lock().await;
+        if let Some(keys) = cached.as_ref().and_then(|cached| cached.fresh(self.context.clock.now_ms())) {
+            return Ok(keys.clone());
+        }
+        let found = Box::pin(self.find_keys()).await;
+        let now = self.context.clock.now_ms();
+        let keys = match (found, cached.as_ref().and_then(|cached| cached.unexpired(now))) {
+            (Err(error), Some(old)) => {
+                tracing::warn!(%error, "cannot refresh the AWS credentials, using the old ones until they expire");
+                old.clone()
+            }
+            (found, _) => found?,
+        };
+        *cached = Some(CachedKeys::new(keys.clone(), now));
+        Ok(keys)
+    }
+
+    /// Discards the cached credentials after they were rejected, so that the next request looks them up again.
+    pub async fn forget_keys(&self) {
+        *self.keys.lock().await = None;
+    }
+}
+
+/// Signs requests to an AWS service with the credentials of a [`CredentialChain`].
+#[derive(Debug)]
+pub struct Signer {
+    chain: CredentialChain,
+    service: String,
 }
 
 impl Signer {
@@ -67,18 +151,11 @@ impl Signer {
         context: ClientContext,
     ) -> Result<Self, ClientError> {
         let service = if identity.service_name.is_empty() { service } else { &identity.service_name }.to_owned();
-        let (client, near) = (TokenClient::new(http, &context)?, TokenClient::near(&context)?);
-        Ok(Self { identity, service, clouds, context, client, near, keys: Mutex::default(), region: Mutex::default() })
+        Ok(Self { chain: CredentialChain::new(identity, http, clouds, context)?, service })
     }
 
-    /// Returns the region from the first source that has one: the configuration, the environment, the profile, or the
-    /// instance metadata.
-    pub async fn region(&self) -> Result<String, CloudError> {
-        let mut known = self.region.lock().await;
-        if known.is_none() {
-            *known = Some(self.find_region().await?);
-        }
-        Ok(known.clone().unwrap_or_default())
+    pub fn chain(&self) -> &CredentialChain {
+        &self.chain
     }
 
     /// Adds a signature to the headers of a request. A signature is valid for only a few minutes, so each attempt must
@@ -90,26 +167,9 @@ impl Signer {
         headers: &mut HeaderMap,
         body: &[u8],
     ) -> Result<(), CloudError> {
-        let (region, keys) = (self.region().await?, self.keys().await?);
-        let scope = Scope { region: &region, service: &self.service, at: self.context.clock.now_ms() };
+        let (region, keys) = (self.chain.region().await?, self.chain.keys().await?);
+        let scope = Scope { region: &region, service: &self.service, at: self.chain.context.clock.now_ms() };
         Ok(sign(method, url, body, headers, &keys, scope)?)
-    }
-
-    /// Discards the cached credentials after they were rejected, so that the next request looks them up again.
-    pub async fn forget_keys(&self) {
-        *self.keys.lock().await = None;
-    }
-
-    async fn keys(&self) -> Result<Keys, CloudError> {
-        let mut known = self.keys.lock().await;
-        let now = self.context.clock.now_ms();
-        let is_good = |keys: &&Keys| keys.expires_at.is_some_and(|end| now < end - RENEWED_BEFORE_MS);
-        if let Some(keys) = known.as_ref().filter(is_good) {
-            return Ok(keys.clone());
-        }
-        let keys = self.find_keys().await?;
-        *known = Some(keys.clone());
-        Ok(keys)
     }
 }
 
@@ -117,4 +177,9 @@ impl Signer {
 pub fn endpoint(service: &str, region: &str) -> String {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
     format!("https://{service}.{region}.{domain}/")
+}
+
+/// Returns whether the value of an environment variable turns a setting on.
+pub fn is_true(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }

@@ -1,5 +1,7 @@
 //! Google Cloud tokens, obtained with a credentials file or else from the metadata server.
 
+mod federation;
+
 use std::fmt;
 use std::path::Path;
 
@@ -15,6 +17,7 @@ use super::super::auth::typed;
 use super::super::{ClientContext, ClientError};
 use super::token::{Token, TokenResponse};
 use super::{CloudError, Clouds, TokenClient, TokenRequest, signed_statement};
+use federation::ExternalAccount;
 
 const TOKENS: &str = "https://oauth2.googleapis.com/token";
 const INSTANCE_METADATA_URL: &str = "http://metadata.google.internal";
@@ -56,6 +59,7 @@ enum Credentials {
         refresh_token: Secret,
         token_uri: Option<String>,
     },
+    ExternalAccount(Box<ExternalAccount>),
     #[serde(other)]
     Other,
 }
@@ -68,14 +72,25 @@ impl GoogleTokens {
 
     /// Adds the `Authorization` header with a valid token.
     pub async fn authorize(&self, headers: &mut HeaderMap) -> Result<(), CloudError> {
+        headers.insert(AUTHORIZATION, typed("Bearer", &self.token().await?)?);
+        Ok(())
+    }
+
+    /// Returns whether the credentials file configures workload identity federation.
+    pub fn is_federated(&self) -> bool {
+        let Ok(Some((_, text))) = self.read() else { return false };
+        matches!(serde_json::from_str(&text), Ok(Credentials::ExternalAccount(_)))
+    }
+
+    /// Returns a valid access token.
+    pub async fn token(&self) -> Result<Secret, CloudError> {
         let mut known = self.token.lock().await;
         let now = self.context.clock.monotonic();
         let token = match known.as_ref().filter(|token| token.is_good(now)) {
             Some(token) => token,
             None => known.insert(self.fetch().await?.into_token(now)),
         };
-        headers.insert(AUTHORIZATION, typed("Bearer", &token.text)?);
-        Ok(())
+        Ok(token.text.clone())
     }
 
     /// Discards the cached token after it was rejected.
@@ -112,7 +127,10 @@ impl GoogleTokens {
                 ];
                 TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
             }
-            Credentials::Other => Err(failed("only service_account and authorized_user are supported")),
+            Credentials::ExternalAccount(account) => Box::pin(self.exchange(&account)).await,
+            Credentials::Other => {
+                Err(failed("only service_account, authorized_user and external_account are supported"))
+            }
         }
     }
 

@@ -57,7 +57,7 @@ impl Case {
         let files = [
             ("/account.json", account.to_string()),
             ("/home/.config/gcloud/application_default_credentials.json", user.to_string()),
-            ("/other.json", json!({"type": "external_account"}).to_string()),
+            ("/other.json", json!({"type": "gdch_service_account"}).to_string()),
             ("/federated", "jwt\n".to_owned()),
         ];
         let files = files.iter().map(|(path, text)| (*path, text.as_str()));
@@ -118,7 +118,9 @@ async fn google_is_asked_as_its_own_tools_do() {
         ),
         (
             &[("GOOGLE_APPLICATION_CREDENTIALS", "/other.json")],
-            "Google credentials in /other.json: only service_account and authorized_user are supported".into(),
+            "Google credentials in /other.json: only service_account, authorized_user and external_account are \
+             supported"
+                .into(),
         ),
     ] {
         assert_eq!(case.google(variables).await, expected, "{variables:?}");

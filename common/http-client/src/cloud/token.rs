@@ -25,9 +25,9 @@ impl Token {
 /// The response of a token service.
 #[derive(Deserialize)]
 pub(super) struct TokenResponse {
-    access_token: Secret,
+    pub(super) access_token: Secret,
     /// The lifetime in seconds, as a JSON number or a string.
-    expires_in: serde_json::Value,
+    pub(super) expires_in: serde_json::Value,
 }
 
 impl TokenResponse {

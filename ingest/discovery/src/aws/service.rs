@@ -74,7 +74,7 @@ impl Service {
     }
 
     pub(super) async fn region(&self) -> Result<String, CloudError> {
-        self.signer.region().await
+        self.signer.chain().region().await
     }
 
     /// Calls an action (a path, for the REST protocol) with `parameters` and returns the result.
@@ -107,7 +107,7 @@ impl Service {
         self.signer.sign(&method, &url, &mut headers, &body).await?;
         let answer = self.client.send(method, &url, &headers, body).await;
         if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &answer {
-            self.signer.forget_keys().await;
+            self.signer.chain().forget_keys().await;
         }
         let answer = answer?;
         if !matches!(self.protocol, Protocol::Query(_)) {

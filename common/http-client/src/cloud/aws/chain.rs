@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use chrono::DateTime;
 use http::header::AUTHORIZATION;
-use http::{HeaderName, HeaderValue, Method};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 use pharos_config::Secret;
 use pharos_fs::read_text;
 use reqwest::Url;
@@ -12,8 +12,9 @@ use serde::Deserialize;
 use tokio::process::Command;
 
 use super::super::{CloudError, TokenRequest, is_loopback, secret_header};
+use super::cache::REFRESHED_BEFORE_MS;
 use super::profile::Profile;
-use super::{Keys, Scope, Signer, endpoint, sign};
+use super::{CredentialChain, Keys, Scope, endpoint, is_true, sign};
 
 /// The metadata endpoints at which containers and instances on AWS get their credentials.
 const CONTAINER_METADATA_URL: &str = "http://169.254.170.2";
@@ -24,6 +25,10 @@ const METADATA_TTL: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-tok
 const METADATA_TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
 /// The maximum length of a chain of `source_profile` references.
 const PROFILES_MAX: usize = 8;
+/// The lifetime that is assumed for keys from a program that names no expiry. It runs again every five minutes.
+const PRINTED_LIFETIME_MS: i64 = REFRESHED_BEFORE_MS + 5 * 60 * 1000;
+/// The profile settings that need the tokens of a signed-in user, which only the AWS CLI has.
+const SIGN_IN_SETTINGS: [&str; 2] = ["sso_start_url", "sso_session"];
 
 /// Credentials in the format that metadata services and credential programs return.
 #[derive(Deserialize)]
@@ -49,7 +54,32 @@ struct Role<'a> {
     tags: Vec<(String, String)>,
 }
 
-impl Signer {
+impl CredentialChain {
+    /// Fails if the environment cannot provide credentials. This contacts no service and runs no program.
+    pub fn check_environment(&self) -> Result<(), CloudError> {
+        let is_set = |name: &str| !self.clouds.variable(name).is_empty();
+        let failed = |problem: &str| Err(CloudError::Credentials(problem.to_owned()));
+        if is_set("AWS_ACCESS_KEY_ID") != is_set("AWS_SECRET_ACCESS_KEY") {
+            return failed("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together");
+        }
+        let variables = [
+            "AWS_ACCESS_KEY_ID",
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+            "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        ];
+        let profile = Profile::selected(&self.clouds, &*self.context.fs)?;
+        let mut settings = ["aws_access_key_id", "role_arn", "credential_process"].iter().chain(&SIGN_IN_SETTINGS);
+        let has_source = variables.into_iter().any(is_set) || settings.any(|key| !profile.get(key).is_empty());
+        if !has_source && self.is_metadata_disabled() {
+            return failed(
+                "no credentials: AWS_EC2_METADATA_DISABLED is set, and there is neither AWS_ACCESS_KEY_ID with \
+                 AWS_SECRET_ACCESS_KEY nor a profile with credentials",
+            );
+        }
+        Ok(())
+    }
+
     pub(super) async fn find_region(&self) -> Result<String, CloudError> {
         let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| self.clouds.variable(name).to_owned());
         let known = [self.identity.region.clone()].into_iter().chain(variables).find(|region| !region.is_empty());
@@ -82,8 +112,13 @@ impl Signer {
     }
 
     fn profile_name(&self) -> &str {
-        let names = [&*self.identity.profile, self.clouds.variable("AWS_PROFILE"), "default"];
-        names.into_iter().find(|name| !name.is_empty()).unwrap_or_default()
+        if self.identity.profile.is_empty() { Profile::selected_name(&self.clouds) } else { &self.identity.profile }
+    }
+
+    fn environment_keys(&self) -> Option<Keys> {
+        let [id, secret] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| self.clouds.variable(name));
+        let token = self.clouds.first_variable(&["AWS_SESSION_TOKEN", "AWS_TOKEN"]);
+        (!id.is_empty() && !secret.is_empty()).then(|| static_keys(id, secret, token))
     }
 
     async fn own_keys(&self) -> Result<Keys, CloudError> {
@@ -93,10 +128,8 @@ impl Signer {
             return Ok(static_keys(identity.access_key.expose(), identity.secret_key.expose(), ""));
         }
         if identity.profile.is_empty() {
-            let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-            let [id, secret, token] = names.map(variable);
-            if !id.is_empty() && !secret.is_empty() {
-                return Ok(static_keys(id, secret, token));
+            if let Some(keys) = self.environment_keys() {
+                return Ok(keys);
             }
             let (role, file) = (variable("AWS_ROLE_ARN"), variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
             if !role.is_empty() && !file.is_empty() {
@@ -125,6 +158,11 @@ impl Signer {
             let (session, file) = (profile.get("role_session_name"), profile.get("web_identity_token_file"));
             return self.assume_by_token(role, session, file).await.map(Some);
         }
+        if !role.is_empty() && !profile.get("mfa_serial").is_empty() {
+            let keys = self.printed_keys(self.export_command(name)).await;
+            let failed = |problem| failed(&format!("requires MFA, and `aws configure export-credentials` {problem}"));
+            return keys.map(Some).map_err(failed);
+        }
         let found = if !source.is_empty() && !role.is_empty() && source != name {
             if left == 0 {
                 return Err(failed("has too long a chain of source profiles"));
@@ -135,21 +173,18 @@ impl Signer {
             own()
         } else if !profile.get("credential_source").is_empty() {
             match profile.get("credential_source") {
-                "Environment" => {
-                    let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-                    let [id, secret, token] = names.map(|name| self.clouds.variable(name));
-                    static_keys(id, secret, token)
-                }
+                "Environment" => self.environment_keys().ok_or_else(|| failed("finds no keys in the environment"))?,
                 "EcsContainer" | "Ec2InstanceMetadata" => self.keys_of_host().await?,
                 _ => return Err(failed("has an unknown credential_source")),
             }
         } else if !profile.get("credential_process").is_empty() {
             let mut shell = Command::new("sh");
             shell.args(["-c", profile.get("credential_process")]);
-            printed_keys(shell).await.map_err(|problem| failed(&format!("has a credential_process that {problem}")))?
-        } else if !profile.get("sso_start_url").is_empty() || !profile.get("sso_session").is_empty() {
+            let keys = self.printed_keys(shell).await;
+            keys.map_err(|problem| failed(&format!("has a credential_process that {problem}")))?
+        } else if SIGN_IN_SETTINGS.iter().any(|key| !profile.get(key).is_empty()) {
             // The AWS CLI also assumes the profile's role.
-            let keys = printed_keys(self.export_command(name)).await;
+            let keys = self.printed_keys(self.export_command(name)).await;
             let failed =
                 |problem| failed(&format!("has single sign-on, and `aws configure export-credentials` {problem}"));
             return keys.map(Some).map_err(failed);
@@ -161,6 +196,14 @@ impl Signer {
         }
         let (external_id, session_name) = (profile.get("external_id"), profile.get("role_session_name"));
         self.assume(&found, Role { arn: role, external_id, session_name, tags: Vec::new() }).await.map(Some)
+    }
+
+    /// Runs a program that prints credentials. The error is a phrase to append to the program's name.
+    async fn printed_keys(&self, program: Command) -> Result<Keys, String> {
+        let output = crate::credential_program::output_of(program).await?;
+        let keys = given("a program", &String::from_utf8_lossy(&output)).map_err(|_| "prints no credentials")?;
+        let expires_at = keys.expires_at.unwrap_or(self.context.clock.now_ms() + PRINTED_LIFETIME_MS);
+        Ok(Keys { expires_at: Some(expires_at), ..keys })
     }
 
     /// Returns the AWS CLI command that exports a profile's credentials. The CLI holds the SSO tokens of the signed-in
@@ -223,12 +266,17 @@ impl Signer {
         read.map(|text| text.trim().to_owned()).map_err(failed)
     }
 
+    fn is_metadata_disabled(&self) -> bool {
+        self.clouds.variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true")
+    }
+
     /// Fetches a document from the instance metadata service.
     async fn metadata(&self, path: &str) -> Result<String, CloudError> {
-        if self.clouds.variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true") {
+        if self.is_metadata_disabled() {
             return Err(CloudError::Credentials("AWS_EC2_METADATA_DISABLED is set".into()));
         }
-        let url = |path: &str| match self.clouds.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        let endpoint = self.clouds.first_variable(&["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"]);
+        let url = |path: &str| match endpoint {
             "" => self.clouds.url(&format!("{INSTANCE_METADATA_URL}{path}")),
             own => {
                 Url::parse(&format!("{}{path}", own.trim_end_matches('/'))).map_err(|_| CloudError::Url(own.to_owned()))
@@ -237,15 +285,22 @@ impl Signer {
         let token_url = url("/latest/api/token")?;
         let mut request = TokenRequest { method: Method::PUT, ..TokenRequest::get(&token_url).of_metadata() };
         request.headers.insert(METADATA_TTL, HeaderValue::from_static("300"));
-        let token = self.near.ask("AWS metadata", request).await?;
+        let token = match self.near.ask("AWS metadata", request).await {
+            Err(CloudError::Rejected { status: StatusCode::FORBIDDEN, .. })
+                if is_true(self.clouds.variable("AWS_IMDSV1_FALLBACK")) =>
+            {
+                None
+            }
+            token => Some(secret_header(&token?)?),
+        };
         let url = url(path)?;
         let mut request = TokenRequest::get(&url).of_metadata();
-        request.headers.insert(METADATA_TOKEN, secret_header(&token)?);
+        request.headers.extend(token.map(|token| (METADATA_TOKEN, token)));
         self.near.ask("AWS metadata", request).await
     }
 
     async fn assume(&self, keys: &Keys, role: Role<'_>) -> Result<Keys, CloudError> {
-        let mut form = form("AssumeRole", role.arn, role.session_name);
+        let mut form = self.form("AssumeRole", role.arn, role.session_name);
         if !role.external_id.is_empty() {
             form.push(("ExternalId".into(), role.external_id.to_owned()));
         }
@@ -257,15 +312,34 @@ impl Signer {
     }
 
     async fn assume_by_token(&self, role: &str, session_name: &str, file: &str) -> Result<Keys, CloudError> {
-        let mut form = form("AssumeRoleWithWebIdentity", role, session_name);
+        let mut form = self.form("AssumeRoleWithWebIdentity", role, session_name);
         form.push(("WebIdentityToken".into(), self.read_token(file)?));
         self.ask_for_role(&form, None).await
     }
 
+    fn form(&self, action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
+        let session_name = if session_name.is_empty() { &self.session_name } else { session_name };
+        [("Action", action), ("Version", "2011-06-15"), ("RoleArn", role), ("RoleSessionName", session_name)]
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into()
+    }
+
+    fn sts_url(&self, region: &str) -> Result<Url, CloudError> {
+        let own = self.clouds.variable("AWS_ENDPOINT_URL_STS");
+        if own.is_empty() {
+            let service = if self.identity.use_fips_sts_endpoint { "sts-fips" } else { "sts" };
+            return self.clouds.url(&endpoint(service, region));
+        }
+        let url = Url::parse(own).map_err(|_| CloudError::Url(own.to_owned()))?;
+        if url.scheme() != "https" && !is_loopback(&url) {
+            return Err(CloudError::Credentials("AWS_ENDPOINT_URL_STS must be an https URL".into()));
+        }
+        self.clouds.url(own)
+    }
+
     async fn ask_for_role(&self, form: &[(String, String)], keys: Option<&Keys>) -> Result<Keys, CloudError> {
         let region = self.region().await?;
-        let service = if self.identity.use_fips_sts_endpoint { "sts-fips" } else { "sts" };
-        let url = self.clouds.url(&endpoint(service, &region))?;
+        let url = self.sts_url(&region)?;
         let mut request = TokenRequest::form(&url, form.iter().map(|(key, value)| (&**key, &**value)));
         if let Some(keys) = keys {
             let scope = Scope { region: &region, service: "sts", at: self.context.clock.now_ms() };
@@ -288,13 +362,6 @@ fn static_keys(id: &str, secret: &str, token: &str) -> Keys {
     Keys { id: id.to_owned(), secret: Secret::new(secret), token: Secret::new(token), expires_at: None }
 }
 
-fn form(action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
-    let session_name = if session_name.is_empty() { "pharos" } else { session_name };
-    [("Action", action), ("Version", "2011-06-15"), ("RoleArn", role), ("RoleSessionName", session_name)]
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .into()
-}
-
 fn given(issuer: &'static str, text: &str) -> Result<Keys, CloudError> {
     // The parser's error is discarded because it could quote a key.
     let broken = || CloudError::Broken { issuer, problem: "no credentials found".into() };
@@ -303,10 +370,4 @@ fn given(issuer: &'static str, text: &str) -> Result<Keys, CloudError> {
     let token = given.token.unwrap_or_default();
     let expires_at = end.map(|end| end.timestamp_millis());
     Ok(Keys { id: given.access_key_id, secret: given.secret_access_key, token, expires_at })
-}
-
-/// Runs a program that prints credentials. The error is a phrase to append to the program's name.
-async fn printed_keys(program: Command) -> Result<Keys, String> {
-    let output = crate::credential_program::output_of(program).await?;
-    given("a program", &String::from_utf8_lossy(&output)).map_err(|_| "prints no credentials".into())
 }

@@ -1,6 +1,7 @@
 //! AWS profiles, which are the sections of `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -8,17 +9,46 @@ use pharos_fs::{ConfigFiles, read_text};
 
 use super::super::{CloudError, Clouds};
 
+const DEFAULT: &str = "default";
+
 /// The settings of one profile. An absent key reads as an empty string.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Profile(BTreeMap<String, String>);
+#[derive(Clone, Default, PartialEq)]
+pub struct Profile(BTreeMap<String, String>);
+
+impl fmt::Debug for Profile {
+    /// Omits the values, which include secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
 
 impl Profile {
+    /// Reads the profile that the environment selects. Only the default profile may be missing.
+    pub fn selected(clouds: &Clouds, fs: &dyn ConfigFiles) -> Result<Self, CloudError> {
+        let name = Self::selected_name(clouds);
+        match Self::read(name, clouds, fs)? {
+            None if name != DEFAULT => {
+                let [config, credentials] = paths(clouds).map(|path| path.display().to_string());
+                let problem = format!("AWS_PROFILE names `{name}`, which is neither in {config} nor in {credentials}");
+                Err(CloudError::Credentials(problem))
+            }
+            profile => Ok(profile.unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn selected_name(clouds: &Clouds) -> &str {
+        match clouds.first_variable(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]) {
+            "" => DEFAULT,
+            name => name,
+        }
+    }
+
     /// Reads a profile from both files, or returns `None` if neither has it. If both files set a key, `credentials`
     /// takes precedence.
     pub(super) fn read(name: &str, clouds: &Clouds, fs: &dyn ConfigFiles) -> Result<Option<Self>, CloudError> {
-        let section = if name == "default" { name.to_owned() } else { format!("profile {name}") };
-        let config = section_of(&path(clouds, "AWS_CONFIG_FILE", "config"), &section, fs)?;
-        let credentials = section_of(&path(clouds, "AWS_SHARED_CREDENTIALS_FILE", "credentials"), name, fs)?;
+        let section = if name == DEFAULT { name.to_owned() } else { format!("profile {name}") };
+        let [config, credentials] = paths(clouds).map(|path| read_file(&path, name, fs));
+        let (config, credentials) = (section_of(&config?, &section), section_of(&credentials?, name));
         if config.is_none() && credentials.is_none() {
             return Ok(None);
         }
@@ -27,9 +57,14 @@ impl Profile {
         Ok(Some(Self(keys)))
     }
 
-    pub(super) fn get(&self, key: &str) -> &str {
+    pub fn get(&self, key: &str) -> &str {
         self.0.get(key).map(String::as_str).unwrap_or_default()
     }
+}
+
+/// Returns the paths of the configuration file and the credentials file.
+fn paths(clouds: &Clouds) -> [PathBuf; 2] {
+    [path(clouds, "AWS_CONFIG_FILE", "config"), path(clouds, "AWS_SHARED_CREDENTIALS_FILE", "credentials")]
 }
 
 fn path(clouds: &Clouds, variable: &str, name: &str) -> PathBuf {
@@ -40,18 +75,20 @@ fn path(clouds: &Clouds, variable: &str, name: &str) -> PathBuf {
     }
 }
 
-fn section_of(
-    path: &Path,
-    section: &str,
-    fs: &dyn ConfigFiles,
-) -> Result<Option<BTreeMap<String, String>>, CloudError> {
+/// Reads a file, or returns an empty text if it is missing. For the default profile, a file without read permission
+/// counts as missing, because a service often has no access to its user's home directory.
+fn read_file(path: &Path, profile: &str, fs: &dyn ConfigFiles) -> Result<String, CloudError> {
     if path.as_os_str().is_empty() {
-        return Ok(None);
+        return Ok(String::new());
     }
-    let text = match read_text(fs, path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        read => read.map_err(|error| CloudError::Credentials(format!("unable to read {}: {error}", path.display())))?,
-    };
+    read_text(fs, path).or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Ok(String::new()),
+        io::ErrorKind::PermissionDenied if profile == DEFAULT => Ok(String::new()),
+        _ => Err(CloudError::Credentials(format!("unable to read {}: {error}", path.display()))),
+    })
+}
+
+fn section_of(text: &str, section: &str) -> Option<BTreeMap<String, String>> {
     let (mut found, mut is_inside) = (None, false);
     for line in text.lines().filter(|line| !line.trim_start().starts_with(['#', ';'])) {
         if let Some(name) = line.trim().strip_prefix('[').and_then(|line| line.split(']').next()) {
@@ -64,5 +101,5 @@ fn section_of(
             keys.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
         }
     }
-    Ok(found)
+    found
 }

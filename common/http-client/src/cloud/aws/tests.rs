@@ -99,7 +99,7 @@ impl Case {
 
     async fn id(&self, identity: &str, variables: &[(&str, &str)]) -> String {
         let signer = self.signer(identity, variables);
-        signer.keys().await.map_or_else(|error| error.to_string(), |keys| keys.id)
+        signer.chain.keys().await.map_or_else(|error| error.to_string(), |keys| keys.id)
     }
 }
 
@@ -167,7 +167,7 @@ async fn roles_and_profiles_lead_to_keys() {
     }
     let region = |identity: &str, variables: &[(&str, &str)]| {
         let signer = case.signer(identity, variables);
-        async move { signer.region().await.unwrap() }
+        async move { signer.chain.region().await.unwrap() }
     };
     assert_eq!(region("{profile: role}", &PROFILES).await, "eu-north-1");
     assert_eq!(region("{profile: plain}", &[("AWS_DEFAULT_REGION", "sa-east-1")]).await, "sa-east-1");
@@ -199,12 +199,12 @@ async fn keys_that_end_are_kept_until_shortly_before() {
     let case = Case::new().await;
     let signer = case.signer("{region: r}", &[]);
     let asked = || case.server.requests().len();
-    signer.keys().await.unwrap();
+    signer.chain.keys().await.unwrap();
     let once = asked();
-    signer.keys().await.unwrap();
+    signer.chain.keys().await.unwrap();
     assert_eq!(asked(), once);
     case.clock.advance(Duration::from_secs(55 * 60));
-    signer.keys().await.unwrap();
+    signer.chain.keys().await.unwrap();
     assert_eq!(asked(), 2 * once);
     let mut headers = HeaderMap::new();
     signer.sign(&Method::GET, &case.server.url("/"), &mut headers, b"").await.unwrap();
@@ -216,10 +216,33 @@ async fn keys_that_end_are_kept_until_shortly_before() {
 #[tokio::test]
 async fn without_clouds_nobody_is_asked() {
     let case = Case::new().await;
-    let signer = Signer { clouds: Clouds::default(), ..case.signer("{region: r}", &[]) };
-    let error = signer.keys().await.unwrap_err().to_string();
+    let mut signer = case.signer("{region: r}", &[]);
+    signer.chain.clouds = Clouds::default();
+    let error = signer.chain.keys().await.unwrap_err().to_string();
     assert!(
         error.ends_with("access to cloud services is disabled, cannot use http://169.254.169.254/latest/api/token"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn keys_that_cannot_be_refreshed_are_used_until_they_expire() {
+    let case = Case::new().await;
+    let mut chain = case.signer("{region: r}", &[]).chain;
+    chain.keys().await.unwrap();
+    chain.clouds = Clouds::default();
+    case.clock.advance(Duration::from_secs(59 * 60));
+    assert_eq!(chain.keys().await.unwrap().id, "MACHINE");
+    case.clock.advance(Duration::from_secs(60));
+    chain.keys().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn the_endpoint_of_sts_can_be_set_but_needs_tls() {
+    let case = Case::new().await;
+    let identity = "{access_key: ME, secret_key: s, region: r, role_arn: x}";
+    case.id(identity, &[("AWS_ENDPOINT_URL_STS", "https://sts.example/")]).await;
+    assert_eq!(case.server.requests()[0].uri.path(), "/sts.example/");
+    let refused = case.id(identity, &[("AWS_ENDPOINT_URL_STS", "http://sts.example/")]).await;
+    assert_eq!(refused, "AWS_ENDPOINT_URL_STS must be an https URL");
 }

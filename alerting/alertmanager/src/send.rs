@@ -52,8 +52,8 @@ pub struct SenderOptions {
     /// The context for HTTP clients. Senders replace its `User-Agent` with the Alertmanager's.
     pub http: pharos_http_client::ClientContext,
     pub metrics: metrics::Metrics,
-    /// The environment variables of the process, in which AWS credentials are looked up.
-    pub environment: BTreeMap<String, String>,
+    /// The sources of AWS credentials.
+    pub clouds: pharos_http_client::cloud::Clouds,
 }
 
 /// The result of one attempt.

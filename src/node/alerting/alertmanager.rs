@@ -30,7 +30,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
 
 use crate::flags::{AlertmanagerFlags, ServerFlags};
-use crate::node::write::scraping::client_context;
+use crate::node::write::scraping::{client_context, clouds};
 use metrics::Metrics;
 
 /// The name of the document that holds the configuration for all nodes.
@@ -105,7 +105,7 @@ impl OwnAlertmanager {
         let sending = send::SenderOptions {
             http: client_context(node.clock().clone()),
             metrics: send::metrics::Metrics::register(registry)?,
-            environment: std::env::vars().collect(),
+            clouds: clouds(),
         };
         let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), flags.alertmanager.silences);
         Ok(Self {

@@ -55,6 +55,8 @@ impl HttpSender {
     /// Sends the service's requests until it has no more (`Ok`) or returns a final result (`Err`), which may also be a
     /// success.
     async fn converse(&self, renderer: &Renderer<'_>, until: Instant) -> Result<(), SendResult> {
+        let late = |_| SendResult::later(FailureReason::ContextDeadlineExceeded, "timed out fetching credentials");
+        timeout_at(until, self.service.authenticate()).await.map_err(late)??;
         let mut responses = Vec::new();
         loop {
             let requests = written(renderer.message, || self.service.next(renderer, &responses))?;

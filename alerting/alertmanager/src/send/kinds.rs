@@ -43,7 +43,7 @@ pub(super) fn service<'a>(
         Integration::Slack(config) => (config.clone(), config.timeout),
         Integration::Victorops(config) => (config.clone(), untimed),
         Integration::Pushover(config) => (config.clone(), untimed),
-        Integration::Sns(config) => (Box::new(sns::Publisher::new(config, &options.environment)), untimed),
+        Integration::Sns(config) => (Box::new(sns::Publisher::new(config, options)), untimed),
         Integration::Telegram(config) => (config.clone(), untimed),
         Integration::Discord(config) => (config.clone(), untimed),
         Integration::Webex(config) => (config.clone(), untimed),

@@ -1,14 +1,22 @@
-//! The interface of integrations that use HTTP. Implementations build requests and interpret responses, and do no
-//! network I/O themselves.
+//! The interface of integrations that use HTTP. Implementations build requests and interpret responses, and do not
+//! send anything themselves.
 
 use std::fmt;
+
+use async_trait::async_trait;
 
 use super::SendResult;
 use super::renderer::Renderer;
 use super::request::{Request, Response};
 
 /// The protocol of an HTTP notification service, usually implemented by the integration's configuration type.
+#[async_trait]
 pub(super) trait Service: fmt::Debug + Send + Sync {
+    /// Fetches the cloud credentials that the requests need, if any. This is called at the start of each attempt.
+    async fn authenticate(&self) -> Result<(), SendResult> {
+        Ok(())
+    }
+
     /// Builds the requests for a message. They are sent in order until one is not accepted.
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult>;
 

@@ -5,19 +5,18 @@ mod sign;
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use form_urlencoded::Serializer;
-use parking_lot::Mutex;
-use pharos_http_client::cloud::aws::{Keys, Scope};
-use pharos_model::TimestampMs;
+use pharos_http_client::cloud::aws::{Scope, endpoint};
 use url::Url;
 
 use super::renderer::Renderer;
 use super::request::{Request, Response};
 use super::service::Service;
 use super::truncate::{truncate_bytes, truncate_chars};
-use super::{Failure, FailureReason, SendResult, idempotency};
+use super::{Failure, FailureReason, SendResult, SenderOptions, idempotency};
 use crate::config::Sns;
-use keys::{Role, Source};
+use keys::{Credentials, Identity};
 use sign::signed;
 
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
@@ -25,49 +24,16 @@ const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const SMS_CHARS_MAX: usize = 1600;
 /// SNS requires a subject of fewer than 100 characters.
 const SUBJECT_CHARS_MAX: usize = 99;
-/// The temporary credentials of a role are refreshed this long before they expire.
-const RENEWED_BEFORE_MS: i64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct Publisher {
     config: Sns,
-    /// The environment variables in which AWS credentials are looked up.
-    environment: BTreeMap<String, String>,
-    /// The cached credentials of the assumed role, and their expiry time.
-    session: Mutex<Option<(Keys, TimestampMs)>>,
+    credentials: Credentials,
 }
 
 impl Publisher {
-    pub(super) fn new(config: &Sns, environment: &BTreeMap<String, String>) -> Self {
-        Self { config: config.clone(), environment: environment.clone(), session: Mutex::default() }
-    }
-
-    fn region(&self) -> Result<&str, SendResult> {
-        let known = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.environment.get(*name));
-        let region = if self.config.sigv4.region.is_empty() { known } else { Some(&self.config.sigv4.region) };
-        region.map(String::as_str).ok_or_else(|| rejected("no region: neither sigv4.region nor AWS_REGION is set"))
-    }
-
-    /// Builds the STS request that assumes `role`.
-    fn assume(&self, renderer: &Renderer<'_>, role: &Role) -> Result<Request, SendResult> {
-        let region = self.region()?;
-        let fips = if self.config.sigv4.use_fips_sts_endpoint { "-fips" } else { "" };
-        let url = address(&format!("sts{fips}"), region)?;
-        let scope = Scope { region, service: "sts", at: renderer.message.now };
-        match &role.asker {
-            Some(keys) => signed(url, role.form(), keys, scope),
-            None => Ok(sign::unsigned(url, role.form())),
-        }
-    }
-
-    fn publish(&self, renderer: &Renderer<'_>, keys: &Keys) -> Result<Vec<Request>, SendResult> {
-        let region = self.region()?;
-        let url = match renderer.name(&self.config.api_url, "") {
-            own if own.is_empty() => address("sns", region)?,
-            own => Url::parse(&own).map_err(|_| rejected("api_url is not a valid URL"))?,
-        };
-        let scope = Scope { region, service: "sns", at: renderer.message.now };
-        Ok(vec![signed(url, self.form(renderer)?, keys, scope)?.step("publish")])
+    pub(super) fn new(config: &Sns, options: &SenderOptions) -> Self {
+        Self { config: config.clone(), credentials: Credentials::new(config, options) }
     }
 
     fn form(&self, renderer: &Renderer<'_>) -> Result<String, SendResult> {
@@ -111,17 +77,23 @@ impl Publisher {
     }
 }
 
+#[async_trait]
 impl Service for Publisher {
+    async fn authenticate(&self) -> Result<(), SendResult> {
+        self.credentials.refresh().await
+    }
+
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
-        let role = match keys::find(&self.config.sigv4, &self.environment, renderer)? {
-            Source::Keys(keys) => return self.publish(renderer, &keys),
-            Source::Role(role) => role,
+        let Identity { region, keys } = self.credentials.current();
+        renderer.hide(keys.secret.expose());
+        renderer.hide(keys.token.expose());
+        let url = match renderer.name(&self.config.api_url, "") {
+            own if own.is_empty() => Url::parse(&endpoint("sns", &region))
+                .map_err(|_| rejected(&format!("{region:?} is not a valid region")))?,
+            own => Url::parse(&own).map_err(|_| rejected("api_url is not a valid URL"))?,
         };
-        let session = self.session.lock().clone().filter(|(_, end)| renderer.message.now < end - RENEWED_BEFORE_MS);
-        match session {
-            Some((keys, _)) => self.publish(renderer, &keys),
-            None => Ok(vec![self.assume(renderer, &role)?]),
-        }
+        let scope = Scope { region: &region, service: "sns", at: renderer.message.now };
+        Ok(vec![signed(url, self.form(renderer)?, &keys, scope)?.step("publish")])
     }
 
     /// Also checks the body, because AWS reports some throttling errors with a status code that is not retryable.
@@ -135,29 +107,10 @@ impl Service for Publisher {
             send_result => send_result,
         }
     }
-
-    fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
-        let Some(last) = responses.last() else { return self.requests(renderer) };
-        match keys::of_role(&last.body).filter(|_| last.status == 200) {
-            Some((keys, end)) => {
-                keys::hide(&keys, renderer);
-                *self.session.lock() = Some((keys.clone(), end));
-                self.publish(renderer, &keys)
-            }
-            None => Err(self.send_result(last)),
-        }
-    }
 }
 
 fn rejected(text: &str) -> SendResult {
     SendResult::rejected(FailureReason::Other, text)
-}
-
-/// Returns the endpoint of an AWS service in a region.
-fn address(service: &str, region: &str) -> Result<Url, SendResult> {
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let url = Url::parse(&format!("https://{service}.{region}.{domain}/"));
-    url.map_err(|_| rejected(&format!("{region:?} is not a valid region")))
 }
 
 #[cfg(test)]

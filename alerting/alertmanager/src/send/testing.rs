@@ -47,7 +47,7 @@ pub(super) fn test_context() -> TestContext {
     };
     let registry = Registry::new();
     let metrics = Metrics::register(&registry).unwrap();
-    TestContext { files, registry, options: SenderOptions { http, metrics, environment: BTreeMap::new() } }
+    TestContext { files, registry, options: SenderOptions { http, metrics, clouds: Default::default() } }
 }
 
 /// Parses a receiver's only integration, written as in `alertmanager.yml`: `slack_configs: [{...}]`.
@@ -93,7 +93,12 @@ struct LoopbackService {
     asked: Arc<Mutex<Vec<String>>>,
 }
 
+#[async_trait::async_trait]
 impl Service for LoopbackService {
+    async fn authenticate(&self) -> Result<(), SendResult> {
+        self.service.authenticate().await
+    }
+
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
         self.service.requests(renderer)
     }

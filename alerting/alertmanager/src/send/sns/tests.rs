@@ -1,19 +1,44 @@
+use pharos_http_client::cloud::Clouds;
+use pharos_test_server::{TestServer, respond};
+
 use super::*;
 use crate::send::testing::{SentRequests, TestContext, message, test_context};
 
 const KEYS: &str = "sigv4: {region: eu-west-1, access_key: AK, secret_key: SK";
 const ACCEPTED: (u16, &str) = (200, "<PublishResponse><MessageId>1</MessageId></PublishResponse>");
-const SESSION: (u16, &str) = (
-    200,
-    "<AssumeRoleResponse><Credentials><AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</SecretAccessKey>\
-     <SessionToken>RT</SessionToken><Expiration>2030-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResponse>",
-);
 const ARN: &str = "arn:aws:sns:eu-west-1:1:alerts";
 
-fn with_environment(variables: &[(&str, &str)]) -> TestContext {
+/// Starts a mock of the AWS credential services. STS encodes the request and its signer in the key that it issues.
+async fn aws() -> TestServer {
+    const END: &str = "2030-01-01T00:00:00Z";
+    TestServer::start_reading(|request, body| {
+        let issued = |id| format!(r#"{{"AccessKeyId": "{id}", "SecretAccessKey": "S", "Expiration": "{END}"}}"#);
+        let text = match request.uri.path() {
+            "/sts.eu-west-1.amazonaws.com/" => {
+                let form: BTreeMap<String, String> = form_urlencoded::parse(body).into_owned().collect();
+                let fields = ["RoleSessionName", "ExternalId", "WebIdentityToken"].map(|name| form.get(name).cloned());
+                let signature = request.headers.get("authorization").map(|value| value.to_str().unwrap());
+                let signer = signature.and_then(|text| text.split(['=', '/']).nth(1)).map(str::to_owned);
+                let id = fields.into_iter().chain([signer]).flatten().collect::<Vec<_>>().join("+");
+                format!(
+                    "<AccessKeyId>({id})</AccessKeyId><SecretAccessKey>RS</SecretAccessKey>\
+                     <SessionToken>RT</SessionToken><Expiration>{END}</Expiration>"
+                )
+            }
+            "/169.254.170.2/task" => issued("TASK"),
+            path if path.ends_with("/security-credentials/role") => issued("INSTANCE"),
+            _ => "role".to_owned(),
+        };
+        respond(200, "text/plain", text)
+    })
+    .await
+}
+
+/// Returns a context in which every AWS service, including the instance metadata, is the mock `aws`.
+fn with_environment(aws: &TestServer, variables: &[(&str, &str)]) -> TestContext {
     let mut test_context = test_context();
-    test_context.options.environment =
-        variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+    let variable = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+    test_context.options.clouds = Clouds::at(aws.url("/"), variable);
     test_context
 }
 
@@ -74,23 +99,37 @@ async fn ordered_topics_drop_only_repetitions() {
 }
 
 #[tokio::test]
-async fn a_role_gives_keys_for_a_while() {
-    let role = "role_arn: 'arn:aws:iam::1:role/r', external_id: E}";
-    let receiver = format!("sns_configs: [{{{KEYS}, {role}, topic_arn: '{ARN}'}}]");
-    let sent = test_context().send_to(&receiver, &message(1), &[SESSION, ACCEPTED]).await;
-    assert_eq!(sent.asked, ["POST https://sts.eu-west-1.amazonaws.com/", "POST https://sns.eu-west-1.amazonaws.com/"]);
-    assert_eq!((signer(&sent, 0), signer(&sent, 1)), ("AK", "RK"));
-    assert_eq!(sent.header(1, "x-amz-security-token"), "RT");
-    let form = form(&sent, 0);
-    assert_eq!(
-        (&*form["Action"], &*form["ExternalId"], &*form["RoleSessionName"]),
-        ("AssumeRole", "E", "alertmanager")
-    );
-    assert_eq!(sent.send_result, SendResult::accepted());
+async fn roles_containers_and_instances_provide_keys() {
+    let aws = aws().await;
+    let web_identity = [("AWS_ROLE_ARN", "arn:w"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "/token")];
+    for (variables, sigv4, expected) in [
+        (&[][..], "", "INSTANCE"),
+        (&[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/task")], "", "TASK"),
+        (&[], "access_key: AK, secret_key: SK, role_arn: 'arn:r', external_id: E", "(alertmanager+E+AK)"),
+        (&web_identity, "", "(alertmanager+W)"),
+        (&web_identity, "role_arn: 'arn:r'", "(alertmanager+(alertmanager+W))"),
+    ] {
+        let test_context = with_environment(&aws, variables);
+        test_context.files.write("/token", "W");
+        let receiver = format!("sns_configs: [{{sigv4: {{region: eu-west-1, {sigv4}}}, topic_arn: '{ARN}'}}]");
+        let sent = test_context.send_to(&receiver, &message(1), &[ACCEPTED]).await;
+        assert_eq!(sent.send_result, SendResult::accepted());
+        assert_eq!(signer(&sent, 0), expected);
+        assert_eq!(sent.header(0, "x-amz-security-token"), if expected.starts_with('(') { "RT" } else { "" });
+    }
+}
+
+#[tokio::test]
+async fn a_notification_without_credentials_is_retried() {
+    let receiver = format!("sns_configs: [{{sigv4: {{region: eu-west-1}}, topic_arn: '{ARN}'}}]");
+    let test_context = with_environment(&aws().await, &[("AWS_EC2_METADATA_DISABLED", "true")]);
+    let sent = test_context.send_to(&receiver, &message(1), &[ACCEPTED]).await;
+    assert!(sent.asked.is_empty() && matches!(sent.send_result, SendResult::Later { .. }), "{sent:?}");
 }
 
 #[tokio::test]
 async fn keys_are_found_where_other_tools_find_them() {
+    let aws = aws().await;
     let receiver = |sigv4: &str| format!("sns_configs: [{{sigv4: {{{sigv4}}}, topic_arn: '{ARN}'}}]");
     let keys =
         [("AWS_ACCESS_KEY_ID", "EK"), ("AWS_SECRET_ACCESS_KEY", "ES"), ("AWS_REGION", "cn-north-1"), ("HOME", "/h")];
@@ -101,21 +140,12 @@ async fn keys_are_found_where_other_tools_find_them() {
         (&keys[2..], "", "DK"),
         (&keys[..], "access_key: AK, secret_key: SK", "AK"),
     ] {
-        let test_context = with_environment(variables);
+        let test_context = with_environment(&aws, variables);
         test_context.files.write("/h/.aws/credentials", profiles);
         let sent = test_context.send_to(&receiver(sigv4), &message(1), &[ACCEPTED]).await;
         assert_eq!(signer(&sent, 0), signer_name);
         assert_eq!(sent.asked, ["POST https://sns.cn-north-1.amazonaws.com.cn/"]);
     }
-    let test_context = with_environment(&[
-        ("AWS_ROLE_ARN", "arn:r"),
-        ("AWS_WEB_IDENTITY_TOKEN_FILE", "/token"),
-        ("AWS_REGION", "eu-west-1"),
-    ]);
-    test_context.files.write("/token", "W");
-    let sent = test_context.send_to(&receiver(""), &message(1), &[SESSION, ACCEPTED]).await;
-    assert_eq!((sent.header(0, "authorization"), signer(&sent, 1)), ("", "RK"));
-    assert_eq!(form(&sent, 0)["WebIdentityToken"], "W");
 }
 
 #[tokio::test]

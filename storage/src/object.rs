@@ -8,22 +8,23 @@
 //! Invariant: an object is durable when its write has returned.
 
 mod abandoned;
+mod availability;
 mod azure;
 mod claim;
 mod clients;
+mod credentials;
 mod gcs;
 mod metrics;
 mod multipart;
-mod profile;
 mod s3;
 mod takeover;
+mod transport;
 mod upload;
 mod url;
 mod url_error;
 
 pub use claim::{Claim, ClaimError, UnverifiedBucket};
 pub use metrics::ObjectMetrics;
-pub use profile::ProfileError;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
 pub use url_error::UrlError;
 
@@ -43,6 +44,7 @@ use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
 
+use self::availability::Availability;
 use self::multipart::MultipartConfig;
 use crate::read::ReadError;
 use crate::retries::Retries;
@@ -113,6 +115,9 @@ pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     /// A client for the same store with a longer request timeout, used for writes.
     writes: Arc<dyn ObjectStore>,
+    /// A client for the same store that retries only briefly, used for health checks.
+    probes: Arc<dyn ObjectStore>,
+    availability: Arc<Availability>,
     prefix: Path,
     /// The directory of the objects, if the store is local.
     local: Option<LocalRoot>,
@@ -147,6 +152,8 @@ impl Bucket {
     pub fn new(store: Arc<dyn ObjectStore>, prefix: &str, metrics: ObjectMetrics) -> Self {
         Self {
             writes: Arc::clone(&store),
+            probes: Arc::clone(&store),
+            availability: Arc::default(),
             store,
             prefix: Path::from(prefix),
             local: None,
@@ -155,6 +162,16 @@ impl Bucket {
             owner: None,
             metrics,
         }
+    }
+
+    /// Returns a handle whose reads are retried only briefly, so that a health check notices an outage at once.
+    pub fn for_health_checks(&self) -> Self {
+        Self { store: Arc::clone(&self.probes), ..self.clone() }
+    }
+
+    /// Makes all handles stop retrying shortly, so that an outage does not delay the shutdown of the process.
+    pub fn begin_shutdown(&self) {
+        self.availability.begin_shutdown(tokio::time::Instant::now());
     }
 
     /// Returns whether the objects are files in a file system.

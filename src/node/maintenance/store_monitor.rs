@@ -102,7 +102,7 @@ impl StoreMonitor {
         self.store_is_newer(found.expect("the sender outlives this call")).into()
     }
 
-    /// Checks the store periodically until `stop` is cancelled.
+    /// Checks the store periodically until `stop` is cancelled, and then ends the retries of other tasks' requests.
     pub async fn run(self, stop: CancellationToken) {
         let checks = async {
             if !self.store.is_released() {
@@ -126,6 +126,7 @@ impl StoreMonitor {
             let is_advanced = may_advance && matches!(timeout(CHECK_TIMEOUT, counter.advance()).await, Ok(Ok(())));
             sleep(if is_advanced { COUNT_INTERVAL } else { CHECK_INTERVAL_WHILE_FAILING }).await;
         }
+        self.bucket().begin_shutdown();
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -137,8 +138,9 @@ impl StoreMonitor {
             self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
         }
         let claim = async {
-            self.bucket().check_claim().await?;
-            self.bucket().ensure_owned().await
+            let bucket = self.bucket().for_health_checks();
+            bucket.check_claim().await?;
+            bucket.ensure_owned().await
         };
         let checked = timeout(CHECK_TIMEOUT, claim).await;
         checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))?.map_err(|error| with_causes(&error))

@@ -3,12 +3,12 @@
 use object_store::ClientConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 
-use super::clients::{Clients, Environment};
+use super::clients::{ClientSettings, Clients, Environment};
 use super::url_error::UrlError;
 
 pub(super) fn open(url: &str, container: &str, environment: &Environment) -> Result<Clients, UrlError> {
-    Clients::open(url, |retry, timeout| {
-        let mut builder = MicrosoftAzureBuilder::new().with_retry(retry);
+    Clients::open(url, |ClientSettings { retry, timeout, connector }| {
+        let mut builder = MicrosoftAzureBuilder::new().with_retry(retry).with_http_connector(connector);
         if let Some(timeout) = timeout {
             builder = builder.with_config(AzureConfigKey::Client(ClientConfigKey::Timeout), timeout);
         }

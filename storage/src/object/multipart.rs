@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
-use object_store::client::{HttpClient, HttpConnector, HttpRequestBody, ReqwestConnector};
+use object_store::client::{HttpClient, HttpConnector, HttpRequestBody};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::Signer;
@@ -14,10 +14,13 @@ use object_store::{ClientOptions, Error, Result};
 use pharos_model::TimestampMs;
 use serde::Deserialize;
 
+use super::transport::Connector;
+
 /// The settings for building a client. A client is needed only once a day, so none is cached.
 #[derive(Clone)]
 pub(super) struct MultipartConfig {
     pub builder: AmazonS3Builder,
+    pub connector: Connector,
     /// This field and the next two duplicate settings of the builder.
     pub options: ClientOptions,
     pub region: String,
@@ -62,8 +65,9 @@ pub(super) struct PageMarker {
 
 impl MultipartConfig {
     pub(super) fn connect(&self) -> Result<MultipartClient<'_>> {
-        let http = ReqwestConnector::default().connect(&self.options)?;
-        Ok(MultipartClient { config: self, store: self.builder.clone().build()?, http })
+        let http = self.connector.connect(&self.options)?;
+        let store = self.builder.clone().with_http_connector(self.connector.clone()).build()?;
+        Ok(MultipartClient { config: self, store, http })
     }
 }
 

@@ -4,94 +4,163 @@ use std::sync::Arc;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{ClientConfigKey, ClientOptions};
+use pharos_fs::Disk;
+use pharos_http_client::cloud::CloudError;
+use pharos_http_client::cloud::aws::{self, ChainSettings, CredentialChain, Profile, is_true};
+use reqwest::Url;
+use tracing::warn;
 
-use super::clients::{Clients, Environment};
+use super::availability::BRIEF_RETRY_MAX;
+use super::clients::{ClientSettings, Clients, Environment};
+use super::credentials::{AwsCredentials, clouds, context};
 use super::multipart::MultipartConfig;
-use super::profile::{self, Credentials, ProfileError};
+use super::transport::Connector;
 use super::url_error::UrlError;
 
-/// The region that `object_store` uses if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
+/// The session name of assumed roles. A role's trust policy may depend on it.
+const SESSION_NAME: &str = "WebIdentitySession";
 
 pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result<Clients, UrlError> {
-    let (builder, options) =
-        configured(bucket, environment).map_err(|source| UrlError::Profile { url: url.to_owned(), source })?;
-    let clients = Clients::open(url, |retry, timeout| {
+    let unusable = |source| UrlError::Credentials { url: url.to_owned(), source };
+    let profile = Profile::selected(&clouds(environment), &Disk).map_err(unusable)?;
+    let settings = Settings { environment, profile };
+    let (builder, options) = settings.builder(bucket);
+    let builder = builder.with_credentials(Arc::new(settings.credentials().map_err(unusable)?));
+    let ca_file = settings.ca_file().map(str::to_owned);
+    let clients = Clients::open(url, |ClientSettings { retry, timeout, connector }| {
         let timeout = timeout.filter(|_| !environment.contains_key("AWS_TIMEOUT"));
         let key = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
-        timeout.into_iter().fold(builder.clone(), |builder, it| builder.with_config(key, it)).with_retry(retry).build()
+        let builder = timeout.into_iter().fold(builder.clone(), |builder, it| builder.with_config(key, it));
+        builder.with_retry(retry).with_http_connector(Connector { ca_file: ca_file.clone(), ..connector }).build()
     })?;
-    Ok(Clients { multipart: multipart_config(builder, options), ..clients })
+    // A listing of uploads is always signed, so it would look for credentials that do not exist.
+    let multipart = (!settings.is_on("AWS_SKIP_SIGNATURE")).then(|| MultipartConfig {
+        builder,
+        connector: Connector { availability: Arc::clone(&clients.availability), retry_max: BRIEF_RETRY_MAX, ca_file },
+        options,
+        region: settings.region().to_owned(),
+        is_requester_paying: settings.is_on("AWS_REQUEST_PAYER"),
+    });
+    Ok(Clients { multipart, ..clients })
 }
 
-/// Returns the settings for listing uploads, or `None` if requests are unsigned. A listing would then look for
-/// credentials that do not exist.
-fn multipart_config(builder: AmazonS3Builder, options: ClientOptions) -> Option<MultipartConfig> {
-    // These are the strings that `object_store` parses as true.
-    let is_on = |key| {
-        let value = builder.get_config_value(&key).unwrap_or_default();
-        ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
-    };
-    if is_on(AmazonS3ConfigKey::SkipSignature) {
-        return None;
-    }
-    let is_requester_paying = is_on(AmazonS3ConfigKey::RequestPayer);
-    let region = builder.get_config_value(&AmazonS3ConfigKey::Region).unwrap_or_else(|| DEFAULT_REGION.to_owned());
-    Some(MultipartConfig { builder, options, region, is_requester_paying })
+/// The settings of the environment, which fall back to those of the profile.
+struct Settings<'a> {
+    environment: &'a Environment,
+    profile: Profile,
 }
 
-/// Configures a builder from the environment, falling back to the profile. The options are returned separately because
-/// the builder does not expose them.
-fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builder, ClientOptions), ProfileError> {
-    let mut options = ClientOptions::new();
-    let mut builder = AmazonS3Builder::new();
-    let profile = profile::read(environment)?;
-    let has = |names: &[&str]| names.iter().any(|name| environment.contains_key(*name));
-    if let Some(region) = profile.region.filter(|_| !has(&["AWS_REGION", "AWS_DEFAULT_REGION"])) {
-        builder = builder.with_region(region);
+impl Settings<'_> {
+    fn get(&self, variables: &[&str], profile_key: &str) -> Option<&str> {
+        let variable = variables.iter().find_map(|name| self.environment.get(*name)).map(String::as_str);
+        variable.or(Some(self.profile.get(profile_key))).filter(|value| !value.is_empty())
     }
-    let mut endpoints: Vec<_> = profile.endpoint.into_iter().collect();
-    if let Some(endpoint) = endpoints.first() {
-        builder = builder.with_endpoint(endpoint);
+
+    fn is_on(&self, variable: &str) -> bool {
+        self.environment.get(variable).is_some_and(|value| is_true(value))
     }
-    for (name, value) in environment.iter().filter(|(name, _)| name.starts_with("AWS_")) {
-        // Skip variables that are not store settings, such as AWS_PAGER.
-        let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() else { continue };
-        if matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) {
-            endpoints.push(value.clone());
+
+    fn region(&self) -> &str {
+        self.get(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region").unwrap_or(DEFAULT_REGION)
+    }
+
+    fn ca_file(&self) -> Option<&str> {
+        self.get(&["AWS_CA_BUNDLE"], "ca_bundle")
+    }
+
+    fn credentials(&self) -> Result<AwsCredentials, CloudError> {
+        let proxy_url = self.environment.get("AWS_PROXY_URL").map(String::as_str);
+        let settings = ChainSettings { region: self.region(), ca_file: self.ca_file(), proxy_url };
+        let chain = CredentialChain::of_environment(settings, clouds(self.environment), context(self.environment))?;
+        if !self.is_on("AWS_SKIP_SIGNATURE") {
+            chain.check_environment()?;
         }
-        match key {
-            AmazonS3ConfigKey::Client(key) => options = options.with_config(key, value),
-            key => builder = builder.with_config(key, value),
+        Ok(AwsCredentials(chain.with_session_name(SESSION_NAME)))
+    }
+
+    /// Configures a builder. The options are returned separately because the builder does not expose them.
+    fn builder(&self, bucket: &str) -> (AmazonS3Builder, ClientOptions) {
+        let (mut builder, mut options) = (AmazonS3Builder::new(), ClientOptions::new());
+        for (name, value) in self.environment.iter().filter(|(name, _)| name.starts_with("AWS_")) {
+            match name.to_ascii_lowercase().parse() {
+                Ok(AmazonS3ConfigKey::Client(key)) => options = options.with_config(key, value),
+                Ok(key) => builder = builder.with_config(key, value),
+                // The variable is not a store setting, such as AWS_PAGER.
+                Err(_) => {}
+            }
+        }
+        let has = |name: &str| self.environment.contains_key(name);
+        if has("AWS_SSE_KMS_KEY_ID") && !has("AWS_SERVER_SIDE_ENCRYPTION") {
+            warn!("AWS_SSE_KMS_KEY_ID has no effect without AWS_SERVER_SIDE_ENCRYPTION=aws:kms");
+        }
+        if let Some(endpoint) = self.endpoint() {
+            if endpoint.starts_with("http://") {
+                options = options.with_allow_http(true);
+            }
+            let hosted = virtual_hosted(&endpoint, bucket).filter(|_| self.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST"));
+            builder = builder
+                .with_virtual_hosted_style_request(hosted.is_some())
+                .with_config(AmazonS3ConfigKey::S3Endpoint, hosted.unwrap_or(endpoint));
+        }
+        // The bucket is set last, because `object_store` also takes one from AWS_BUCKET and AWS_BUCKET_NAME.
+        (builder.with_region(self.region()).with_bucket_name(bucket).with_client_options(options.clone()), options)
+    }
+
+    /// Returns the endpoint, unless it is the one that `object_store` derives from the region.
+    fn endpoint(&self) -> Option<String> {
+        let configured = self.get(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url");
+        let in_china = || self.region().starts_with("cn-").then(|| aws::endpoint("s3", self.region()));
+        configured.map(str::to_owned).or_else(in_china)
+    }
+}
+
+/// Returns the URL of a bucket in virtual-hosted style. An endpoint that already names the bucket is kept. Returns
+/// `None` for an IP address, with which only path style works.
+fn virtual_hosted(endpoint: &str, bucket: &str) -> Option<String> {
+    let (mut url, prefix) = (Url::parse(endpoint).ok()?, format!("{bucket}."));
+    let is_in_path = url.path().trim_end_matches('/').rsplit('/').next() == Some(bucket);
+    if !is_in_path {
+        let host = url.domain()?.to_owned();
+        if host != bucket && !host.starts_with(&prefix) {
+            url.set_host(Some(&(prefix + &host))).ok()?;
         }
     }
-    if endpoints.iter().any(|endpoint| endpoint.starts_with("http://")) {
-        options = options.with_allow_http(true);
-    }
-    // The bucket is set last, because `object_store` also takes one from AWS_BUCKET and AWS_BUCKET_NAME.
-    let builder = builder.with_bucket_name(bucket).with_client_options(options.clone());
-    let builder = match profile.credentials {
-        Some(Credentials::Keys { id, secret, token }) => {
-            let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
-            token.into_iter().fold(builder, AmazonS3Builder::with_token)
-        }
-        Some(Credentials::Command(command)) => builder.with_credentials(Arc::new(command)),
-        None => builder,
-    };
-    Ok((builder, options))
+    Some(url.as_str().trim_end_matches('/').to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn configured(variables: &[(&str, &str)], key: AmazonS3ConfigKey) -> String {
+        let environment = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let (builder, _) = Settings { environment: &environment, profile: Profile::default() }.builder("right");
+        builder.get_config_value(&key).unwrap()
+    }
+
     #[test]
     fn the_bucket_of_the_url_wins_over_the_environment() {
         for name in ["AWS_BUCKET", "AWS_BUCKET_NAME"] {
-            let variables = [(name, "other"), ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
-            let environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-            let (builder, _) = configured("right", &environment).unwrap();
-            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Bucket).as_deref(), Some("right"));
+            assert_eq!(configured(&[(name, "other")], AmazonS3ConfigKey::Bucket), "right");
+        }
+    }
+
+    #[test]
+    fn regions_in_china_have_their_own_domain() {
+        let endpoint = configured(&[("AWS_REGION", "cn-north-1")], AmazonS3ConfigKey::S3Endpoint);
+        assert_eq!(endpoint, "https://s3.cn-north-1.amazonaws.com.cn/");
+    }
+
+    #[test]
+    fn a_virtual_hosted_url_names_the_bucket_once() {
+        for (endpoint, expected) in [
+            ("https://store.example:9000/", Some("https://b.store.example:9000")),
+            ("https://b.store.example", Some("https://b.store.example")),
+            ("http://127.0.0.1:9000/b/", Some("http://127.0.0.1:9000/b")),
+            ("http://127.0.0.1:9000", None),
+        ] {
+            assert_eq!(virtual_hosted(endpoint, "b").as_deref(), expected);
         }
     }
 }

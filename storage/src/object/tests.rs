@@ -1,6 +1,9 @@
 mod clouds;
 mod conflict;
+mod credentials;
 mod multipart;
+mod retries;
+mod s3_settings;
 mod seaweed;
 
 use std::sync::Arc;
@@ -24,6 +27,13 @@ fn open(url: &str, environment: &[(&str, &str)]) -> Result<Bucket, UrlError> {
         .chain(&[("AWS_EC2_METADATA_DISABLED", "true")])
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     Bucket::open(url, environment, Arc::new(Disk), metrics())
+}
+
+const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "k"), ("AWS_SECRET_ACCESS_KEY", "s")];
+
+/// Opens `s3://bucket` with static keys.
+fn open_s3(endpoint: &str, variables: &[(&str, &str)]) -> Result<Bucket, UrlError> {
+    open("s3://bucket", &[&[("AWS_ENDPOINT_URL", endpoint)], &KEYS[..], variables].concat())
 }
 
 /// Checks the behavior that every kind of store must have.

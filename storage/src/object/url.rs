@@ -30,8 +30,9 @@ impl Bucket {
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let environment = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-        let Clients { reads, writes, multipart } = open(url, bucket, &environment)?;
-        Ok(Bucket { writes, multipart: multipart.map(Arc::new), ..Bucket::new(reads, prefix, metrics) })
+        let Clients { reads, writes, probes, availability, multipart } = open(url, bucket, &environment)?;
+        let multipart = multipart.map(Arc::new);
+        Ok(Bucket { writes, probes, availability, multipart, ..Bucket::new(reads, prefix, metrics) })
     }
 }
 

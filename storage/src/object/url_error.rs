@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::ProfileError;
+use pharos_http_client::cloud::CloudError;
 
 /// The reason why a store URL cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -25,9 +25,9 @@ pub enum UrlError {
         source: object_store::Error,
     },
     #[error("object store url `{url}`")]
-    Profile {
+    Credentials {
         url: String,
         #[source]
-        source: ProfileError,
+        source: CloudError,
     },
 }

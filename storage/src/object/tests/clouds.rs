@@ -31,7 +31,7 @@ async fn service(condition: (&'static str, &'static str), exists: u16) -> TestSe
     .await
 }
 
-fn answer(status: u16, bytes: Bytes) -> Response<Body> {
+pub(super) fn answer(status: u16, bytes: Bytes) -> Response<Body> {
     let length = bytes.len();
     let mut response = respond(status, "application/octet-stream", bytes);
     let headers = response.headers_mut();

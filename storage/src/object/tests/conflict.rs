@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 
 /// Reads one request and returns its method and body.
-async fn request(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)> {
+pub(super) async fn request(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)> {
     let (mut first, mut body) = (String::new(), Vec::new());
     stream.read_line(&mut first).await.ok().filter(|read| *read > 0)?;
     loop {

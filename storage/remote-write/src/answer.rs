@@ -22,8 +22,10 @@ pub(crate) enum Verdict {
     Taken { refused: Counts },
     /// The batch is retried, after the delay that the destination requested, if any.
     Retry { after: Option<Duration> },
-    /// The batch is not retried as a whole, but the destination may accept parts of it.
-    Split,
+    /// The request is too large, so the destination may accept its parts.
+    TooLarge,
+    /// The destination rejected some of the samples, and does not say whether it has stored the others.
+    Invalid,
     /// The batch is not retried.
     Dropped,
     /// The destination does not support this protobuf message.
@@ -50,7 +52,7 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: RequestSummar
         // Version 2.0 reports how much of a partly rejected request was written.
         StatusCode::BAD_REQUEST if sent.message == WriteMessage::V2 => match written(headers, sent) {
             Some(Written { refused, .. }) => Verdict::Taken { refused },
-            None => Verdict::Split,
+            None => Verdict::Invalid,
         },
         // A 429 with `Retry-After` is retried even without `retry_on_http_429`, because the destination asked for it.
         StatusCode::TOO_MANY_REQUESTS if !sent.retry_on_429 && !headers.contains_key(RETRY_AFTER) => Verdict::Dropped,
@@ -58,8 +60,8 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: RequestSummar
             Verdict::Retry { after: retry_after(headers, sent.now_ms) }
         }
         StatusCode::UNSUPPORTED_MEDIA_TYPE if sent.message == WriteMessage::V2 => Verdict::UnknownMessage,
-        // Prometheus rejects a whole request if a single sample is already stored or too old.
-        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Verdict::Split,
+        StatusCode::BAD_REQUEST => Verdict::Invalid,
+        StatusCode::PAYLOAD_TOO_LARGE => Verdict::TooLarge,
         _ => Verdict::Dropped,
     }
 }
@@ -120,10 +122,10 @@ mod tests {
             (false, 200, None, TAKEN),
             (false, 204, None, TAKEN),
             (false, 302, None, Verdict::Dropped),
-            (false, 400, None, Verdict::Split),
+            (false, 400, None, Verdict::Invalid),
             (false, 401, None, Verdict::Dropped),
             (false, 404, None, Verdict::Dropped),
-            (false, 413, None, Verdict::Split),
+            (false, 413, None, Verdict::TooLarge),
             (false, 415, None, Verdict::Dropped),
             (false, 429, None, Verdict::Dropped),
             (false, 429, Some("5"), retry(5)),
@@ -156,7 +158,7 @@ mod tests {
             assert_eq!(verdict(WriteMessage::V2, false, 200, &headers), expected, "{floats:?} {histograms:?}");
         }
         assert_eq!(verdict(WriteMessage::V2, false, 415, &[]), Verdict::UnknownMessage);
-        assert_eq!(verdict(WriteMessage::V2, false, 400, &[]), Verdict::Split);
+        assert_eq!(verdict(WriteMessage::V2, false, 400, &[]), Verdict::Invalid);
         assert_eq!(verdict(WriteMessage::V2, false, 400, &[(SAMPLES_WRITTEN, "1")]), refused(2, 1));
     }
 }

@@ -125,6 +125,7 @@ impl Runner {
         }
         let late_series = rounds.iter().map(|round| round.position.resend.series_count()).sum();
         let mut filler = self.filler.take().unwrap_or_else(|| Box::new(Filler::new(&self.sender.destination)));
+        self.sender.metadata.begin_cycle();
         filler.begin(self.pace.shards, self.sender.message());
         let partitions = rounds.iter().map(|round| round.partition).collect();
         let sent = tokio::select! {

@@ -24,6 +24,7 @@ mod fill;
 mod labels;
 mod metadata;
 mod metadata_by_name;
+mod metadata_cache;
 
 mod answer;
 mod batch;
@@ -40,5 +41,5 @@ mod metrics;
 
 pub use clients::Clients;
 pub use destination::{Destination, DestinationError};
-pub use metadata::KnownMetadata;
+pub use metadata_cache::KnownMetadata;
 pub use metrics::Metrics;

@@ -18,7 +18,8 @@ use tracing::{info, warn};
 use crate::clients::Clients;
 use crate::cycle::Runner;
 use crate::destination::{Destination, DestinationError};
-use crate::metadata::{KnownMetadata, send_metadata};
+use crate::metadata::send_metadata;
+use crate::metadata_cache::KnownMetadata;
 use crate::metrics::Metrics;
 use crate::position::{Change, Recipient, Record};
 use crate::sender::Sender;
@@ -137,9 +138,9 @@ impl Shared {
             let start = move || {
                 let metrics = shared.metrics.of(&of.remote_name, &of.shown_url);
                 let clock = Arc::clone(&shared.clients.context.clock);
-                let sender = Arc::new(Sender::new(of.clone(), metrics, Arc::clone(&clock)));
-                let metadata =
-                    send_metadata(Arc::clone(&sender), Arc::clone(&shared.source), shared.origin.metadata.clone());
+                let sender =
+                    Arc::new(Sender::new(of.clone(), metrics, shared.origin.metadata.clone(), Arc::clone(&clock)));
+                let metadata = send_metadata(Arc::clone(&sender), Arc::clone(&shared.source));
                 let runner = Runner::new(Arc::clone(&shared.source), sender, clock, shared.origin.tenant.clone());
                 let running = runner.run(token.clone());
                 Box::pin(async move {

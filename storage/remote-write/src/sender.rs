@@ -18,7 +18,7 @@ use crate::answer::{RequestSummary, Verdict, judge};
 use crate::batch::{Batch, Counts};
 use crate::destination::Destination;
 use crate::encode::encode;
-use crate::metadata_by_name::MetadataByName;
+use crate::metadata_cache::{KnownMetadata, MetadataCache};
 use crate::metrics::{DestinationMetrics, DropReason};
 
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-write-version");
@@ -29,8 +29,8 @@ const LOGGED_RESPONSE_BYTES_MAX: usize = 1024;
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 /// How long to use version 1.0 before trying 2.0 again on a destination that did not support it.
 const FALLBACK: Duration = Duration::from_secs(3600);
-/// After this many rejections without a success, batches are no longer split, because the destination evidently rejects
-/// every part.
+/// After this many 413 responses without a success, batches are no longer split, because the destination evidently
+/// rejects every part.
 const REFUSALS_MAX: u32 = 64;
 /// Prometheus' error messages for a sample that it already has, unless that sample is the newest in its series.
 const KNOWN_SAMPLE: [&str; 3] = ["out of order sample", "out of bounds", "too old sample"];
@@ -40,6 +40,7 @@ const KNOWN_SAMPLE: [&str; 3] = ["out of order sample", "out of bounds", "too ol
 pub(crate) struct Sender {
     pub destination: Destination,
     pub metrics: DestinationMetrics,
+    pub metadata: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,
     /// The time until which version 1.0 is sent instead of 2.0.
     fallback_until: Mutex<Option<Instant>>,
@@ -48,17 +49,22 @@ pub(crate) struct Sender {
     /// The total duration of successful requests, in microseconds.
     busy: AtomicU64,
     failures: AtomicU64,
-    metadata: Mutex<Arc<MetadataByName>>,
 }
 
 /// The result of sending one batch.
 enum Outcome {
     Done,
-    Split { reason: String },
+    TooLarge { reason: String },
+    Invalid { reason: String },
 }
 
 impl Sender {
-    pub(crate) fn new(destination: Destination, metrics: DestinationMetrics, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        destination: Destination,
+        metrics: DestinationMetrics,
+        metadata: KnownMetadata,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         Self {
             destination,
             metrics,
@@ -68,7 +74,7 @@ impl Sender {
             logged: Mutex::default(),
             busy: AtomicU64::new(0),
             failures: AtomicU64::new(0),
-            metadata: Mutex::default(),
+            metadata: Arc::new(MetadataCache::new(metadata)),
         }
     }
 
@@ -92,15 +98,20 @@ impl Sender {
             let before = part.counts();
             let outcome = self.send(&mut part).await;
             self.metrics.change_pending(before, -1);
-            let Outcome::Split { reason } = outcome else { continue };
-            // Drop the exemplars of a batch that is split, because they are not worth additional requests.
-            self.metrics.count_failed(part.take_exemplars());
-            // If an earlier leader sent part of this time range, any number of already delivered samples may come
-            // before and among the new ones.
-            let is_expected = is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words));
-            let is_worth_it =
-                is_expected || self.refusals.fetch_add(1, Ordering::Relaxed) < self.refusals_max(is_repeated);
-            match part.halves().filter(|_| is_worth_it) {
+            let (is_split, reason) = match outcome {
+                Outcome::Done => continue,
+                Outcome::TooLarge { reason } => (self.refusals.fetch_add(1, Ordering::Relaxed) < REFUSALS_MAX, reason),
+                // The specification forbids resending after a 400. The exception is a time range of which an earlier
+                // leader has sent a part: Prometheus rejects the new samples together with those that it already has.
+                Outcome::Invalid { reason } => {
+                    (is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words)), reason)
+                }
+            };
+            if is_split {
+                // Exemplars are not worth additional requests.
+                self.metrics.count_failed(part.take_exemplars());
+            }
+            match is_split.then(|| part.halves()).flatten() {
                 Some((older, newer)) => {
                     self.metrics.change_pending(part.counts(), 1);
                     parts.extend([newer, older]);
@@ -108,13 +119,6 @@ impl Sender {
                 None => self.give_up(part.counts(), &reason),
             }
         }
-    }
-
-    /// Returns the number of rejections after which batches are no longer split. In a resent batch, each sample may be
-    /// rejected both alone and together with others before a new sample is reached.
-    fn refusals_max(&self, is_repeated: bool) -> u32 {
-        let of_batch = u32::try_from(2 * self.destination.batch_max()).unwrap_or(u32::MAX);
-        if is_repeated { of_batch.max(REFUSALS_MAX) } else { REFUSALS_MAX }
     }
 
     /// Sends a batch, retrying until there is a final response.
@@ -161,7 +165,8 @@ impl Sender {
                     }
                     return Outcome::Done;
                 }
-                Verdict::Split => return Outcome::Split { reason },
+                Verdict::TooLarge => return Outcome::TooLarge { reason },
+                Verdict::Invalid => return Outcome::Invalid { reason },
                 Verdict::Dropped => {
                     self.give_up(counts, &reason);
                     return Outcome::Done;
@@ -184,16 +189,14 @@ impl Sender {
 
     /// Encodes and compresses the body of a request. This is slow, so it runs on a blocking thread.
     async fn encode(&self, message: WriteMessage, batch: &mut Batch) -> Bytes {
-        let (metadata, own) = (Arc::clone(&self.metadata.lock()), std::mem::take(batch));
-        let encoded = tokio::task::spawn_blocking(move || (compress(&encode(message, &own, &metadata)), own));
+        let (metadata, own) = (Arc::clone(&self.metadata), std::mem::take(batch));
+        let encoded = tokio::task::spawn_blocking(move || {
+            let metadata = if message == WriteMessage::V2 { metadata.for_batch(&own) } else { Arc::default() };
+            (compress(&encode(message, &own, &metadata)), own)
+        });
         let body;
         (body, *batch) = encoded.await.expect("encoding does not panic");
         body
-    }
-
-    /// Sets the metadata that subsequent version 2.0 requests include.
-    pub(crate) fn set_metadata(&self, metadata: MetadataByName) {
-        *self.metadata.lock() = Arc::new(metadata);
     }
 
     /// Removes the samples that are older than `sample_age_limit`. Returns whether there were any.

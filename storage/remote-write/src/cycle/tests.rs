@@ -6,6 +6,7 @@ use pharos_test_server::{TestServer, respond};
 use prometheus::Registry;
 
 use super::*;
+use crate::metadata_cache::KnownMetadata;
 use crate::metrics::Metrics;
 use crate::testing::{Memory, Receiver, destinations};
 
@@ -40,7 +41,7 @@ impl World {
         let entry = format!("{{url: '{}', queue_config: {{{queue}{options}}}}}", self.server.url("/write"));
         let destination = destinations(&entry, &self.clock).remove(0);
         let metrics = Metrics::register(&Registry::new()).unwrap().of("a", "b");
-        let sender = Arc::new(Sender::new(destination, metrics, self.clock.clone()));
+        let sender = Arc::new(Sender::new(destination, metrics, KnownMetadata::new(Vec::new), self.clock.clone()));
         Runner::new(self.source.clone(), sender, self.clock.clone(), TenantId::anonymous())
     }
 
@@ -162,6 +163,58 @@ async fn a_destination_that_refuses_everything_is_not_asked_about_each_sample() 
 }
 
 #[tokio::test]
+async fn a_batch_is_resent_in_parts_after_413_but_not_after_400() {
+    for (status, requests, stored) in [(400, 1, 0), (413, 3, 100)] {
+        let world = World::new(1).await;
+        let mut runner = world.runner(", max_shards: 1");
+        runner.cycle().await;
+        (0..100).for_each(|series| world.source.take(0, &format!("m{series}"), START_MS + 1000, 1.0));
+        world.failures.lock().push(status);
+        settle(&world, &mut runner).await;
+        assert_eq!(
+            (world.server.requests().len(), world.receiver.lock().samples.len()),
+            (requests, stored),
+            "{status}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn version_2_sends_the_metadata_of_a_new_metric_with_its_first_sample() {
+    let bodies = Arc::<Mutex<Vec<String>>>::default();
+    let noting = bodies.clone();
+    let server = TestServer::start_reading(move |_, body| {
+        noting.lock().push(String::from_utf8_lossy(&snap::raw::Decoder::new().decompress_vec(body).unwrap()).into());
+        let mut response = respond(204, "text/plain", "");
+        response.headers_mut().insert("x-prometheus-remote-write-samples-written", 1.into());
+        response
+    })
+    .await;
+    let (known, listings) = (Arc::<Mutex<Vec<_>>>::default(), Arc::new(AtomicUsize::new(0)));
+    let (listed, counted) = (known.clone(), listings.clone());
+    let metadata = KnownMetadata::new(move || {
+        counted.fetch_add(1, Relaxed);
+        listed.lock().clone()
+    });
+    let world = World { server, ..World::new(1).await };
+    let entry = format!("{{url: '{}', protobuf_message: io.prometheus.write.v2.Request}}", world.server.url("/"));
+    let metrics = Metrics::register(&Registry::new()).unwrap().of("a", "b");
+    let sender = Sender::new(destinations(&entry, &world.clock).remove(0), metrics, metadata, world.clock.clone());
+    let mut runner = Runner::new(world.source.clone(), Arc::new(sender), world.clock.clone(), TenantId::anonymous());
+    runner.cycle().await;
+    for name in ["recorded", "scraped", "recorded", "scraped"] {
+        if name == "scraped" {
+            *known.lock() =
+                vec![(name.to_owned(), pharos_model::Metadata { help: "Help.".into(), ..Default::default() })];
+        }
+        world.source.take(0, name, world.clock.now_ms() + 1000, 1.0);
+        settle(&world, &mut runner).await;
+    }
+    let has_help: Vec<_> = bodies.lock().iter().map(|body| body.contains("Help.")).collect();
+    assert_eq!((has_help, listings.load(Relaxed)), (vec![false, true, false, true], 2));
+}
+
+#[tokio::test]
 async fn what_is_new_in_a_repeated_round_arrives_however_much_is_refused_before() {
     let world = World::new(1).await;
     let mut runner = world.runner("");
@@ -212,7 +265,7 @@ async fn a_store_at_aws_gets_signed_requests() {
     let sigv4 = "{region: eu-central-1, access_key: AKIDEXAMPLE, secret_key: s}";
     let destination = destinations(&format!("{{url: '{}', sigv4: {sigv4}}}", server.url("/write")), &clock).remove(0);
     let metrics = Metrics::register(&Registry::new()).unwrap().of("a", "b");
-    let sender = Arc::new(Sender::new(destination, metrics, clock.clone()));
+    let sender = Arc::new(Sender::new(destination, metrics, KnownMetadata::new(Vec::new), clock.clone()));
     let mut runner = Runner::new(source.clone(), sender, clock.clone(), TenantId::anonymous());
     runner.cycle().await;
     source.take(0, "up", START_MS + 1000, 1.0);

@@ -19,6 +19,13 @@ check() {
 	helm lint --quiet pharos --set objectStore.url=s3://bucket/prefix "$@"
 	helm template try pharos --set objectStore.url=s3://bucket/prefix "$@" 2>/dev/null | validate
 }
+# expect TEMPLATE TEXT VALUES...: fails unless the rendered template contains the text.
+expect() {
+	local rendered
+	rendered="$(helm template try pharos --set objectStore.url=s3://bucket/prefix \
+		--show-only "templates/$1" "${@:3}" 2>/dev/null)"
+	grep --quiet --fixed-strings -- "$2" <<<"$rendered" || { echo "$1 lacks '$2' with ${*:3}" >&2; return 1; }
+}
 check
 check --set replicas=1 --set rbac.clusterWide=false --set networkPolicy.enabled=false
 check --set replicas=5 --set objectStore.accessKeyId=a --set objectStore.secretAccessKey=b --set objectStore.endpoint=http://store:8333 \
@@ -26,6 +33,17 @@ check --set replicas=5 --set objectStore.accessKeyId=a --set objectStore.secretA
 	--set 'networkPolicy.from[0].podSelector.matchLabels.app=grafana' --set 'extraEnv[0].name=A' --set 'extraEnv[0].value=b'
 check --set monitors.enabled=true --set monitors.selector=release=stack --set monitors.credentials=true --set rbac.clusterWide=false
 check --set existingConfigMap=mine --set tls.existingSecret=mine --set objectStore.existingSecret=mine
+extras=(--set-string 'podLabels.azure\.workload\.identity/use=true' --set 'podLabels.app\.kubernetes\.io/name=other'
+	--set 'extraVolumes[0].name=ca' --set 'extraVolumes[0].secret.secretName=store-ca'
+	--set 'extraVolumeMounts[0].name=ca' --set 'extraVolumeMounts[0].mountPath=/etc/store-ca'
+	--set alertmanager.route.receiver=pager --set existingConfigMap=mine)
+check "${extras[@]}"
+for text in 'azure.workload.identity/use: "true"' 'secretName: store-ca' 'mountPath: /etc/store-ca' \
+	'--alertmanager.config.file' 'secret: {name: try-pharos-alertmanager}'; do
+	expect statefulset.yaml "$text" "${extras[@]}"
+done
+expect secrets.yaml 'receiver: pager' "${extras[@]}"
+expect statefulset.yaml 'secret: {name: mine}' --set alertmanagerExistingSecret=mine
 if helm template try pharos 2>/dev/null >/dev/null; then
 	echo "the chart takes values without an object store" >&2
 	exit 1

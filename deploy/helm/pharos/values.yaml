@@ -54,18 +54,23 @@ config:
         - {source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '([^:]+)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__}
         - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
         - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
-# An existing ConfigMap with prometheus.yml and rule files. It replaces `config`, `rules` and `alertmanager`.
+# An existing ConfigMap with prometheus.yml and rule files. It replaces `config` and `rules`.
 existingConfigMap: ""
 # Rule files by name: {"mine.rules.yml": {groups: [...]}}. The alerts on Pharos itself are always included.
 rules: {}
-# The contents of alertmanager.yml. Set it if Pharos should send notifications.
+# The contents of alertmanager.yml. Set it if Pharos should send notifications. The chart stores it in a Secret.
 alertmanager: {}
+# An existing Secret with alertmanager.yml and the files that it references. It replaces `alertmanager`.
+alertmanagerExistingSecret: ""
 
 # Additional flags for `pharos server`. Set --web.external-url here so that links in notifications, including runbook links, use a URL
 # that browsers can reach.
 extraArgs: []
 # Additional environment variables, such as AWS_ENDPOINT_URL_S3 or HTTPS_PROXY.
 extraEnv: []
+# Additional volumes and their mounts in the `pharos` container, for example for certificates and password files.
+extraVolumes: []
+extraVolumeMounts: []
 
 # A Secret with the certificates for traffic between nodes and the gossip secret: tls.crt, tls.key, ca.crt and gossip-secret. By default,
 # the chart generates it on first installation and keeps it. Provide your own if the chart is rendered without access to Kubernetes
@@ -89,6 +94,8 @@ service:
   type: ClusterIP
   annotations: {}
 podAnnotations: {}
+# For example, azure.workload.identity/use: "true".
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -10,7 +10,4 @@ data:
   {{- range $file, $rules := .Values.rules }}
   {{ $file }}: | {{- toYaml $rules | nindent 4 }}
   {{- end }}
-  {{- with .Values.alertmanager }}
-  alertmanager.yml: | {{- toYaml . | nindent 4 }}
-  {{- end }}
 {{- end }}

@@ -10,6 +10,16 @@ stringData:
   AWS_ACCESS_KEY_ID: {{ $store.accessKeyId | quote }}
   AWS_SECRET_ACCESS_KEY: {{ $store.secretAccessKey | quote }}
 {{- end }}
+{{- if and .Values.alertmanager (not .Values.alertmanagerExistingSecret) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-alertmanager
+  labels: {{- include "pharos.labels" . | nindent 4 }}
+stringData:
+  alertmanager.yml: | {{- toYaml .Values.alertmanager | nindent 4 }}
+{{- end }}
 {{- if not .Values.tls.existingSecret }}
 {{- /* Generated only once, because nodes that trust different CAs cannot connect to each other. */}}
 {{- $data := dict }}

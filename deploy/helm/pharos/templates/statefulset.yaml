@@ -1,5 +1,6 @@
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
+{{- $notifies := or .Values.alertmanager .Values.alertmanagerExistingSecret }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,7 +21,9 @@ spec:
     matchLabels: {{- include "pharos.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "pharos.labels" . | nindent 8 }}
+      {{- /* The chart's labels win, because the selector depends on them. */}}
+      {{- $labels := merge (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
+      labels: {{- toYaml $labels | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -68,7 +71,7 @@ spec:
             {{- with .Values.retention.size }}
             - --storage.tsdb.retention.size={{ . }}
             {{- end }}
-            {{- if and .Values.alertmanager (not .Values.existingConfigMap) }}
+            {{- if $notifies }}
             - --alertmanager.config.file=/etc/pharos/alertmanager.yml
             {{- end }}
             - --web.shutdown-delay=10s
@@ -134,6 +137,9 @@ spec:
             {{- if (.Values.monitors).enabled }}
             - {name: monitors, mountPath: /etc/pharos-monitors, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
         {{- if (.Values.monitors).enabled }}
         - name: monitors
           image: {{ include "pharos.image" . }}
@@ -157,7 +163,12 @@ spec:
         {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ .Values.existingConfigMap | default (printf "%s-config" $name) }}}
+          projected:
+            sources:
+              - configMap: {name: {{ .Values.existingConfigMap | default (printf "%s-config" $name) }}}
+              {{- if $notifies }}
+              - secret: {name: {{ .Values.alertmanagerExistingSecret | default (printf "%s-alertmanager" $name) }}}
+              {{- end }}
         - name: tls
           secret: {secretName: {{ include "pharos.tlsSecret" . }}, defaultMode: 0440}
         - name: tmp
@@ -165,6 +176,9 @@ spec:
         {{- if (.Values.monitors).enabled }}
         - name: monitors
           emptyDir: {}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -5,11 +5,16 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
+use prost::Message as _;
+use serde::Serialize;
 
 use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use crate::http::HttpState;
+
+const PROTOBUF: &str = "application/x-protobuf";
+const JSON: &str = "application/json";
 
 pub async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
     if !state.app.flags.web_otlp {
@@ -18,15 +23,15 @@ pub async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Bo
     }
     match store(&state, &headers, body).await {
         Ok(format) => success(format),
-        Err(rejection) => rejection.into_response(),
+        Err(rejection) => rejection.respond(format_of(&headers)),
     }
 }
 
 /// Returns an empty `ExportMetricsServiceResponse`.
 fn success(format: Format) -> Response {
     let (media_type, body) = match format {
-        Format::Protobuf => ("application/x-protobuf", ""),
-        Format::Json => ("application/json", "{}"),
+        Format::Protobuf => (PROTOBUF, ""),
+        Format::Json => (JSON, "{}"),
     };
     ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
 }
@@ -55,13 +60,38 @@ async fn store(
     Ok(format)
 }
 
-impl IntoResponse for Rejection {
-    fn into_response(self) -> Response {
-        let error = match self {
-            Self::Tenant(error) => return error.into_response(),
-            Self::Body(error) => return error.into_response(),
-            Self::Export(error) => error,
+/// Returns the format of a request, or `None` if it is not one of OTLP.
+fn format_of(headers: &HeaderMap) -> Option<Format> {
+    let content_type = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    match content_type.split(';').next()?.trim().to_ascii_lowercase().as_str() {
+        PROTOBUF => Some(Format::Protobuf),
+        JSON => Some(Format::Json),
+        _ => None,
+    }
+}
+
+/// A `google.rpc.Status`, which is the only form in which collectors and SDKs show the reason for an error. OTLP does
+/// not use its `code`.
+#[derive(prost::Message, Serialize)]
+struct Status {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+impl Rejection {
+    /// Builds the response in the format of the request. A partly rejected request gets an error status, as in
+    /// Prometheus, rather than 200 with `partial_success`, because 200 promises that every point is stored.
+    fn respond(self, format: Option<Format>) -> Response {
+        let (status, retry_after, message) = match self {
+            Self::Tenant(error) => (error.status(), error.retry_after, error.message),
+            Self::Body(error) => (error.status(), error.retry_after(), error.to_string()),
+            Self::Export(error) => (error.status(), error.retry_after(), error.to_string()),
         };
-        with_retry_after((error.status(), format!("{error}\n")).into_response(), error.retry_after())
+        let (media_type, body) = match format {
+            Some(Format::Protobuf) => (PROTOBUF, Status { message }.encode_to_vec()),
+            Some(Format::Json) => (JSON, serde_json::to_vec(&Status { message }).expect("a status is plain data")),
+            None => ("text/plain; charset=utf-8", format!("{message}\n").into_bytes()),
+        };
+        with_retry_after((status, [(header::CONTENT_TYPE, media_type)], body).into_response(), retry_after)
     }
 }

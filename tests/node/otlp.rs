@@ -11,6 +11,13 @@ const PATH: &str = "/api/v1/otlp/v1/metrics";
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 const JSON: (&str, &str) = ("content-type", "application/json");
 
+/// A `google.rpc.Status`.
+#[derive(prost::Message, serde::Deserialize)]
+struct Status {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
 /// Returns a request with a gauge that has one current point.
 fn gauge(name: &str) -> String {
     let points = format!(r#"[{{"timeUnixNano": "{}000000", "asDouble": 1.5}}]"#, now_ms());
@@ -53,7 +60,7 @@ fn the_configuration_in_force_names_series() {
 }
 
 #[test]
-fn refusals_have_the_status_and_text_of_prometheus() {
+fn refusals_have_the_status_and_text_of_prometheus_in_the_format_of_the_request() {
     let node = Node::start(NO_SCRAPES, &[]);
     let unspecified = gauge("d").replace("gauge", "sum");
     for (header, body, status, text) in [
@@ -67,8 +74,14 @@ fn refusals_have_the_status_and_text_of_prometheus() {
         (JSON, &b"{"[..], 400, "json: EOF while parsing an object"),
         (JSON, unspecified.as_bytes(), 500, "invalid temporality and type combination for metric \"d\""),
     ] {
-        let (found, said) = node.post(PATH, &[header], body);
-        assert_eq!(found, status, "{said}");
+        let (head, body) = exchange(&format!("POST {PATH} HTTP/1.1"), &node.address, &[header], body).unwrap();
+        assert!(head.starts_with(&format!("http/1.1 {status}")), "{head}");
+        assert!(head.contains(&format!("content-type: {}", header.1)), "{head}");
+        let said = match header {
+            PROTOBUF => <Status as prost::Message>::decode(&body[..]).unwrap().message,
+            JSON => serde_json::from_slice::<Status>(&body).unwrap().message,
+            _ => String::from_utf8(body).unwrap(),
+        };
         assert!(said.starts_with(text), "{said}");
     }
     assert_eq!(node.get(PATH).0, 405);

@@ -18,3 +18,14 @@ pub const BRANCH: &str = concat!("pharos-", env!("CARGO_PKG_VERSION"));
 pub const USER_AGENT: &str = concat!("Pharos/", env!("CARGO_PKG_VERSION"));
 /// The text that `--version` prints.
 pub const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (speaks Prometheus 3.16.0's API)");
+
+/// Returns what `--version` prints if the binary is named after a program that it replaces. Deployment tools parse this
+/// line.
+pub fn version_line(program: &str) -> Option<String> {
+    let version = match program {
+        "prometheus" => PROMETHEUS_VERSION,
+        "alertmanager" | "amtool" => ALERTMANAGER_VERSION,
+        _ => return None,
+    };
+    Some(format!("{program}, version {version} (branch: {BRANCH}, revision: {REVISION})"))
+}

@@ -28,7 +28,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+
+use crate::build_info;
 
 /// Exit code for invalid flags and for a configuration that does not load at startup.
 pub const EXIT_USAGE: u8 = 2;
@@ -44,13 +47,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if is_amtools(&args) {
         return amtool::run(args, amtool::PHAROS);
     }
+    let program = called(&args).unwrap_or_default().to_owned();
     let matches = match command().try_get_matches_from(with_personality(args)) {
         Ok(matches) => matches,
-        Err(error) => {
-            // clap also reports `--help` and `--version` as errors, but they are not failures.
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
-        }
+        Err(error) => return report_usage(&error, &program, EXIT_USAGE),
     };
     match dispatch(&matches) {
         Ok(code) => code,
@@ -59,6 +59,16 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Prints why the arguments lead to no command. clap also reports `--help` and `--version` as errors, but they are not
+/// failures.
+fn report_usage(error: &clap::Error, program: &str, usage_code: u8) -> ExitCode {
+    let _ = match build_info::version_line(program).filter(|_| error.kind() == ErrorKind::DisplayVersion) {
+        Some(line) => print_line(line),
+        None => error.print(),
+    };
+    if error.use_stderr() { ExitCode::from(usage_code) } else { ExitCode::SUCCESS }
 }
 
 fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -143,11 +153,11 @@ fn with_personality(mut args: Vec<OsString>) -> Vec<OsString> {
 fn command() -> Command {
     Command::new("pharos")
         .about("A horizontally scalable, clustered Prometheus with long-term storage")
-        .version(crate::build_info::LONG_VERSION)
+        .version(build_info::LONG_VERSION)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(crate::flags::command().version(crate::build_info::LONG_VERSION))
-        .subcommand(crate::flags::alertmanager_command().version(crate::build_info::LONG_VERSION))
+        .subcommand(crate::flags::command().version(build_info::LONG_VERSION))
+        .subcommand(crate::flags::alertmanager_command().version(build_info::LONG_VERSION))
         .subcommand(check::command())
         .subcommand(query::command())
         .subcommand(cluster::command())
@@ -163,6 +173,7 @@ fn command() -> Command {
              pharos check config prometheus.yml\n  \
              pharos check rules rules/*.yml\n  \
              pharos check alertmanager alertmanager.yml\n  \
+             pharos check retention retention.yml\n  \
              pharos query instant http://localhost:9090 'up == 0'\n  \
              pharos cluster status\n  \
              pharos import /var/lib/prometheus --dry-run\n  \

@@ -28,7 +28,7 @@ use pharos_alertmanager::matcher::Grammar;
 use pharos_fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};
-use super::{EXIT_USAGE, eprint_line, print_text};
+use super::{EXIT_USAGE, eprint_line, print_text, report_usage};
 
 /// The amtool commands that `pharos` also offers, under the same names.
 pub const COMMANDS_OF_PHAROS: [fn() -> Command; 2] = [alert::command, silence::command];
@@ -63,10 +63,7 @@ pub fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
     let args = arguments::with_default_subcommand(&command, args);
     let matches = match command.try_get_matches_from(args) {
         Ok(matches) => matches,
-        Err(error) => {
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::from(caller.usage) } else { ExitCode::SUCCESS };
-        }
+        Err(error) => return report_usage(&error, caller.name, caller.usage),
     };
     dispatch(&matches).unwrap_or_else(|error| fail(&error))
 }

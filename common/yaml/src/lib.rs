@@ -10,6 +10,7 @@
 mod aliases;
 pub mod decode;
 mod deserialize;
+mod lenient_input;
 mod mapping;
 mod scalar;
 mod tree;

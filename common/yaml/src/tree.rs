@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use serde_saphyr::granit_parser::{self, Event, Parser, ScalarStyle, StrInput};
+use serde_saphyr::granit_parser::{self, BorrowedInput, ErrorKind, Event, Parser, ScalarStyle, StrInput};
 
+use crate::lenient_input::LenientInput;
 use crate::scalar::{Scalar, Tag};
 use crate::{Position, Problem};
 
@@ -51,7 +52,15 @@ pub struct Edge<'t> {
 
 /// Parses the first document of `text`. Also returns whether anything follows it, even if that is invalid.
 pub fn first_document(text: &str) -> Result<(Option<Edge<'_>>, bool), Problem> {
-    let mut reader = Reader::new(text);
+    let mut reader = Reader::new(text, StrInput::new(text));
+    let document = read_first(&mut reader);
+    if reader.has_unseparated_comment {
+        return read_first(&mut Reader::new(text, LenientInput(StrInput::new(text))));
+    }
+    document
+}
+
+fn read_first<'t>(reader: &mut Reader<'t, impl BorrowedInput<'t>>) -> Result<(Option<Edge<'t>>, bool), Problem> {
     let root = loop {
         match reader.next()? {
             (Event::StreamEnd, _) => return Ok((None, false)),
@@ -68,21 +77,23 @@ pub fn first_document(text: &str) -> Result<(Option<Edge<'_>>, bool), Problem> {
     }
 }
 
-struct Reader<'t> {
+struct Reader<'t, I: BorrowedInput<'t>> {
     text: &'t str,
-    events: Parser<'t, StrInput<'t>>,
+    events: Parser<'t, I>,
     anchors: HashMap<usize, Rc<Node<'t>>>,
     nodes: usize,
+    has_unseparated_comment: bool,
 }
 
-impl<'t> Reader<'t> {
-    fn new(text: &'t str) -> Self {
+impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
+    fn new(text: &'t str, input: I) -> Self {
         let options = granit_parser::options! {
             emit_comments: false,
             // This matches the library that Prometheus uses.
             block_scalar_eof_without_line_feed: true,
         };
-        Self { text, events: Parser::new_from_str_with_options(text, options), anchors: HashMap::new(), nodes: 0 }
+        let events = Parser::with_options(input, options);
+        Self { text, events, anchors: HashMap::new(), nodes: 0, has_unseparated_comment: false }
     }
 
     fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
@@ -94,7 +105,10 @@ impl<'t> Reader<'t> {
                 let header = if is_block { block_header(self.text, &span.start) } else { None };
                 Ok((event, header.unwrap_or(position(&span.start))))
             }
-            Err(error) => Err(Problem { position: position(error.marker()), message: error.info() }),
+            Err(error) => {
+                self.has_unseparated_comment = matches!(error.kind(), ErrorKind::CommentNotSeparated);
+                Err(Problem { position: position(error.marker()), message: error.info() })
+            }
         }
     }
 
@@ -171,6 +185,19 @@ fn scalar<'t>(text: Cow<'t, str>, style: ScalarStyle, tag: Option<&granit_parser
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_comment_may_follow_a_token_without_a_space() {
+        let text = "- \"a\"#c\n- 'ä#'#c\n- b#c\n- |#c\n  d\n- [e]#c\n- {f: g}#c";
+        let root = first_document(text).unwrap().0.unwrap();
+        let Content::Sequence(items) = &root.node.content else { panic!("{root:?}") };
+        let shown = |item: &Edge<'_>| match &item.node.content {
+            Content::Scalar(scalar) => scalar.text.to_string(),
+            _ => item.node.tag().unwrap().to_owned(),
+        };
+        assert_eq!(items.iter().map(shown).collect::<Vec<_>>(), ["a", "ä#", "b#c", "d\n", "!!seq", "!!map"]);
+        assert_eq!(first_document("a: 'b'#c\nd: ]").unwrap_err().position.0, 2);
+    }
 
     #[test]
     fn blocks_of_text_are_where_their_header_is() {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet};
 
-/// The maximum number of values in one description, after repetitions are expanded.
-pub const SEQUENCE_VALUES_MAX: usize = 1_000_000;
+/// The maximum number of values in one description, after repetitions are expanded. It is 19 years of minutes.
+pub const SEQUENCE_VALUES_MAX: usize = 10_000_000;
 
 /// One series and its values, one for each interval.
 #[derive(Clone, Debug, PartialEq)]

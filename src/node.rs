@@ -47,6 +47,7 @@ use pharos_query::source::SeriesSource;
 pub use write::import_part;
 
 pub use maintenance::retention::{Retention, RetentionRules, default_retention};
+pub use maintenance::retention_rules::RETENTION_DOCUMENT;
 use maintenance::tasks::Tasks;
 pub use open::NodeContext;
 use peer_api::PeerApi;
@@ -59,6 +60,7 @@ pub use write::import::{ImportRefused, ImportState};
 pub use write::pushgateway::PushError;
 pub use write::router::{SeriesLimits, WriteRouter};
 pub use write::targets::LocalScrapes;
+pub(crate) use write::tenant_limits::read as read_limits;
 
 use parking_lot::RwLock;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;

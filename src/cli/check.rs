@@ -1,6 +1,7 @@
 //! `pharos check config FILE…`, with the output, flags and exit codes of `promtool check config`. The other checks are
-//! in [`rules`], [`server`], [`service_discovery`] and [`web_config`].
+//! in [`documents`], [`rules`], [`server`], [`service_discovery`] and [`web_config`].
 
+mod documents;
 pub mod rules;
 mod server;
 pub mod service_discovery;
@@ -37,6 +38,7 @@ pub fn command() -> Command {
         .subcommand(service_discovery::command())
         .subcommand(web_config::command())
         .subcommand(amtool::check::command_of_pharos())
+        .subcommands(documents::commands())
         .subcommands(server::commands())
         .subcommand(
             Command::new("config")
@@ -74,6 +76,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("service-discovery", matches)) => service_discovery::run(matches),
         Some(("web-config", matches)) => web_config::run(matches),
         Some(("alertmanager", matches)) => amtool::check::run(matches),
+        Some(("retention", matches)) => documents::run_retention(matches),
+        Some(("limits", matches)) => documents::run_limits(matches),
         Some((name @ ("healthy" | "ready"), matches)) => server::run(name, matches),
         other => unreachable!("clap requires one of the subcommands, got {other:?}"),
     }

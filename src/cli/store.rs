@@ -6,7 +6,7 @@ mod export;
 mod ls;
 mod opened;
 mod repair;
-mod retention;
+pub(super) mod retention;
 mod sql;
 mod usage;
 

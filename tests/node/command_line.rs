@@ -1,5 +1,6 @@
 //! Tests of flags, subcommands and exit codes.
 
+use std::os::unix::process::CommandExt as _;
 use std::process::Output;
 
 use crate::harness::{NO_SCRAPES, Node, binary, eventually, now_ms};
@@ -19,6 +20,48 @@ fn unknown_flags_and_bad_values_exit_2() {
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
         assert!(!output.stderr.is_empty());
     }
+}
+
+#[test]
+fn the_version_begins_as_that_of_the_program_that_the_binary_is_named_after() {
+    for (name, expected) in [
+        ("prometheus", "prometheus, version 3.16.0 (branch: pharos-"),
+        ("alertmanager", "alertmanager, version 0.34.0 (branch: pharos-"),
+        ("amtool", "amtool, version 0.34.0 (branch: pharos-"),
+        ("pharos", concat!("pharos ", env!("CARGO_PKG_VERSION"), " (speaks")),
+    ] {
+        let output = binary().arg0(name).arg("--version").output().unwrap();
+        assert!(output.status.success() && text(&output.stdout).starts_with(expected), "{output:?}");
+    }
+}
+
+#[test]
+fn retention_rules_and_limits_are_checked_without_a_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("document.yml").display().to_string();
+    for (kind, content, code, expected) in [
+        ("retention", "retention: [{tenant: a, keep: 1d}]", 0, "SUCCESS"),
+        ("retention", "retention:\n- tenant:\n  keep: 1d\n", 1, "FAILED: rule 1 of retention: `tenant` has no value"),
+        ("retention", "retention: [{match: '{a=', keep: 1d}]", 1, "FAILED: rule 1 of retention: match: "),
+        ("limits", "tenants: {a: {series_limit: 5}}", 0, "SUCCESS"),
+        ("limits", "tenants: {a: {series: 5}}", 1, "FAILED: "),
+    ] {
+        std::fs::write(&file, content).unwrap();
+        let output = run(&["check", kind, &file]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(text(&output.stdout).starts_with(&format!("{file} {expected}")), "{output:?}");
+    }
+}
+
+#[test]
+fn a_rule_test_may_have_a_million_samples_and_a_comment_without_a_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("test.yml");
+    let content = "tests:\n- input_series: [{series: a, values: 1x1000000}]\n  promql_expr_test:\n  \
+                   - expr: \"a\"#c\n    eval_time: 1m\n    exp_samples: [{labels: a, value: 1}]\n";
+    std::fs::write(&file, content).unwrap();
+    let output = run(&["test", "rules", file.to_str().unwrap()]);
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]

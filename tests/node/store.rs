@@ -149,6 +149,8 @@ fn series_are_kept_as_long_as_their_rule_says() {
 
     let push = binary().args(["cluster", "config", "push", "retention.yml", &rules, &url]).output().unwrap();
     assert!(push.status.success(), "{push:?}");
+    let report = text(&push.stderr);
+    assert!(report.contains("would be deleted now") && !report.contains("\n0 B of"), "{report}");
     let count = |name: &str, minutes: i64| {
         let end = Some((start_ms + minutes * 60_000 - 1) as f64 / 1000.0);
         node.number(&format!("count_over_time({name}[{minutes}m])"), end).unwrap_or_default()

@@ -12,11 +12,13 @@ use pharos_model::text::decode;
 use serde_json::Value;
 
 use super::super::client::{Client, ClientError};
+use super::super::store::retention::report_deletions;
 use super::super::table::{self, plain, shown};
 use super::super::{print_line, print_text};
 use super::duration;
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
+use crate::node::RETENTION_DOCUMENT;
 use crate::node::config::CONFIG_DOCUMENT;
 
 pub fn command() -> Command {
@@ -141,6 +143,9 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
             current.map_or(0, |(version, _)| version)
         }
     };
+    if name(matches) == RETENTION_DOCUMENT {
+        report_deletions(client, &content).await;
+    }
     let answer = client.put(&format!("{}?expected={expected}", path(matches, "", &[])), content).await?;
     written(client, &answer, matches).await
 }
@@ -151,6 +156,11 @@ async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
         None => current(client, matches).await?.map_or(0, |(version, _)| version),
     };
     let to = matches.get_one::<u64>("to").copied().unwrap_or_default();
+    if name(matches) == RETENTION_DOCUMENT
+        && let Ok(old) = client.get(&format!("{}?version={to}", path(matches, "", &[]))).await
+    {
+        report_deletions(client, old["data"]["content"].as_str().unwrap_or_default()).await;
+    }
     let form = [("to", to.to_string()), ("expected", expected.to_string())];
     let answer = client.post(&path(matches, "/rollback", &[]), &form).await?;
     written(client, &answer, matches).await

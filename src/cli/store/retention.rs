@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use http::StatusCode;
 use pharos_fs::{Disk, read_text};
 use pharos_model::duration;
 use serde_json::Value;
 
-use super::super::client::{Client, config_file_arg};
-use super::super::print_line;
+use super::super::client::{Client, ClientError, config_file_arg};
 use super::super::table::{bytes, plain, right, shown, time};
+use super::super::{eprint_line, print_line};
 
 /// Timeout of the request. It is long because the node may have to read the indexes of all files.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
+/// How long a push waits for the preview.
+const REPORT_MAX: Duration = Duration::from_secs(20);
 
 pub fn command() -> Command {
     Command::new("retention")
@@ -58,6 +61,20 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         print_line(table(data["rules"].as_array().map_or(&[], Vec::as_slice)))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints to standard error what the rules in `text` would delete. A push must also work while the bucket is down, so
+/// a failure is only a warning.
+pub async fn report_deletions(client: &Client, text: &str) {
+    let form = [("rules", text.to_owned())];
+    let problem = match tokio::time::timeout(REPORT_MAX, client.post("status/retention", &form)).await {
+        Ok(Ok(answer)) => return eprint_line(table(answer["data"]["rules"].as_array().map_or(&[], Vec::as_slice))),
+        // The write that follows is rejected too, and reports the reason.
+        Ok(Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. })) => return,
+        Ok(Err(error)) => format!("{:#}", anyhow::Error::new(error)),
+        Err(_) => format!("no response within {REPORT_MAX:?}"),
+    };
+    eprint_line(format_args!("warning: cannot show what these rules delete: {problem}"));
 }
 
 fn table(rules: &[Value]) -> String {

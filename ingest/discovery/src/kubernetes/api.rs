@@ -21,6 +21,8 @@ use crate::DiscoveryOptions;
 pub(super) const PAGE_OBJECTS_MAX: &str = "500";
 /// Maximum size of a page.
 const PAGE_BYTES_MAX: usize = 128 << 20;
+/// Maximum size of a list from the server's watch cache, which may ignore the page size. A longer list is paginated.
+const CACHED_LIST_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a watch event. The API server stores objects of at most 1.5 MB.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of bytes that are read from the body of an error response.
@@ -56,6 +58,16 @@ pub(super) enum ApiError {
     Expired(String),
     #[error("invalid response: {0}")]
     Broken(String),
+    #[error("invalid response: the body is longer than {0} bytes")]
+    TooLong(usize),
+}
+
+/// How recent a list must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// The server may respond from its watch cache, which spares etcd when many clients start at once.
+    Any,
+    Latest,
 }
 
 /// The `Status` object that the API returns on errors.
@@ -85,12 +97,23 @@ impl Api {
     }
 
     /// Lists all objects for `watch`, and returns them with the resource version to watch from.
-    pub(super) async fn list(&self, watch: &Watch) -> Result<(Vec<Object>, String), ApiError> {
+    pub(super) async fn list(
+        &self,
+        watch: &Watch,
+        mut freshness: Freshness,
+    ) -> Result<(Vec<Object>, String), ApiError> {
         let (mut objects, mut next) = (Vec::new(), String::new());
         loop {
-            let url = self.url(watch, &[("limit", PAGE_OBJECTS_MAX), ("continue", &next)]);
-            let page = tokio::time::timeout(PAGE_TIME_MAX, self.page(watch.kind, &url)).await;
-            let page = page.map_err(|_| ApiError::Timeout(PAGE_TIME_MAX))??;
+            // Only the first request may name a version. The later pages belong to the same one.
+            let is_cached = std::mem::replace(&mut freshness, Freshness::Latest) == Freshness::Any;
+            let (version, bytes_max) = if is_cached { ("0", CACHED_LIST_BYTES_MAX) } else { ("", PAGE_BYTES_MAX) };
+            let url =
+                self.url(watch, &[("limit", PAGE_OBJECTS_MAX), ("resourceVersion", version), ("continue", &next)]);
+            let page = tokio::time::timeout(PAGE_TIME_MAX, self.page(watch.kind, &url, bytes_max)).await;
+            let page = match page.unwrap_or(Err(ApiError::Timeout(PAGE_TIME_MAX))) {
+                Err(ApiError::TooLong(_) | ApiError::Timeout(_)) if is_cached => continue,
+                page => page?,
+            };
             objects.extend(page.objects);
             next = page.metadata.next;
             if next.is_empty() {
@@ -99,9 +122,9 @@ impl Api {
         }
     }
 
-    async fn page(&self, kind: Kind, url: &Url) -> Result<Page, ApiError> {
+    async fn page(&self, kind: Kind, url: &Url, bytes_max: usize) -> Result<Page, ApiError> {
         let mut response = self.get(url).await?;
-        let body = body(&mut response, PAGE_BYTES_MAX).await?;
+        let body = body(&mut response, bytes_max).await?;
         // Parsing thousands of objects is too slow for an async worker thread.
         let read = tokio::task::spawn_blocking(move || {
             let mut page = Object::read_page(kind, &body)?;
@@ -183,7 +206,7 @@ async fn body(response: &mut Response, bytes_max: usize) -> Result<Vec<u8>, ApiE
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| ApiError::Broken(body_problem(&error)))? {
         if body.len() + chunk.len() > bytes_max {
-            return Err(ApiError::Broken(format!("the body is longer than {bytes_max} bytes")));
+            return Err(ApiError::TooLong(bytes_max));
         }
         body.extend_from_slice(&chunk);
     }

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::api::{Api, ApiError, WatchEvent};
+use super::api::{Api, ApiError, Freshness, WatchEvent};
 use super::backoff::BackoffOptions;
 use super::plan::Watch;
 use super::store::Event;
@@ -54,11 +54,13 @@ impl Follower {
         // A source of jitter that is seeded differently on each node.
         let random = RandomState::new();
         let (mut version, mut failures, mut rounds) = (None, 0, 0_u64);
+        let mut freshness = Freshness::Any;
         loop {
             let began = Instant::now();
             rounds += 1;
             let number = random.hash_one(rounds);
-            let ending = self.round(&mut version, WATCH_TIME_MIN.mul_f64(1.0 + (number % 1024) as f64 / 1024.0)).await;
+            let lasts = WATCH_TIME_MIN.mul_f64(1.0 + (number % 1024) as f64 / 1024.0);
+            let ending = self.round(&mut version, freshness, lasts).await;
             if began.elapsed() >= self.pace.recovered {
                 failures = 0;
             }
@@ -75,7 +77,8 @@ impl Follower {
             self.api.metrics.failures.inc();
             self.log_error(&error);
             if matches!(error, ApiError::Expired(_)) {
-                version = None;
+                // A cache may be older than what has been seen, and would bring deleted objects back.
+                (version, freshness) = (None, Freshness::Latest);
             }
             let is_forbidden = matches!(error, ApiError::Rejected { status: StatusCode::FORBIDDEN, .. });
             let event = match self.watch.is_optional {
@@ -96,11 +99,16 @@ impl Follower {
     }
 
     /// Lists the objects if there is no resource version to resume from, then forwards changes until the stream ends.
-    async fn round(&self, version: &mut Option<String>, lasts: Duration) -> Result<(), WatchError> {
+    async fn round(
+        &self,
+        version: &mut Option<String>,
+        freshness: Freshness,
+        lasts: Duration,
+    ) -> Result<(), WatchError> {
         let from = match version {
             Some(version) => version,
             None => {
-                let (objects, listed) = self.api.list(&self.watch).await?;
+                let (objects, listed) = self.api.list(&self.watch, freshness).await?;
                 self.send(Event::Listed(objects)).await?;
                 version.insert(listed)
             }

@@ -48,6 +48,8 @@ async fn lists_come_in_pages_and_an_expired_one_begins_anew() {
     let mut running = Running::of(&cluster, "role: pod");
     assert_eq!(running.next().await.len(), 1200);
     assert_eq!(cluster.asked("limit=500", true), 6);
+    // Only the first page of the first list may come from the server's cache.
+    assert_eq!(cluster.asked("resourceVersion=0", true), 1);
     assert!(running.sample("prometheus_sd_kubernetes_failures_total 1"));
 }
 

@@ -11,7 +11,7 @@ use pharos_model::regex::SearchRegex;
 use super::builtin_functions::query_escape;
 use super::print::general;
 use super::time::Time;
-use super::value::collection::{Map, check_bytes};
+use super::value::collection::{Map, TEXT_BYTES_MAX, too_long};
 use super::value::{Sample, Value};
 use super::{Environment, Stop, time_layout};
 
@@ -19,8 +19,6 @@ type Outcome = Result<Value, Stop>;
 
 /// The number of significant digits in the output of the `humanize` functions.
 const DIGITS: usize = 4;
-/// To estimate the output size of a replacement, a pattern is assumed to match at most once in this many bytes.
-const REPLACED_SHARE: usize = 4;
 /// The unit prefixes that the `humanize` functions use.
 const LARGE: [&str; 8] = ["k", "M", "G", "T", "P", "E", "Z", "Y"];
 const SMALL: [&str; 8] = ["m", "u", "n", "p", "f", "a", "z", "y"];
@@ -247,9 +245,7 @@ pub(crate) fn replace_all(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         Stop::failed(format!("regexp: Compile({shown}): {error}"))
     })?;
     let (replacement, text) = (text(&arguments[1]), text(&arguments[2]));
-    // The pattern may match many times, so check the estimated size before replacing.
-    check_bytes(text.len().saturating_mul(replacement.len()) / REPLACED_SHARE)?;
-    Ok(Value::text(compiled.replace_all(text, replacement)))
+    compiled.replace_all(text, replacement, TEXT_BYTES_MAX).map(Value::text).ok_or_else(too_long)
 }
 
 /// Splits an address into host and port if it has both, removing the brackets of an IPv6 address.

@@ -232,6 +232,19 @@ fn no_template_runs_or_prints_without_end() {
 }
 
 #[test]
+fn a_replacement_is_limited_by_its_real_size() {
+    let replaced = |pattern: &str, replacement: &str, text: &str| {
+        let template = format!("{{{{ reReplaceAll \"{pattern}\" \"{replacement}\" \"{text}\" | len }}}}");
+        expand_with(&template, 0.0, &QueryResults::default())
+    };
+    // The replacement is long but is used only once.
+    assert_eq!(replaced("b", &"x".repeat(10_000), &format!("{}b", "a".repeat(10_000))), Ok("20000".into()));
+    // The pattern matches at every byte.
+    let error = replaced("a", &"x".repeat(5_000), &"a".repeat(5_000)).unwrap_err();
+    assert!(format!("{error:?}").contains("exceeded the limit of 16777216 bytes"), "{error:?}");
+}
+
+#[test]
 fn a_histogram_prints_with_its_buckets() {
     let histogram = FloatHistogram {
         count: 3.0,

@@ -1,9 +1,10 @@
 //! Label matchers: `=`, `!=`, `=~`, `!~`.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::labels::{LabelSet, is_legacy_label_name, quote};
-use crate::regex::{LabelRegex, RegexError};
+use crate::regex::{DeferredRegex, LabelRegex, RegexError};
 
 /// The comparison operator of a matcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -31,7 +32,13 @@ pub struct Matcher {
     pub name: String,
     pub op: MatchOp,
     pub value: String,
-    regex: Option<LabelRegex>,
+    regex: Option<Pattern>,
+}
+
+#[derive(Clone, Debug)]
+enum Pattern {
+    Compiled(LabelRegex),
+    Deferred(Arc<DeferredRegex>),
 }
 
 impl Matcher {
@@ -41,7 +48,18 @@ impl Matcher {
         let value = value.into();
         let regex = match op {
             MatchOp::Equal | MatchOp::NotEqual => None,
-            MatchOp::Regex | MatchOp::NotRegex => Some(LabelRegex::new(&value)?),
+            MatchOp::Regex | MatchOp::NotRegex => Some(Pattern::Compiled(LabelRegex::new(&value)?)),
+        };
+        Ok(Self { name: name.into(), op, value, regex })
+    }
+
+    /// Like [`Self::new`], but only checks a pattern's syntax and compiles it on first use. Clones share the compiled
+    /// pattern. If it then turns out to be too large, the matcher matches no value that is not empty.
+    pub fn deferred(op: MatchOp, name: impl Into<String>, value: impl Into<String>) -> Result<Self, RegexError> {
+        let value = value.into();
+        let regex = match op {
+            MatchOp::Equal | MatchOp::NotEqual => None,
+            MatchOp::Regex | MatchOp::NotRegex => Some(Pattern::Deferred(Arc::new(DeferredRegex::new(&value)?))),
         };
         Ok(Self { name: name.into(), op, value, regex })
     }
@@ -56,8 +74,8 @@ impl Matcher {
         match (self.op, &self.regex) {
             (MatchOp::Equal, _) => value == self.value,
             (MatchOp::NotEqual, _) => value != self.value,
-            (MatchOp::Regex, Some(regex)) => regex.is_match(value),
-            (MatchOp::NotRegex, Some(regex)) => !regex.is_match(value),
+            (op, Some(Pattern::Compiled(regex))) => regex.is_match(value) == (op == MatchOp::Regex),
+            (op, Some(Pattern::Deferred(regex))) => regex.is_match(value) == Some(op == MatchOp::Regex),
             (MatchOp::Regex | MatchOp::NotRegex, None) => unreachable!("a regex matcher is made with its regex"),
         }
     }
@@ -69,7 +87,25 @@ impl Matcher {
 
     /// Returns the compiled pattern if this is a regex matcher.
     pub fn regex(&self) -> Option<&LabelRegex> {
-        self.regex.as_ref()
+        match self.regex.as_ref()? {
+            Pattern::Compiled(regex) => Some(regex),
+            Pattern::Deferred(regex) => regex.get(),
+        }
+    }
+
+    /// Returns the pattern of a regex matcher that was created by [`Self::deferred`].
+    pub fn deferred_regex(&self) -> Option<&DeferredRegex> {
+        match self.regex.as_ref()? {
+            Pattern::Compiled(_) => None,
+            Pattern::Deferred(regex) => Some(regex),
+        }
+    }
+
+    /// Drops this matcher's reference to the compiled form of a deferred pattern.
+    pub fn release_regex(&mut self) {
+        if let Some(Pattern::Deferred(regex)) = &mut self.regex {
+            *regex = Arc::new(regex.uncompiled());
+        }
     }
 }
 

@@ -6,21 +6,28 @@
 //! - `emit` prints the tree in the syntax of the `regex` crate, without relying on any of that crate's defaults.
 //! - `fast_matcher` detects patterns that are simple enough to match without the engine.
 //! - `template` expands captures in a replacement, for `label_replace` and relabelling.
+//! - `size` estimates the memory of a pattern, and `budget` limits the total of one request.
+//! - `deferred` postpones compilation until a pattern is used.
 //!
 //! Three limits are stricter than in Go, so that a query cannot exhaust the node's memory: [`PATTERN_BYTES_MAX`],
 //! [`COMPILED_BYTES_MAX`] and a nesting depth of 250.
 
+mod budget;
 mod class;
+mod deferred;
 mod emit;
 mod fast_matcher;
 mod parser;
 mod search;
+mod size;
 mod template;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use crate::regex::fast_matcher::FastMatcher;
+pub use budget::{OverBudget, REQUEST_BYTES_MAX, with_budget};
+pub use deferred::DeferredRegex;
 pub use search::SearchRegex;
 
 /// The maximum length of a pattern, in bytes.
@@ -57,25 +64,68 @@ struct Compiled {
     engine: OnceLock<regex::Regex>,
 }
 
-impl LabelRegex {
-    pub fn new(pattern: &str) -> Result<Self, RegexError> {
-        let parsed = parser::parse(pattern, true)?;
-        let translated = emit::anchored(&parsed);
+/// A parsed pattern with its matching strategy, before the engine is compiled.
+struct Translated {
+    compiled: Compiled,
+    /// Whether the engine must be compiled at once, because matching needs it or it may be too large.
+    needs_engine: bool,
+    engine_bytes: usize,
+    /// The memory that everything except the engine took to build.
+    other_bytes: usize,
+}
+
+impl Translated {
+    fn of(pattern: &str, parsed: parser::Parsed) -> Self {
+        let (translated, engine_bytes) = (emit::anchored(&parsed), size::engine_bytes(&parsed));
         let anchored = fast_matcher::without_outer_anchors(parsed.root);
-        let shape = FastMatcher::of(&anchored);
-        let engine = OnceLock::new();
-        if !shape.is_small(pattern.len() <= GLOB_BYTES_MAX) {
-            let compiled = compile(&translated, COMPILED_BYTES_MAX).map_err(|error| compile_error(pattern, &error))?;
-            engine.get_or_init(|| compiled);
-        }
-        Ok(Self(Arc::new(Compiled {
+        let (shape, shape_bytes) = FastMatcher::of(&anchored);
+        let needs_engine = !shape.is_small(pattern.len() <= GLOB_BYTES_MAX);
+        let other_bytes = size_of::<Compiled>() + 2 * pattern.len() + translated.len() + shape_bytes;
+        let compiled = Compiled {
             pattern: pattern.to_owned(),
             translated,
             capture_names: parsed.capture_names,
             prefix: fast_matcher::prefix(&anchored),
             shape,
-            engine,
-        })))
+            engine: OnceLock::new(),
+        };
+        Self { compiled, needs_engine, engine_bytes, other_bytes }
+    }
+
+    /// Returns the estimated memory for matching without captures.
+    fn bytes(&self) -> usize {
+        self.other_bytes.saturating_add(if self.needs_engine { self.engine_bytes } else { 0 })
+    }
+}
+
+/// Checks a pattern's syntax without compiling it.
+pub fn check_syntax(pattern: &str) -> Result<(), RegexError> {
+    parser::parse(pattern, true).map(drop)
+}
+
+impl LabelRegex {
+    /// Compiles a pattern. Inside [`with_budget`], its estimated size is charged first.
+    pub fn new(pattern: &str) -> Result<Self, RegexError> {
+        Self::charged(pattern, Translated::bytes)
+    }
+
+    /// Like [`Self::new`], but always charges the engine, because [`Self::captures`] needs it for any pattern.
+    pub fn for_captures(pattern: &str) -> Result<Self, RegexError> {
+        Self::charged(pattern, |translated| translated.other_bytes.saturating_add(translated.engine_bytes))
+    }
+
+    fn charged(pattern: &str, bytes: fn(&Translated) -> usize) -> Result<Self, RegexError> {
+        // Once the budget is exceeded, further patterns are not even parsed.
+        budget::charge(0)?;
+        let translated = Translated::of(pattern, parser::parse(pattern, true)?);
+        budget::charge(bytes(&translated))?;
+        let Translated { compiled, needs_engine, .. } = translated;
+        if needs_engine {
+            let engine = compile(&compiled.translated, COMPILED_BYTES_MAX);
+            let engine = engine.map_err(|error| compile_error(pattern, &error))?;
+            compiled.engine.get_or_init(|| engine);
+        }
+        Ok(Self(Arc::new(compiled)))
     }
 
     pub fn is_match(&self, value: &str) -> bool {

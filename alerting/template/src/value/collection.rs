@@ -103,10 +103,12 @@ impl Extent {
 
 /// Fails if a string of `bytes` would exceed the limit for values that a template builds.
 pub fn check_bytes(bytes: usize) -> Result<(), Stop> {
-    if bytes > TEXT_BYTES_MAX {
-        return Err(Stop::failed(format!("exceeded the limit of {TEXT_BYTES_MAX} bytes in a value")));
-    }
-    Ok(())
+    if bytes > TEXT_BYTES_MAX { Err(too_long()) } else { Ok(()) }
+}
+
+/// Returns the error for a string that is longer than [`TEXT_BYTES_MAX`].
+pub(crate) fn too_long() -> Stop {
+    Stop::failed(format!("exceeded the limit of {TEXT_BYTES_MAX} bytes in a value"))
 }
 
 impl ListKind {

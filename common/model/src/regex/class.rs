@@ -5,7 +5,7 @@
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, HirKind};
 
-use super::{RegexError, error};
+use super::{RegexError, budget, error};
 
 type Result<T> = std::result::Result<T, RegexError>;
 
@@ -30,6 +30,8 @@ const POSIX: [(&str, &[(char, char)]); 14] = [
 
 /// Returns the class with all case variants of its characters added.
 pub(super) fn folded(mut class: ClassUnicode) -> ClassUnicode {
+    // Folding visits every character. If this exceeds the budget, the parser stops at its next charge.
+    let _ = budget::charge(class.ranges().iter().map(ClassUnicodeRange::len).sum());
     class.try_case_fold_simple().expect("the case tables are compiled in");
     class
 }
@@ -58,6 +60,8 @@ pub(super) fn bracketed(text: &str, fold_case: bool) -> Result<(ClassUnicode, &s
     let mut first = true;
     while first || !rest.starts_with(']') {
         first = false;
+        // Each union copies the class.
+        budget::charge(size_of_val(class.ranges()))?;
         if let Some((named, tail)) = posix(rest, fold_case)? {
             class.union(&named);
             rest = tail;

@@ -9,6 +9,9 @@ use super::parser::{Assertion, Node};
 const LITERALS_MAX: usize = 16 << 10;
 /// The maximum number of literals that result from expanding a product such as `[ab][cd]` or `x(1|2|3)y`.
 const PRODUCT_MAX: usize = 256;
+/// The maximum total size of the strings that are built while a pattern is expanded to literals. A short list that is
+/// followed by a long literal would otherwise expand to gigabytes.
+const EXPANDED_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of glob alternatives that are tried in sequence.
 const GLOBS_MAX: usize = 16;
 
@@ -36,18 +39,20 @@ struct Gap {
 }
 
 impl FastMatcher {
-    /// Chooses the strategy for a node that is matched against whole values.
-    pub(super) fn of(node: &Node) -> Self {
-        if let Some(mut literals) = literals(node) {
+    /// Chooses the strategy for a node that is matched against whole values. Also returns the bytes that were
+    /// allocated for literals on the way.
+    pub(super) fn of(node: &Node) -> (Self, usize) {
+        let mut bytes = 0;
+        if let Some(mut literals) = literals(node, &mut bytes) {
             literals.sort_unstable();
             literals.dedup();
-            return Self::Literals(literals);
+            return (Self::Literals(literals), bytes);
         }
         let globs: Option<Vec<Glob>> = match uncaptured(node) {
             Node::Alternate(subs) if subs.len() <= GLOBS_MAX => subs.iter().map(Glob::of).collect(),
             other => Glob::of(other).map(|glob| vec![glob]),
         };
-        globs.map_or(Self::Engine, Self::AnyOf)
+        (globs.map_or(Self::Engine, Self::AnyOf), bytes)
     }
 
     /// Returns whether compilation can be deferred: matching needs no program, and the program's size is bounded by the
@@ -131,18 +136,19 @@ fn uncaptured(mut node: &Node) -> &Node {
     node
 }
 
-/// Returns all strings that a node matches, if that set is finite and small.
-fn literals(node: &Node) -> Option<Vec<String>> {
+/// Returns all strings that a node matches, if that set is finite and small. Adds the size of the strings that it
+/// builds to `bytes`.
+fn literals(node: &Node, bytes: &mut usize) -> Option<Vec<String>> {
     match node {
         Node::Empty => Some(vec![String::new()]),
-        Node::Literal(text) => Some(vec![text.clone()]),
-        Node::Class(class) => chars(class),
-        Node::Capture(_, sub) => literals(sub),
+        Node::Literal(text) => spend(bytes, 1, text.len()).map(|()| vec![text.clone()]),
+        Node::Class(class) => chars(class).filter(|set| spend(bytes, set.len(), set.len()).is_some()),
+        Node::Capture(_, sub) => literals(sub, bytes),
         Node::Repeat(repeat) => match (repeat.min, repeat.max) {
             (_, Some(0)) => Some(vec![String::new()]),
-            (1, Some(1)) => literals(&repeat.sub),
+            (1, Some(1)) => literals(&repeat.sub, bytes),
             (0, Some(1)) => {
-                let mut set = literals(&repeat.sub)?;
+                let mut set = literals(&repeat.sub, bytes)?;
                 set.push(String::new());
                 Some(set)
             }
@@ -151,11 +157,13 @@ fn literals(node: &Node) -> Option<Vec<String>> {
         Node::Concat(subs) => {
             let mut product = vec![String::new()];
             for sub in subs {
-                let set = literals(sub)?;
+                let set = literals(sub, bytes)?;
                 let size = product.len() * set.len();
                 if size > PRODUCT_MAX && product.len() > 1 && set.len() > 1 || size > LITERALS_MAX {
                     return None;
                 }
+                let text_bytes = |set: &[String]| set.iter().map(String::len).sum::<usize>();
+                spend(bytes, size, text_bytes(&product) * set.len() + text_bytes(&set) * product.len())?;
                 product = product.iter().flat_map(|head| set.iter().map(move |tail| format!("{head}{tail}"))).collect();
             }
             Some(product)
@@ -163,7 +171,7 @@ fn literals(node: &Node) -> Option<Vec<String>> {
         Node::Alternate(subs) => {
             let mut union = Vec::with_capacity(subs.len());
             for sub in subs {
-                union.append(&mut literals(sub)?);
+                union.append(&mut literals(sub, bytes)?);
                 if union.len() > LITERALS_MAX {
                     return None;
                 }
@@ -172,6 +180,12 @@ fn literals(node: &Node) -> Option<Vec<String>> {
         }
         Node::Any { .. } | Node::Look(_) => None,
     }
+}
+
+/// Adds the size of `strings` strings to `bytes`, unless that would exceed [`EXPANDED_BYTES_MAX`].
+fn spend(bytes: &mut usize, strings: usize, text_bytes: usize) -> Option<()> {
+    let total = *bytes + strings * size_of::<String>() + text_bytes;
+    (total <= EXPANDED_BYTES_MAX).then(|| *bytes = total)
 }
 
 fn chars(class: &ClassUnicode) -> Option<Vec<String>> {

@@ -5,8 +5,8 @@
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
-use super::class;
 use super::{PATTERN_BYTES_MAX, RegexError, error};
+use super::{budget, class};
 
 /// The maximum nesting depth of groups and repetitions. Go allows 1000, but the engine's compiler is recursive.
 pub(super) const NESTING_MAX: u32 = 250;
@@ -211,6 +211,7 @@ impl<'a> Parser<'a> {
 
     fn class(&mut self, class: ClassUnicode) -> Result<()> {
         let ranges = class.ranges();
+        budget::charge(size_of_val(ranges))?;
         self.class_ranges += ranges.len();
         if self.class_ranges > CLASS_RANGES_MAX {
             return Err(RegexError(format!(

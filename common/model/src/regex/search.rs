@@ -23,10 +23,21 @@ impl SearchRegex {
         self.engine.is_match(text)
     }
 
-    /// Replaces every match. The replacement is a template, as for [`super::Captures::expand`].
-    pub fn replace_all(&self, text: &str, replacement: &str) -> String {
-        let expand = |captures: &regex::Captures<'_>| template::expand(replacement, &self.capture_names, captures);
-        self.engine.replace_all(text, expand).into_owned()
+    /// Replaces every match. The replacement is a template, as for [`super::Captures::expand`]. Returns `None` if the
+    /// result would be longer than `bytes_max`, which is checked before each match is expanded.
+    pub fn replace_all(&self, text: &str, replacement: &str, bytes_max: usize) -> Option<String> {
+        let (mut out, mut from) = (String::new(), 0);
+        for captures in self.engine.captures_iter(text) {
+            let found = captures.get(0)?.range();
+            out.push_str(&text[from..found.start]);
+            from = found.end;
+            if out.len() + template::expanded_len(replacement, &self.capture_names, &captures) > bytes_max {
+                return None;
+            }
+            out.push_str(&template::expand(replacement, &self.capture_names, &captures));
+        }
+        out.push_str(&text[from..]);
+        (out.len() <= bytes_max).then_some(out)
     }
 }
 
@@ -44,7 +55,8 @@ mod tests {
     fn patterns_match_within_a_text() {
         let pattern = SearchRegex::new("(a)(b+)").unwrap();
         assert!(pattern.is_match("xxabbx") && !pattern.is_match("ba"));
-        assert_eq!(pattern.replace_all("ab cabb", "<$2-${1}>"), "<b-a> c<bb-a>");
+        assert_eq!(pattern.replace_all("ab cabb", "<$2-${1}>", 13).unwrap(), "<b-a> c<bb-a>");
+        assert_eq!(pattern.replace_all("ab cabb", "<$2-${1}>", 12), None);
         assert!(SearchRegex::new("^a$").unwrap().is_match("a") && !SearchRegex::new("^a$").unwrap().is_match("xa"));
         assert!(!SearchRegex::new("a.b").unwrap().is_match("a\nb"));
         for (pattern, error) in [("a(", "missing closing ): `a(`"), ("[a(?-s)", "missing closing ]: `[a(?-s)`")] {

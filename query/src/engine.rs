@@ -6,6 +6,7 @@ mod explain;
 mod gate;
 mod log;
 mod metrics;
+mod parse;
 mod remote_read;
 mod result;
 mod run;

@@ -212,6 +212,13 @@ impl Account {
         self.budget.account_limit()
     }
 
+    /// Charges the compiled regular expressions of a request. Small ones count as part of the request's fixed overhead,
+    /// so that a request which needs no other memory does not fail while the budget is in use.
+    pub fn charge_regexes(&self, bytes: usize) -> Result<(), MemoryError> {
+        const UNCHARGED_BYTES_MAX: usize = 256 << 10;
+        if bytes > UNCHARGED_BYTES_MAX { self.try_grow(bytes) } else { Ok(()) }
+    }
+
     /// Grows the account by `bytes`. On failure, the account holds as much as before.
     pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryError> {
         let mut state = self.state.lock();

@@ -7,7 +7,7 @@
 use pharos_model::labels::{METRIC_NAME, quote};
 
 use crate::ast::{Aggregate, AggregateOp, Binary, Call, Cardinality, Expr, ExprKind, ValueType, VectorSelector};
-use crate::error::{ParseError, ParseErrors};
+use crate::error::{ParseError, ParseErrors, record};
 use crate::functions::{Arity, FunctionId};
 use crate::span::Span;
 
@@ -25,7 +25,7 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn error(&mut self, span: Span, message: impl Into<String>) {
-        self.errors.push(ParseError { span, position: span.position(self.input), message: message.into() });
+        record(&mut self.errors, self.input, span, message);
     }
 
     fn expr(&mut self, expr: &mut Expr) -> ValueType {

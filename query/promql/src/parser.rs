@@ -16,7 +16,7 @@ mod selector;
 mod series;
 
 use crate::ast::{Expr, ExprKind, NumberLiteral};
-use crate::error::{ParseError, ParseErrors};
+use crate::error::{ParseError, ParseErrors, record};
 use crate::lexer::Lexer;
 use crate::span::Span;
 use crate::token::{Token, TokenKind};
@@ -109,7 +109,7 @@ impl<'a> Parser<'a> {
     }
 
     fn error(&mut self, span: Span, message: impl Into<String>) {
-        self.errors.push(ParseError { span, position: span.position(self.input), message: message.into() });
+        record(&mut self.errors, self.input, span, message);
     }
 
     /// Returns the next token without consuming it.

@@ -97,7 +97,7 @@ impl QueryRun<'_> {
     /// Explains the query. As with a normal query, if a worker is lost or the local read fails, it retries once without
     /// that node.
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
-        let (_, lowered) = self.lowered()?;
+        let (_, lowered) = self.lowered().await?;
         let first = self.explain_on(&lowered, self.snapshot(&[])?, analyze).await;
         let lost = first.as_ref().err().and_then(|error| self.worker_to_exclude(error));
         let Some(worker) = lost else { return first };

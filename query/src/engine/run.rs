@@ -63,7 +63,7 @@ impl QueryRun<'_> {
     pub(super) async fn evaluate(&self) -> Result<QueryOutcome, QueryError> {
         let metrics = &self.engine.metrics;
         let begun = self.now();
-        let lowered = self.lowered();
+        let lowered = self.lowered().await;
         let prepared = self.now();
         metrics.took(QueryPhase::PrepareTime, prepared - begun);
         let (tree, lowered) = lowered?;
@@ -105,16 +105,11 @@ impl QueryRun<'_> {
         }
     }
 
-    pub(super) fn lowered(&self) -> Result<(Cow<'_, Expr>, Lowered), QueryError> {
-        let tree = match self.expression.tree {
-            Some(tree) => Cow::Borrowed(tree),
-            None => {
-                let parsed = pharos_promql::parse_expr(self.expression.text, &self.engine.options.parser);
-                Cow::Owned(parsed.map_err(|errors| QueryError::Parse(errors.to_string()))?)
-            }
-        };
-        let lowered = lower(&tree, &self.settings())?;
-        Ok((tree, lowered))
+    pub(super) async fn lowered(&self) -> Result<(Cow<'_, Expr>, Lowered), QueryError> {
+        match self.expression.tree {
+            Some(tree) => Ok((Cow::Borrowed(tree), lower(tree, &self.settings())?)),
+            None => self.parse().await.map(|(tree, lowered)| (Cow::Owned(tree), lowered)),
+        }
     }
 
     pub(super) fn now(&self) -> Duration {

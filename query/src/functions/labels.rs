@@ -25,7 +25,7 @@ impl LabelKernel {
     /// Creates the kernel for `label_replace(v, destination, template, label, pattern)`.
     pub fn replace(destination: &str, template: &str, label: &str, pattern: &str) -> Result<Self, FunctionError> {
         // The order of these checks decides which error is reported if both arguments are invalid.
-        let pattern = LabelRegex::new(pattern).map_err(|_| FunctionError::Regex(pattern.to_owned()))?;
+        let pattern = LabelRegex::for_captures(pattern).map_err(|_| FunctionError::Regex(pattern.to_owned()))?;
         check_destination("label_replace", destination)?;
         let source = Source::Replace { template: template.to_owned(), label: label.to_owned(), pattern };
         Ok(Self { destination: destination.to_owned(), source })

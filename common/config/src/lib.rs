@@ -5,6 +5,7 @@
 //! Sections that have no effect yet are still validated and retained, and [`Loaded::warnings`] lists them. Behavior
 //! that all users of a section share is also here: [`relabel`] applies relabelling rules.
 
+pub mod credentials;
 pub mod load;
 
 pub mod alerting;

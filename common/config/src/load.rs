@@ -119,6 +119,7 @@ pub fn load_text(
 fn shown(config: &Config, retention: RetentionConfig) -> Config {
     let mut shown = config.clone();
     shown.storage.tsdb.get_or_insert_default().retention.get_or_insert(retention);
+    crate::credentials::mask(&mut shown);
     shown
 }
 

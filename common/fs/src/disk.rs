@@ -2,12 +2,16 @@
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use super::{File, FileSystem, Lock, LockGuard, Map};
+
+/// The mode of new files, before the umask. Other users get no access, because the WAL and checkpoints hold
+/// configuration documents with their passwords.
+const FILE_MODE: u32 = 0o660;
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,7 +19,7 @@ pub struct Disk;
 
 impl FileSystem for Disk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
         Ok(Arc::new(DiskFile(file)))
     }
 
@@ -25,7 +29,7 @@ impl FileSystem for Disk {
     }
 
     fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path)?;
         Ok(Arc::new(DiskFile(file)))
     }
 
@@ -142,6 +146,16 @@ impl File for DiskFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_users_cannot_read_new_files() {
+        use std::os::unix::fs::PermissionsExt;
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [dir.path().join("a"), dir.path().join("b")];
+        Disk.create(&paths[0]).unwrap();
+        Disk.open_or_create(&paths[1]).unwrap();
+        assert_eq!(paths.map(|path| fs::metadata(path).unwrap().permissions().mode() & 0o007), [0, 0]);
+    }
 
     #[test]
     fn folders_are_made_with_those_above_them() {

@@ -28,8 +28,9 @@ pub async fn relabel_steps(State(app): State<Arc<App>>, params: Params) -> Resul
 
 /// Returns the job's configuration as Prometheus prints it, with defaults filled in.
 pub async fn pool_config(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let job = job(&app, required(&params, "scrapePool")?)?;
-    let yaml = load::print(&*job).map_err(|error| ApiError::new(ErrorType::Internal, error.to_string()))?;
+    let mut job = Arc::unwrap_or_clone(job(&app, required(&params, "scrapePool")?)?);
+    pharos_config::credentials::mask_job(&mut job);
+    let yaml = load::print(&job).map_err(|error| ApiError::new(ErrorType::Internal, error.to_string()))?;
     Ok(success(&json!({"yaml": yaml})))
 }
 

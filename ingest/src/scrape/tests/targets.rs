@@ -32,6 +32,13 @@ fn a_target_has_the_jobs_defaults_and_loses_internal_labels() {
 }
 
 #[test]
+fn a_password_in_an_address_is_sent_but_not_stored() {
+    let made = target("", "ann:hidden@h:1", "");
+    assert_eq!(made.labels.get("instance"), Some("ann:xxxxx@h:1"));
+    assert_eq!((made.url_text.as_str(), made.url.password()), ("http://ann:xxxxx@h:1/metrics", Some("hidden")));
+}
+
+#[test]
 fn labels_override_how_a_target_is_scraped() {
     let labels = "__scheme__=https __metrics_path__=/probe __param_module=http __scrape_interval__=1m __scrape_timeout__=5s instance=i job=own";
     let made = target("params: {module: [a, b], x: ['1 2']}", "h", labels);

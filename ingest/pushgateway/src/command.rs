@@ -63,6 +63,8 @@ struct CommandMessage {
     group: Vec<LabelPair>,
     #[prost(message, repeated, tag = "4")]
     families: Vec<MetricFamily>,
+    #[prost(bool, tag = "5")]
+    bounds_failure: bool,
 }
 
 const ADD: u32 = 1;
@@ -79,7 +81,18 @@ pub(crate) fn labels(pairs: &[LabelPair]) -> Labels {
 }
 
 impl Command {
+    /// Encodes the command as every release applies it. A failed push is then recorded even if the groups are full.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with(false)
+    }
+
+    /// Encodes the command so that a failed push is recorded only if the groups have room for it. Replicas before
+    /// protocol version 7 would ignore this and diverge.
+    pub fn encode_bounded(&self) -> Vec<u8> {
+        self.encode_with(true)
+    }
+
+    fn encode_with(&self, bounds_failure: bool) -> Vec<u8> {
         let (change, group, families) = match &self.change {
             Change::Push { group, families, replace } => {
                 (if *replace { REPLACE } else { ADD }, pairs(group), families.values().cloned().collect())
@@ -88,14 +101,15 @@ impl Command {
             Change::Wipe => (WIPE, Vec::new(), Vec::new()),
         };
         let mut bytes = vec![RECORD_KIND];
-        let message = CommandMessage { at_ns: self.at_ns, change, group, families };
+        let message = CommandMessage { at_ns: self.at_ns, change, group, families, bounds_failure };
         message.encode(&mut bytes).expect("a vector has room");
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    /// Returns the command, and whether it was encoded by [`Self::encode_bounded`].
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, bool)> {
         let message = CommandMessage::decode(bytes.strip_prefix(&[RECORD_KIND])?).ok()?;
-        let CommandMessage { at_ns, change, group, families } = message;
+        let CommandMessage { at_ns, change, group, families, bounds_failure } = message;
         let group = labels(&group);
         let change = match change {
             ADD | REPLACE => {
@@ -106,7 +120,7 @@ impl Command {
             WIPE => Change::Wipe,
             _ => return None,
         };
-        Some(Self { at_ns, change })
+        Some((Self { at_ns, change }, bounds_failure))
     }
 }
 

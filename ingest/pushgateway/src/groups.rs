@@ -64,7 +64,7 @@ struct FamilyMessage {
 impl Groups {
     /// Applies a command from the Raft log and returns its result.
     pub fn apply(&self, command: &[u8]) -> Answer {
-        let Some(Command { at_ns, change }) = Command::decode(command) else {
+        let Some((Command { at_ns, change }, bounds_failure)) = Command::decode(command) else {
             return Answer::Refused(
                 "cannot decode the record: this node may run an older version than the node that wrote it".into(),
             );
@@ -75,7 +75,7 @@ impl Groups {
             Change::Delete { group } => state.delete(&group),
             Change::Push { group, families, replace } => {
                 if let Err(reason) = state.push(at_ns, &group, families, replace) {
-                    state.note_failure(at_ns, &group);
+                    state.note_failure(at_ns, &group, bounds_failure);
                     return Answer::Refused(reason);
                 }
             }
@@ -180,8 +180,8 @@ impl State {
     }
 
     /// Records the time of a failed push, creating the group if necessary. Does nothing if the group's time series
-    /// would collide with those of another group.
-    fn note_failure(&mut self, at_ns: i64, group: &Labels) {
+    /// would collide with those of another group, or if `is_bounded` and a new group would exceed the total size.
+    fn note_failure(&mut self, at_ns: i64, group: &Labels, is_bounded: bool) {
         let mut times = vec![(FAILED, FAILED_HELP, seconds(at_ns))];
         if !self.groups.get(group).is_some_and(|known| known.contains_key(PUSHED)) {
             times.push((PUSHED, PUSHED_HELP, 0.0));
@@ -192,6 +192,10 @@ impl State {
             (name, StoredFamily::new(at_ns, &family))
         });
         let stored: Vec<_> = stored.collect();
+        let bytes: usize = stored.iter().map(|(_, own)| own.message.len()).sum();
+        if is_bounded && !self.groups.contains_key(group) && self.bytes + bytes > GROUPS_BYTES_MAX {
+            return;
+        }
         let is_of_another = |(name, own): &(&str, StoredFamily)| {
             let others = self.names.get(*name).into_iter().flatten().filter(|of| *of != group);
             others.filter_map(|of| self.groups.get(of)?.get(*name)).any(|other| !own.series.is_disjoint(&other.series))

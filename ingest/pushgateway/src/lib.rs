@@ -26,6 +26,9 @@ pub use groups::{GROUP_BYTES_MAX, GROUPS_BYTES_MAX, Groups, Malformed};
 mod readable;
 pub use readable::check_readable;
 
+mod limits;
+pub use limits::{GROUP_TOO_LARGE, check_size};
+
 mod check;
 mod stored_family;
 

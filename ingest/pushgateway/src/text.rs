@@ -5,7 +5,7 @@
 
 mod tokens;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use pharos_model::labels::{is_legacy_label_name, is_legacy_metric_name, quote};
 use pharos_model::number::parse_float_checked;
@@ -15,10 +15,22 @@ use crate::family::{
     Bucket, COUNTER, Counter, GAUGE, GAUGE_HISTOGRAM, Gauge, HISTOGRAM, LabelPair, Metric, MetricFamily, Quantile,
     SUMMARY, TYPES, UNTYPED,
 };
+use crate::groups::GROUP_BYTES_MAX;
+use crate::limits::{GROUP_TOO_LARGE, LABEL_FRAMING_BYTES, LABELS_MAX, too_many_labels};
+
+/// The least that a stored family, metric, bucket or quantile takes, without names and labels.
+const ENTRY_BYTES_MIN: usize = 4;
 
 /// Reads a body in the text format.
 pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
-    let mut parser = Parser { tokens: Tokens::new(body), families: BTreeMap::new(), parts: HashMap::new(), line: 0 };
+    let mut parser = Parser {
+        tokens: Tokens::new(body),
+        families: BTreeMap::new(),
+        parts: HashMap::new(),
+        label_names: HashSet::new(),
+        stored_bytes: 0,
+        line: 0,
+    };
     let ended = loop {
         parser.line += 1;
         match parser.tokens.skip_blanks() {
@@ -28,6 +40,9 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
         }
         if let Err(error) = parser.read_line() {
             break Err(error);
+        }
+        if parser.stored_bytes > GROUP_BYTES_MAX {
+            return Err(GROUP_TOO_LARGE.into());
         }
     };
     let line = parser.line;
@@ -51,12 +66,17 @@ struct Parser<'a> {
     families: BTreeMap<String, MetricFamily>,
     /// The position within its family of each summary or histogram, which spans several lines.
     parts: HashMap<(String, Labels), usize>,
+    /// The names of the labels on the current line.
+    label_names: HashSet<String>,
+    /// A lower bound of the size that the families so far take in a group.
+    stored_bytes: usize,
     line: usize,
 }
 
 /// A sample that has been parsed up to its value.
 struct Sample {
     family: String,
+    r#type: i32,
     part: Part,
     labels: Vec<(String, String)>,
     /// The value of the `quantile` or `le` label, which is then omitted from `labels`.
@@ -164,34 +184,32 @@ impl Parser<'_> {
                 return Ok((base.to_owned(), part));
             }
         }
+        self.stored_bytes += ENTRY_BYTES_MIN + name.len();
         self.families.insert(name.to_owned(), MetricFamily { name: Some(name.to_owned()), ..MetricFamily::default() });
         Ok((name.to_owned(), Part::Value))
-    }
-
-    fn type_of(&self, family: &str) -> i32 {
-        self.families.get(family).and_then(|family| family.r#type).unwrap_or(COUNTER)
     }
 
     /// Starts a sample. A family that has no `TYPE` line before its first sample becomes untyped.
     fn begin(&mut self, name: &str) -> Result<Sample, Stop> {
         let (family, part) = self.family(name)?;
-        self.families.get_mut(&family).expect("it was made").r#type.get_or_insert(UNTYPED);
-        Ok(Sample { family, part, labels: Vec::new(), bound: None })
+        let r#type = *self.families.get_mut(&family).expect("it was made").r#type.get_or_insert(UNTYPED);
+        Ok(Sample { family, r#type, part, labels: Vec::new(), bound: None })
     }
 
     /// Parses labels up to the closing brace. The metric name may appear among them if it did not precede the brace.
     fn labels(&mut self, sample: &mut Option<Sample>) -> Result<(), Stop> {
         let may_name = sample.is_none();
         let mut early = Vec::new();
+        self.label_names.clear();
         loop {
             self.tokens.skip_blanks()?;
             if self.tokens.byte == b'}' {
                 break;
             }
             let name = self.tokens.label_name()?;
-            let shown = quote(sample.as_ref().map_or("", |sample| sample.family.as_str()));
+            let shown = || quote(sample.as_ref().map_or("", |sample| sample.family.as_str()));
             if name.is_empty() {
-                return error(format!("invalid label name for metric {shown}"));
+                return error(format!("invalid label name for metric {}", shown()));
             }
             self.tokens.skip_blanks_from_here()?;
             if self.tokens.byte != b'=' {
@@ -199,7 +217,7 @@ impl Parser<'_> {
                     return error(format!("expected '=' after label name, found {}", quote_byte(self.tokens.byte)));
                 }
                 if sample.is_some() {
-                    return error(format!("multiple metric names for metric {shown}"));
+                    return error(format!("multiple metric names for metric {}", shown()));
                 }
                 if !matches!(self.tokens.byte, b',' | b'}') {
                     return error(format!("unexpected end of metric name {}", quote_byte(self.tokens.byte)));
@@ -235,15 +253,16 @@ impl Parser<'_> {
         if !is_legacy_label_name(&name) {
             return error(format!("invalid label name {}", quote(&name)));
         }
-        let is_bound = sample.is_some()
-            && match self.type_of(family) {
-                SUMMARY => name == "quantile",
-                HISTOGRAM | GAUGE_HISTOGRAM => name == "le",
-                _ => false,
-            };
-        let known = sample.iter().flat_map(|sample| &sample.labels).chain(early.iter());
-        if !is_bound && known.clone().any(|(known, _)| *known == name) {
+        let is_bound = match sample.as_ref().map(|sample| sample.r#type) {
+            Some(SUMMARY) => name == "quantile",
+            Some(HISTOGRAM | GAUGE_HISTOGRAM) => name == "le",
+            _ => false,
+        };
+        if !is_bound && !self.label_names.insert(name.clone()) {
             return error(format!("duplicate label names for metric {}", quote(family)));
+        }
+        if self.label_names.len() > LABELS_MAX {
+            return error(too_many_labels());
         }
         self.tokens.skip_blanks()?;
         if self.tokens.byte != b'"' {
@@ -301,6 +320,7 @@ impl Parser<'_> {
     fn metric_position(&mut self, sample: &Sample) -> usize {
         let family = self.families.get_mut(&sample.family).expect("it was made");
         let next = family.metric.len();
+        self.stored_bytes += if sample.bound.is_some() { ENTRY_BYTES_MIN } else { 0 };
         if matches!(family.r#type, Some(SUMMARY | HISTOGRAM | GAUGE_HISTOGRAM)) {
             let labels: Labels = sample.labels.iter().cloned().collect();
             let at = *self.parts.entry((sample.family.clone(), labels)).or_insert(next);
@@ -308,6 +328,8 @@ impl Parser<'_> {
                 return at;
             }
         }
+        let label_bytes = sample.labels.iter().map(|(name, value)| name.len() + value.len() + LABEL_FRAMING_BYTES);
+        self.stored_bytes += ENTRY_BYTES_MIN + label_bytes.sum::<usize>();
         let label = sample.labels.iter().map(|(name, value)| LabelPair::new(name, value)).collect();
         family.metric.push(Metric { label, ..Metric::default() });
         next

@@ -23,6 +23,8 @@ use crate::node::replicas::stores::Stores;
 
 /// The first peer protocol version in which Raft logs carry pushed metrics.
 const RECORDS_SINCE: u32 = 6;
+/// The first version in which all replicas bound the record of failed pushes.
+const BOUNDED_FAILURES_SINCE: u32 = 7;
 /// The partition that holds pushed metrics. Every cluster has partition 0.
 const PARTITION: PartitionId = PartitionId(0);
 /// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
@@ -50,7 +52,9 @@ impl Node {
         }
         // A retry is safe, because pushing the same metrics again changes only the push time.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let answer = self.cluster.propose(PARTITION, Bytes::from(command.encode()), sending).await?;
+        let is_bounded = self.cluster.protocol() >= BOUNDED_FAILURES_SINCE;
+        let record = if is_bounded { command.encode_bounded() } else { command.encode() };
+        let answer = self.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
         Answer::decode(&answer).ok_or(PushError::Answer)
     }
 

@@ -43,6 +43,12 @@ impl BodyError {
 /// The maximum expansion ratio of a snappy block: a 3-byte copy instruction produces at most 64 bytes.
 const SNAPPY_EXPANSION_MAX: usize = 22;
 
+/// Returns the bytes that [`snappy_block`] allocates for a body. It allocates nothing for a body with an invalid size.
+pub fn snappy_block_bytes(body: &[u8], limits: &BodyLimits) -> usize {
+    let possible = limits.decompressed_bytes_max.min(body.len().saturating_mul(SNAPPY_EXPANSION_MAX));
+    snap::raw::decompress_len(body).ok().filter(|declared| *declared <= possible).unwrap_or(0)
+}
+
 /// Decompresses one snappy block into the front of `out` and returns that part. `out` is meant to be reused: it only
 /// grows and is not cleared between calls.
 pub fn snappy_block<'o>(body: &[u8], limits: &BodyLimits, out: &'o mut Vec<u8>) -> Result<&'o [u8], BodyError> {
@@ -132,6 +138,14 @@ impl BodyCollector {
                 decoder.try_finish().map_err(|error| gzip_error(error, decoder.get_ref()))?;
                 Ok(std::mem::take(&mut decoder.get_mut().bytes))
             }
+        }
+    }
+
+    /// Returns the size of the body so far, after decompression.
+    pub fn decompressed_bytes(&self) -> usize {
+        match &self.decoder {
+            Decoder::Identity(bounded) => bounded.bytes.len(),
+            Decoder::Gzip(decoder) => decoder.get_ref().bytes.len(),
         }
     }
 

@@ -9,9 +9,12 @@ use pharos_model::histogram::{HistogramError, Span};
 use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
-use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
+use crate::wire::{BYTES, EntryLimit, FIXED64, Reader, Tag, VARINT, WireError};
 
 type Result<T> = std::result::Result<T, WireError>;
+
+/// The limit on the counts, spans and bounds of all histograms in a request, and so also on each list of one histogram.
+pub(crate) const COUNTS: EntryLimit = EntryLimit { what: "counts in histograms", max: 4_000_000 };
 
 /// The fields of one message that have been read so far. Repeated fields accumulate, and for other fields the last
 /// value wins.
@@ -73,18 +76,16 @@ impl Side {
                 _ => fields.skip(tag)?,
             }
         }
-        self.spans.push(span);
-        Ok(())
+        COUNTS.push(&mut self.spans, span)
     }
 
     pub(crate) fn read_deltas(&mut self, fields: &mut Reader<'_>, tag: Tag) -> Result<()> {
         if tag.wire_type != BYTES {
-            self.deltas.push(signed(fields, tag)?);
-            return Ok(());
+            return COUNTS.push(&mut self.deltas, signed(fields, tag)?);
         }
         let mut packed = fields.message(tag.field)?;
         while !packed.is_at_end() {
-            self.deltas.push(unzigzag(packed.varint()?));
+            COUNTS.push(&mut self.deltas, unzigzag(packed.varint()?))?;
         }
         Ok(())
     }
@@ -127,6 +128,12 @@ impl NativeParts {
     pub(crate) fn is_any(&self) -> bool {
         let has_zero = self.zero_threshold > 0.0 || self.zero_count.integer > 0 || self.zero_count.float > 0.0;
         has_zero || !self.positive.is_empty() || !self.negative.is_empty()
+    }
+
+    /// Returns the number of counts, spans and bounds.
+    pub(crate) fn entries(&self) -> usize {
+        let of_side = |side: &Side| side.spans.len() + side.deltas.len() + side.counts.len();
+        of_side(&self.positive) + of_side(&self.negative) + self.custom_values.len()
     }
 
     /// Builds the histogram and validates it as Prometheus does. `is_float` selects the float or the integer counts.

@@ -19,6 +19,32 @@ pub enum WireError {
     Overrun { field: u32, end: usize, message_end: usize },
     #[error("protobuf: field {field} has wire type {found}, not {expected}, at byte {at}")]
     WireType { field: u32, found: u8, expected: u8, at: usize },
+    /// An entry can take two bytes in a message and many times as much in memory, so entries are counted as they are
+    /// read.
+    #[error("request has more than {max} {what}, the limit of one request")]
+    TooMany { what: &'static str, max: usize },
+}
+
+/// A limit on the entries of a repeated field. `what` names them in the error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EntryLimit {
+    pub what: &'static str,
+    pub max: usize,
+}
+
+impl EntryLimit {
+    #[inline]
+    pub(crate) fn check(self, count: usize) -> Result<(), WireError> {
+        if count > self.max { Err(WireError::TooMany { what: self.what, max: self.max }) } else { Ok(()) }
+    }
+
+    /// Appends an entry to a list, unless the list is full.
+    #[inline]
+    pub(crate) fn push<T>(self, list: &mut Vec<T>, entry: T) -> Result<(), WireError> {
+        self.check(list.len() + 1)?;
+        list.push(entry);
+        Ok(())
+    }
 }
 
 pub(crate) const VARINT: u8 = 0;

@@ -3,22 +3,46 @@
 mod value;
 
 pub(super) use self::value::Value;
-use crate::wire::{BYTES, Reader, WireError};
+use crate::wire::{BYTES, EntryLimit, Reader, WireError};
 
 /// An attribute's key and value.
 pub(super) type Attribute<'a> = (&'a [u8], Value<'a>);
 
+/// The limits on the attributes of one resource, scope, point or exemplar. They are far above those of a series, so
+/// that a point with too many labels is normally rejected alone.
+const COUNT: EntryLimit = EntryLimit { what: "attributes in one list", max: 65_536 };
+const SIZE: EntryLimit = EntryLimit { what: "bytes in one list of attributes", max: 4 << 20 };
+
 /// Reads the attributes in the repeated field `field` of a message.
-pub(super) fn read(mut fields: Reader<'_>, field: u32) -> Result<Vec<Attribute<'_>>, WireError> {
+pub(super) fn read(fields: Reader<'_>, field: u32) -> Result<Vec<Attribute<'_>>, WireError> {
     let mut attributes = Vec::new();
-    while let Some(attribute) = fields.next_message(field)? {
-        attributes.push(read_one(attribute)?);
-    }
+    read_into(fields, field, &mut attributes, &mut 0)?;
     Ok(attributes)
 }
 
+/// Like [`read`], but appends to a list whose encoded size so far is `bytes`.
+pub(super) fn read_into<'a>(
+    mut fields: Reader<'a>,
+    field: u32,
+    list: &mut Vec<Attribute<'a>>,
+    bytes: &mut usize,
+) -> Result<(), WireError> {
+    while let Some(attribute) = fields.next_message(field)? {
+        push(attribute, list, bytes)?;
+    }
+    Ok(())
+}
+
+/// Reads a `KeyValue` and appends it to a list whose encoded size so far is `bytes`.
+#[inline]
+pub(super) fn push<'a>(message: Reader<'a>, list: &mut Vec<Attribute<'a>>, bytes: &mut usize) -> Result<(), WireError> {
+    *bytes += message.end() - message.position();
+    SIZE.check(*bytes)?;
+    COUNT.push(list, read_one(message)?)
+}
+
 /// Reads a `KeyValue`.
-pub(super) fn read_one(mut fields: Reader<'_>) -> Result<Attribute<'_>, WireError> {
+fn read_one(mut fields: Reader<'_>) -> Result<Attribute<'_>, WireError> {
     let (mut key, mut value) = (&b""[..], Value::Empty);
     while let Some(tag) = fields.tag()? {
         match tag.field {

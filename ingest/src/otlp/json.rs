@@ -14,6 +14,9 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use super::series::put_double;
 use crate::wire::{put_bytes, put_fixed64, put_varint};
 
+/// Maximum size of a list after transcoding. A number takes two bytes in JSON and up to nine in protobuf.
+const LIST_BYTES_MAX: usize = 64 << 20;
+
 /// A field's name in camel case, its number, and its type.
 type Field = (&'static str, u32, Type);
 
@@ -324,7 +327,13 @@ impl<'de> Visitor<'de> for Content<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         let List(holds) = self.holds else { return Err(A::Error::invalid_type(serde::de::Unexpected::Seq, &self)) };
-        while list.next_element_seed(Content { number: self.number, holds: *holds, out: &mut *self.out })?.is_some() {}
+        while list.next_element_seed(Content { number: self.number, holds: *holds, out: &mut *self.out })?.is_some() {
+            if self.out.len() > LIST_BYTES_MAX {
+                return Err(A::Error::custom(format_args!(
+                    "a list takes more than {LIST_BYTES_MAX} bytes as protobuf"
+                )));
+            }
+        }
         Ok(())
     }
 }

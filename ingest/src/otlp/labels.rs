@@ -213,10 +213,12 @@ impl<'a> PointLabels<'a> {
             if name != before {
                 return false;
             }
-            *joined = match joined.is_empty() {
-                true => std::mem::take(value),
-                false => [&joined[..], b";", value].concat().into(),
-            };
+            if joined.is_empty() {
+                *joined = std::mem::take(value);
+            } else {
+                joined.to_mut().push(b';');
+                joined.to_mut().extend_from_slice(value);
+            }
             true
         });
     }

@@ -5,8 +5,11 @@ use std::borrow::Cow;
 use pharos_model::{MetricType, TimestampMs};
 
 use super::attributes::{self, Attribute};
-use crate::native_histogram::{read_floats, signed};
-use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
+use crate::native_histogram::{COUNTS, read_floats, signed};
+use crate::wire::{BYTES, EntryLimit, FIXED64, Reader, Tag, VARINT, WireError};
+
+const EXEMPLARS: EntryLimit = EntryLimit { what: "exemplars", max: 100_000 };
+const QUANTILES: EntryLimit = EntryLimit { what: "quantiles in one point", max: 100_000 };
 
 /// The OTLP metric types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,11 +198,12 @@ impl<'a> Point<'a> {
     /// Reads a point, overwriting the previous one.
     pub(super) fn read(&mut self, kind: Kind, mut fields: Reader<'a>) -> Result<(), WireError> {
         self.clear();
+        let mut attribute_bytes = 0;
         while let Some(tag) = fields.tag()? {
             match part(kind, tag.field) {
                 Part::Attribute => {
                     tag.expect(BYTES)?;
-                    self.attributes.push(attributes::read_one(fields.message(tag.field)?)?);
+                    attributes::push(fields.message(tag.field)?, &mut self.attributes, &mut attribute_bytes)?;
                 }
                 Part::Start => self.start_ns = fixed(&mut fields, tag)?,
                 Part::Time => self.time_ns = fixed(&mut fields, tag)?,
@@ -214,13 +218,13 @@ impl<'a> Point<'a> {
                 }
                 Part::Exemplar => {
                     tag.expect(BYTES)?;
-                    self.exemplars.push(fields.message(tag.field)?);
+                    EXEMPLARS.push(&mut self.exemplars, fields.message(tag.field)?)?;
                 }
                 Part::BucketCounts => read_counts(&mut self.counts, &mut fields, tag)?,
                 Part::Bounds => read_floats(&mut self.bounds, &mut fields, tag)?,
                 Part::Quantile => {
                     tag.expect(BYTES)?;
-                    self.quantiles.push(read_quantile(fields.message(tag.field)?)?);
+                    QUANTILES.push(&mut self.quantiles, read_quantile(fields.message(tag.field)?)?)?;
                 }
                 Part::Scale => self.scale = signed(&mut fields, tag)? as i32,
                 Part::Positive | Part::Negative => {
@@ -265,12 +269,12 @@ impl Buckets {
                 2 if tag.wire_type == BYTES => {
                     let mut packed = fields.message(2)?;
                     while !packed.is_at_end() {
-                        self.counts.push(packed.varint()?);
+                        COUNTS.push(&mut self.counts, packed.varint()?)?;
                     }
                 }
                 2 => {
                     tag.expect(VARINT)?;
-                    self.counts.push(fields.varint()?);
+                    COUNTS.push(&mut self.counts, fields.varint()?)?;
                 }
                 _ => fields.skip(tag)?,
             }

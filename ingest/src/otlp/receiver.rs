@@ -13,11 +13,16 @@ use super::translation::Translation;
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
-    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestPermit, WriteError, WriteSummary, defer,
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, WriteError, WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
 const PART_BYTES: usize = 8 << 20;
+/// A message up to this size is translated inline. Its labels are repeated in each series, so even a message of a few
+/// dozen kilobytes can take a second.
+const INLINE_MESSAGE_BYTES_MAX: usize = 4 << 10;
+/// Gzip is decompressed and charged in pieces of this size. One piece expands to at most a megabyte.
+const GZIP_PIECE_BYTES: usize = 1 << 10;
 /// The `reason` label in metrics for points that cannot be translated to series.
 const UNTRANSLATED: &str = "untranslated";
 
@@ -111,6 +116,12 @@ impl Admission {
         Ok(Self { permit: receiver.permit()?, format, encoding, settings })
     }
 
+    /// Charges the decompressed and decoded request to `memory`.
+    pub fn with_memory(mut self, memory: RequestMemory) -> Self {
+        self.permit.memory = memory;
+        self
+    }
+
     pub fn format(&self) -> Format {
         self.format
     }
@@ -124,7 +135,7 @@ impl Admission {
                 receiver.count_refused(error);
             }
         })?;
-        let is_long = message.len() > INLINE_BODY_BYTES_MAX;
+        let is_long = message.len() > INLINE_MESSAGE_BYTES_MAX;
         let translation = Translation::new(message, self.settings.clone(), PART_BYTES);
         let (export, total) = self.permit.write(tenant, Export { translation, is_long, has_more: false }).await?;
         let (points, refused) = export.translation.counts();
@@ -139,10 +150,10 @@ impl Admission {
 
     async fn message(&self, body: Bytes) -> Result<Bytes, ExportError> {
         let (format, encoding, limits) = (self.format, self.encoding, self.permit.receiver().body_limits());
-        let is_packed = (format, encoding) != (Format::Protobuf, Encoding::Identity);
-        let is_long = is_packed && body.len() > INLINE_BODY_BYTES_MAX;
-        let unpack = move || unpack(body, format, encoding, limits);
-        if is_long { defer(unpack).await? } else { unpack() }
+        let is_long = encoding == Encoding::Gzip || (format == Format::Json && body.len() > INLINE_BODY_BYTES_MAX);
+        let memory = self.permit.memory.clone();
+        let unpack = move || unpack(body, format, encoding, limits, &memory);
+        if is_long { self.permit.receiver().decode_off_thread(unpack).await? } else { unpack() }
     }
 }
 
@@ -160,13 +171,14 @@ impl Decode for Export {
 
     fn decode<'b>(
         &mut self,
-        _: DecodeOptions,
+        options: DecodeOptions<'_>,
         buffer: &'b mut Vec<u8>,
         _: &mut Rejections,
     ) -> Result<&'b [u8], WriteError> {
         buffer.clear();
         let is_first = !self.has_more;
         self.has_more = self.translation.next(buffer)?;
+        options.memory.meter().add(buffer.len())?;
         // Validate the rest first, so that nothing is stored from a request that is malformed further on.
         if self.has_more && is_first {
             self.translation.check()?;
@@ -184,17 +196,31 @@ impl Decode for Export {
 }
 
 /// Decompresses the body and converts it to protobuf, if necessary.
-fn unpack(body: Bytes, format: Format, encoding: Encoding, limits: BodyLimits) -> Result<Bytes, ExportError> {
+fn unpack(
+    body: Bytes,
+    format: Format,
+    encoding: Encoding,
+    limits: BodyLimits,
+    memory: &RequestMemory,
+) -> Result<Bytes, ExportError> {
     let body = match encoding {
         Encoding::Identity => body,
-        Encoding::Gzip => {
-            let mut collector = BodyCollector::new(encoding, limits, Vec::new());
-            collector.push(&body).map_err(WriteError::from)?;
-            collector.finish().map_err(WriteError::from)?.into()
-        }
+        Encoding::Gzip => gunzip(&body, limits, memory)?,
     };
-    match format {
-        Format::Protobuf => Ok(body),
-        Format::Json => json::to_protobuf(&body).map(Bytes::from).map_err(ExportError::Json),
+    if format == Format::Protobuf {
+        return Ok(body);
     }
+    let message = json::to_protobuf(&body).map_err(ExportError::Json)?;
+    memory.meter().add(message.len())?;
+    Ok(message.into())
+}
+
+fn gunzip(body: &[u8], limits: BodyLimits, memory: &RequestMemory) -> Result<Bytes, WriteError> {
+    let (mut collector, mut meter) = (BodyCollector::new(Encoding::Gzip, limits, Vec::new()), memory.meter());
+    for piece in body.chunks(GZIP_PIECE_BYTES) {
+        let before = collector.decompressed_bytes();
+        collector.push(piece)?;
+        meter.add(collector.decompressed_bytes() - before)?;
+    }
+    Ok(collector.finish()?.into())
 }

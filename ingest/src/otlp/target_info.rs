@@ -5,14 +5,17 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use pharos_model::TimestampMs;
+use twox_hash::XxHash3_128;
 
 use super::message::to_ms;
+use crate::wire::{EntryLimit, WireError};
 
 pub(super) const NAME: &str = "target_info";
 pub(super) const HELP: &str = "Target metadata";
 /// Maximum number of samples per resource and request. The newest ones are written. This covers two days at the default
 /// lookback of Prometheus.
 const SAMPLES_MAX: u64 = 1_200;
+const WRITTEN: EntryLimit = EntryLimit { what: "samples of target_info", max: 1_000_000 };
 
 /// The time range of a resource's points, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +51,16 @@ impl Span {
     }
 }
 
-/// The `target_info` samples already written in a request. Several resources may map to the same target.
+/// The `target_info` samples already written in a request. Several resources may map to the same target. Labels are
+/// kept as a hash, because each sample would otherwise hold a copy of them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Written(HashSet<(Vec<u8>, TimestampMs)>);
+pub(super) struct Written(HashSet<(u128, TimestampMs)>);
 
 impl Written {
     /// Records the sample at `ts` of the series with these label fields, and returns whether it is new.
-    pub(super) fn insert(&mut self, labels: &[u8], ts: TimestampMs) -> bool {
-        self.0.insert((labels.to_vec(), ts))
+    pub(super) fn insert(&mut self, labels: &[u8], ts: TimestampMs) -> Result<bool, WireError> {
+        WRITTEN.check(self.0.len())?;
+        Ok(self.0.insert((XxHash3_128::oneshot(labels), ts)))
     }
 }
 

@@ -53,6 +53,8 @@ struct State {
 /// Maximum total size of all parts of a request. Resource labels are repeated in each series, so a small request can
 /// expand greatly.
 const BYTES_MAX: usize = 1 << 30;
+/// Maximum size of one part. A part ends only between points, and one point or resource can yield many series.
+const PART_BYTES_MAX: usize = 64 << 20;
 /// The estimated size of a series, excluding its labels.
 const SERIES_BYTES: usize = 64;
 
@@ -155,9 +157,9 @@ impl<'a> Part<'a, '_> {
 
     /// Translates a `ResourceMetrics`.
     fn resource(&mut self, message: Reader<'a>) -> Result<(), Stop> {
-        let (mut fields, mut attributes) = (message, Vec::new());
+        let (mut fields, mut attributes, mut bytes) = (message, Vec::new(), 0);
         while let Some(resource) = fields.next_message(1)? {
-            attributes.extend(attributes::read(resource, 1)?);
+            attributes::read_into(resource, 1, &mut attributes, &mut bytes)?;
         }
         let target = Shared::of_target(&attributes)?;
         let mut shared = target.clone();
@@ -239,6 +241,7 @@ impl<'a> Part<'a, '_> {
         };
         let unit = UnitWords::of(&metric.unit).escaped().joined();
         let metric_type = data.metric_type();
+        self.spend(SERIES_BYTES + name.len() + metric.description.len())?;
         self.put_metadata(&name, metric_type, metric.description, &unit);
         if self.settings.metadata_labels {
             self.spend(shared.bytes())?;
@@ -344,7 +347,15 @@ impl<'a> Part<'a, '_> {
     fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
         self.state.bytes = self.state.bytes.saturating_add(bytes);
         let (what, max) = ("bytes after expanding its labels", BYTES_MAX);
-        if self.state.bytes > max { Err(Stop::Failed(WriteError::TooMany { what, max })) } else { Ok(()) }
+        if self.state.bytes > max {
+            return Err(Stop::Failed(WriteError::TooMany { what, max }));
+        }
+        let (what, max) =
+            ("bytes after expanding its labels in one point, resource or list of metrics", PART_BYTES_MAX);
+        if self.out.len().saturating_add(bytes) > max {
+            return Err(Stop::Failed(WriteError::TooMany { what, max }));
+        }
+        Ok(())
     }
 
     fn target_info(
@@ -376,7 +387,7 @@ impl<'a> Part<'a, '_> {
         let mut name = Vec::new();
         put_label(&mut name, METRIC_NAME.as_bytes(), target_info::NAME.as_bytes());
         for ts in times {
-            if self.state.targets.insert(labels.all(), ts) {
+            if self.state.targets.insert(labels.all(), ts)? {
                 sample.set_times(ts, 0);
                 put_series(self.out, &[&name, labels.all()], sample.with_value(1.0));
             }

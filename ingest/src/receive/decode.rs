@@ -1,8 +1,7 @@
 //! The trait that a protocol implements for the receive pipeline.
 
-use super::WriteError;
 use super::rejections::Rejections;
-use crate::compression::BodyLimits;
+use super::{RequestLimits, RequestMemory, WriteError};
 
 /// Bodies up to this compressed size are decoded inline on the async thread. That is about 3,000 samples of known
 /// series, or half a millisecond.
@@ -20,7 +19,7 @@ pub trait Decode {
     /// an earlier request. Samples that cannot be encoded are added to `rejections`.
     fn decode<'b>(
         &mut self,
-        options: DecodeOptions,
+        options: DecodeOptions<'_>,
         buffer: &'b mut Vec<u8>,
         rejections: &mut Rejections,
     ) -> Result<&'b [u8], WriteError>;
@@ -38,8 +37,10 @@ pub trait Decode {
 
 /// The receiver settings that affect decoding.
 #[derive(Clone, Copy, Debug)]
-pub struct DecodeOptions {
-    pub body: BodyLimits,
+pub struct DecodeOptions<'a> {
+    pub limits: &'a RequestLimits,
+    /// The budget that the decompressed and rewritten bytes are charged to.
+    pub memory: &'a RequestMemory,
     /// Whether a series' known type and unit are added as labels, replacing labels of the same names.
     pub metadata_labels: bool,
 }

@@ -16,12 +16,20 @@ use super::histogram::Histograms;
 use super::labels::{self, LabelsError, SeriesError};
 use super::rejections::{HISTOGRAM, Rejections};
 use super::request::{RequestField, RequestMetadata, RequestReader, Series};
-use super::{Decode, DecodeOptions, WriteError};
+use super::{Decode, DecodeOptions, RequestMemory, WriteError};
 use crate::compression::BodyLimits;
+use crate::native_histogram::COUNTS;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 use crate::wire::WireError;
 use build_batch::BatchBuilder;
+
+/// The estimated memory that each series, sample, exemplar and metadata entry takes until its batch is appended.
+const ENTRY_BYTES: usize = 64;
+/// The same for a histogram without its counts.
+const HISTOGRAM_BYTES: usize = 128;
+/// A count of a histogram may take one byte in a request, and takes eight in memory.
+const HISTOGRAM_EXPANSION: usize = 8;
 
 /// The limits on a single request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +56,7 @@ impl Default for RequestLimits {
             series_max: 500_000,
             samples_max: 1_000_000,
             exemplars_max: 100_000,
-            histogram_counts_max: 4_000_000,
+            histogram_counts_max: COUNTS.max,
         }
     }
 }
@@ -74,6 +82,8 @@ pub struct Scratch {
     start_timestamps: Vec<(u32, TimestampMs)>,
     keys: Vec<u128>,
     handles: Vec<Option<SeriesHandle>>,
+    /// The budget of the request that is using the buffers.
+    pub(super) memory: RequestMemory,
 }
 
 /// The position of a series, as recorded by the first pass.
@@ -180,7 +190,8 @@ impl Decoder {
     ) -> Result<Decoded, WriteError> {
         let (mut buffer, mut rejections) = (std::mem::take(&mut scratch.body), Rejections::default());
         let is_delta = request.is_delta();
-        let options = DecodeOptions { body: self.limits.body, metadata_labels: self.metadata_labels };
+        let options =
+            DecodeOptions { limits: &self.limits, memory: &scratch.memory, metadata_labels: self.metadata_labels };
         let body = request.decode(options, &mut buffer, &mut rejections);
         let decoded = body.and_then(|body| self.decode_body(tenant, body, rejections, ts_max, scratch));
         scratch.body = buffer;
@@ -228,7 +239,8 @@ impl Decoder {
         scratch.histograms.clear();
         scratch.start_timestamps.clear();
         scratch.keys.clear();
-        let mut walker = RequestReader::new(body);
+        let mut walker = RequestReader::new(body).with_samples_max(samples_max);
+        let mut meter = scratch.memory.meter();
         while let Some(item) = walker.next()? {
             match item {
                 RequestField::Series(_) if scratch.series.len() == series_max => return too_many("series", series_max),
@@ -239,6 +251,7 @@ impl Decoder {
                     return too_many("exemplars", exemplars_max);
                 }
                 RequestField::Series(series) => {
+                    meter.add(decoded_bytes(&series))?;
                     exemplars += series.exemplars;
                     let position = |at: usize| (scratch.samples.len() + at) as u32;
                     let start_timestamps = series.start_timestamps.iter().enumerate().filter(|(_, start)| **start != 0);
@@ -255,7 +268,10 @@ impl Decoder {
                     });
                 }
                 RequestField::Metadata(_) if metadata.len() == series_max => return too_many("metadata", series_max),
-                RequestField::Metadata(entry) => metadata.push(to_model(entry)),
+                RequestField::Metadata(entry) => {
+                    meter.add(ENTRY_BYTES + entry.family.len() + entry.help.len() + entry.unit.len())?;
+                    metadata.push(to_model(entry));
+                }
             }
         }
         Ok(metadata)
@@ -355,6 +371,18 @@ impl Decoder {
             last = Some((origin.series, labels));
         }
         Ok((batch, again))
+    }
+}
+
+/// Estimates the memory that a series takes once it is decoded.
+#[inline]
+fn decoded_bytes(series: &Series<'_>) -> usize {
+    let entries = ENTRY_BYTES * (1 + series.sample_count() + series.exemplars);
+    match series.histograms {
+        0 => entries,
+        count => {
+            entries + count * HISTOGRAM_BYTES + (series.encoded_bytes() - series.labels.len()) * HISTOGRAM_EXPANSION
+        }
     }
 }
 

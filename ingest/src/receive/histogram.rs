@@ -56,6 +56,10 @@ impl RequestHistogram {
         Ok(())
     }
 
+    pub(super) fn entries(&self) -> usize {
+        self.parts.entries()
+    }
+
     /// Validates the histogram and converts it to its stored form.
     pub(super) fn into_stored(self) -> Result<StoredSample, PackError> {
         Ok(match self.parts.finish(self.is_float)? {

@@ -17,7 +17,7 @@ use super::decoder::{Decoded, Decoder, RequestLimits, SampleOrigins, Scratch};
 use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{Decode, MetadataStore, Metrics, WriteError, WriteSummary};
+use super::{Decode, MetadataStore, Metrics, RequestMemory, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -27,6 +27,9 @@ const INLINE_SAMPLES_MAX: usize = 3_000;
 /// Maximum number of pooled buffer sets, and the maximum size of a set that is returned to the pool.
 const SCRATCHES_MAX: usize = 16;
 const SCRATCH_BYTES_MAX: usize = 4 << 20;
+/// The number of long requests per core that are decoded at once. It bounds the temporary memory of decoding, which is
+/// not charged to the budget.
+const DECODERS_PER_CORE: usize = 2;
 /// The length of a cache generation. A series that is not written for one to two generations is evicted, and its next
 /// sample is appended by labels.
 const CACHE_GENERATION: Duration = Duration::from_secs(15 * 60);
@@ -72,6 +75,7 @@ pub struct Receiver {
     metrics: Metrics,
     in_flight: Arc<Semaphore>,
     in_flight_max: usize,
+    decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
     senders: Senders,
     scratches: Mutex<Vec<Scratch>>,
@@ -89,6 +93,7 @@ impl Receiver {
     ) -> Arc<Self> {
         let cache = Arc::new(SeriesCache::new(config.cache_bytes_max));
         let generation_ends = clock.monotonic() + CACHE_GENERATION;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Arc::new(Self {
             decoder: Decoder::new(cache.clone(), SeriesHasher::new(config.seed), config.limits)
                 .with_metadata_labels(config.metadata_labels),
@@ -99,6 +104,7 @@ impl Receiver {
             metrics,
             in_flight: Arc::new(Semaphore::new(config.requests_in_flight_max)),
             in_flight_max: config.requests_in_flight_max,
+            decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
             senders: Senders::default(),
             scratches: Mutex::default(),
@@ -126,7 +132,7 @@ impl Receiver {
         let permit = permit.map_err(|_| WriteError::Busy { max: self.in_flight_max });
         let permit = permit.inspect_err(|error| self.count_refused(error))?;
         self.metrics.in_flight.inc();
-        Ok(RequestPermit { receiver: self.clone(), _permit: permit })
+        Ok(RequestPermit { receiver: self.clone(), memory: RequestMemory::default(), _permit: permit })
     }
 
     /// Counts a request that was rejected as a whole.
@@ -145,12 +151,14 @@ impl Receiver {
         self: &Arc<Self>,
         tenant: &TenantId,
         mut request: D,
+        mut memory: RequestMemory,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
         let mut total = Total::default();
         loop {
             let (decoded, scratch);
-            (request, decoded, scratch) = self.decode(tenant, request).await?;
+            // Only the first part is charged, because the later parts reuse its memory.
+            (request, decoded, scratch) = self.decode(tenant, request, std::mem::take(&mut memory)).await?;
             match decoded {
                 Ok(decoded) => total.add(self.store(tenant, decoded, scratch).await)?,
                 Err(error) => {
@@ -168,15 +176,30 @@ impl Receiver {
         self: &Arc<Self>,
         tenant: &TenantId,
         mut request: D,
+        memory: RequestMemory,
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
         let ts_max = self.clock.now_ms().saturating_add(self.ahead_ms);
         let mut scratch = self.scratches.lock().pop().unwrap_or_default();
+        scratch.memory = memory;
         let (receiver, tenant, is_long) = (self.clone(), tenant.clone(), request.is_long());
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);
             (request, decoded, scratch)
         };
-        if is_long { defer(decode).await } else { Ok(decode()) }
+        if is_long { self.decode_off_thread(decode).await } else { Ok(decode()) }
+    }
+
+    /// Runs the decompression or decoding of a long request off the async threads, once a decoder is free.
+    pub(crate) async fn decode_off_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WriteError> {
+        let decoder = self.decoders.clone().acquire_owned().await.expect("the semaphore is never closed");
+        defer(move || {
+            let _decoder = decoder;
+            work()
+        })
+        .await
     }
 
     async fn store(
@@ -255,7 +278,8 @@ impl Receiver {
         }
     }
 
-    fn reuse_scratch(&self, scratch: Scratch) {
+    fn reuse_scratch(&self, mut scratch: Scratch) {
+        scratch.memory = RequestMemory::default();
         let mut scratches = self.scratches.lock();
         if scratches.len() < SCRATCHES_MAX && scratch.capacity_bytes() <= SCRATCH_BYTES_MAX {
             scratches.push(scratch);
@@ -288,7 +312,7 @@ struct PendingAppend {
 }
 
 /// Runs long CPU-bound work off the async threads.
-pub(crate) async fn defer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
+async fn defer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => Ok(done),
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -309,6 +333,7 @@ impl fmt::Debug for Receiver {
 #[derive(Debug)]
 pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
+    pub(crate) memory: RequestMemory,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -324,7 +349,8 @@ impl RequestPermit {
         tenant: &TenantId,
         request: D,
     ) -> Result<(D, Total), WriteError> {
-        self.receiver.write(tenant, request).await.inspect_err(|error| self.receiver.count_refused(error))
+        let written = self.receiver.write(tenant, request, self.memory.clone()).await;
+        written.inspect_err(|error| self.receiver.count_refused(error))
     }
 }
 

@@ -6,7 +6,8 @@
 use pharos_model::{MetricType, Sample, TimestampMs};
 
 use super::histogram::RequestHistogram;
-use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
+use crate::native_histogram::COUNTS;
+use crate::wire::{BYTES, EntryLimit, FIXED64, Reader, Tag, VARINT, WireError};
 
 /// A cursor over a decompressed request.
 #[derive(Debug)]
@@ -17,6 +18,7 @@ pub struct RequestReader<'a> {
     start_timestamps: Vec<TimestampMs>,
     /// The concatenated label fields of a series whose labels are not contiguous.
     joined_labels: Vec<u8>,
+    samples_max: usize,
 }
 
 /// One entry of a request.
@@ -68,11 +70,25 @@ const METADATA: u32 = 3;
 /// The field number of a series' labels.
 const LABELS: u32 = 1;
 
+/// The histograms of a series are all read before they are sorted, and each takes about 250 bytes even if it is empty.
+const HISTOGRAMS: EntryLimit = EntryLimit { what: "histograms in one series", max: 100_000 };
+
 type Result<T> = std::result::Result<T, WireError>;
 
 impl<'a> RequestReader<'a> {
     pub fn new(body: &'a [u8]) -> Self {
-        Self { fields: Reader::new(body), samples: Vec::new(), start_timestamps: Vec::new(), joined_labels: Vec::new() }
+        Self {
+            fields: Reader::new(body),
+            samples: Vec::new(),
+            start_timestamps: Vec::new(),
+            joined_labels: Vec::new(),
+            samples_max: usize::MAX,
+        }
+    }
+
+    /// Makes the reader fail as soon as one series has more than `samples_max` float samples.
+    pub(super) fn with_samples_max(self, samples_max: usize) -> Self {
+        Self { samples_max, ..self }
     }
 
     /// Creates a reader at a previously found series, given its [`Series::at`].
@@ -133,7 +149,7 @@ impl<'a> RequestReader<'a> {
                         self.start_timestamps.resize(self.samples.len(), 0);
                         self.start_timestamps.push(start);
                     }
-                    self.samples.push(sample);
+                    EntryLimit { what: "samples", max: self.samples_max }.push(&mut self.samples, sample)?;
                 }
                 3 | 4 => {
                     tag.expect(BYTES)?;
@@ -182,12 +198,21 @@ impl<'w> Series<'w> {
         self.samples.len() + self.histograms
     }
 
+    /// Returns the size of the series' message.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        self.message.end() - self.message.position()
+    }
+
     /// Reads the histograms, sorted by timestamp.
     pub fn histograms(&self) -> Result<Vec<RequestHistogram>> {
-        let (mut histograms, mut fields) = (Vec::with_capacity(self.histograms), self.message);
+        HISTOGRAMS.check(self.histograms)?;
+        let (mut histograms, mut fields, mut entries) = (Vec::with_capacity(self.histograms), self.message, 0);
         while let Some(tag) = fields.tag()? {
             if tag.field == 4 {
-                histograms.push(RequestHistogram::read(fields.message(4)?)?);
+                let histogram = RequestHistogram::read(fields.message(4)?)?;
+                entries += histogram.entries();
+                COUNTS.check(entries)?;
+                histograms.push(histogram);
             } else {
                 fields.skip(tag)?;
             }

@@ -90,6 +90,9 @@ pub enum WriteError {
     /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]
     Busy { max: usize },
+    /// The memory budget for request bodies has no room for the decompressed or decoded request.
+    #[error("the memory for request bodies is in use: retry later")]
+    NoMemory,
     #[error(transparent)]
     Append(#[from] AppendError),
 }
@@ -108,14 +111,16 @@ impl WriteError {
         match self {
             Self::MediaType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) if error.is_too_large() => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooMany { .. } | Self::Protobuf(WireError::TooMany { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body(_)
             | Self::Protobuf(_)
             | Self::PartlyRejected { .. }
             | Self::Append(AppendError::TooLarge { .. }) => StatusCode::BAD_REQUEST,
             // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
-            Self::Busy { .. } | Self::Ahead { .. } | Self::Append(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Busy { .. } | Self::NoMemory | Self::Ahead { .. } | Self::Append(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 
@@ -123,9 +128,9 @@ impl WriteError {
     /// should not retry.
     pub fn retry_after(&self) -> Option<Duration> {
         let wait = match self {
-            Self::Busy { .. } | Self::Append(AppendError::Timeout(_) | AppendError::TooManyTenants { .. }) => {
-                RETRY_AFTER
-            }
+            Self::Busy { .. }
+            | Self::NoMemory
+            | Self::Append(AppendError::Timeout(_) | AppendError::TooManyTenants { .. }) => RETRY_AFTER,
             Self::Ahead { .. } => CLOCK_RETRY_AFTER,
             Self::OwnSender => CONFIG_RETRY_AFTER,
             Self::Append(

@@ -4,9 +4,12 @@ use bytes::Bytes;
 
 use super::Version;
 use super::v2::V2Options;
-use crate::compression::snappy_block;
+use crate::compression::{snappy_block, snappy_block_bytes};
 use crate::receive::rejections::Rejections;
 use crate::receive::{Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, WriteError};
+
+/// A version 2.0 message up to this size is decoded inline. Its symbols can expand to thousands of times their size.
+const INLINE_V2_BYTES_MAX: usize = 16 << 10;
 
 /// A snappy-compressed message, as it was sent.
 #[derive(Clone, Debug)]
@@ -17,23 +20,26 @@ pub struct RequestBody {
 
 impl Decode for RequestBody {
     fn is_long(&self) -> bool {
-        self.compressed.len() > INLINE_BODY_BYTES_MAX
+        let may_expand = || snap::raw::decompress_len(&self.compressed).is_ok_and(|bytes| bytes > INLINE_V2_BYTES_MAX);
+        self.compressed.len() > INLINE_BODY_BYTES_MAX || (self.version == Version::Two && may_expand())
     }
 
     fn decode<'b>(
         &mut self,
-        DecodeOptions { body: limits, metadata_labels }: DecodeOptions,
+        options: DecodeOptions<'_>,
         buffer: &'b mut Vec<u8>,
         rejections: &mut Rejections,
     ) -> Result<&'b [u8], WriteError> {
+        let DecodeOptions { limits, memory, metadata_labels } = options;
+        memory.meter().add(snappy_block_bytes(&self.compressed, &limits.body))?;
         if self.version == Version::One {
             rejections.tolerates_invalid_labels = true;
-            return Ok(snappy_block(&self.compressed, &limits, buffer)?);
+            return Ok(snappy_block(&self.compressed, &limits.body, buffer)?);
         }
-        let message = snappy_block(&self.compressed, &limits, buffer)?;
+        let message = snappy_block(&self.compressed, &limits.body, buffer)?;
         let mut rewritten = Vec::with_capacity(2 * message.len());
-        let options = V2Options { bytes_max: limits.decompressed_bytes_max, metadata_labels };
-        options.to_v1(message, &mut rewritten, rejections)?;
+        V2Options { limits, metadata_labels }.to_v1(message, &mut rewritten, rejections)?;
+        memory.meter().add(rewritten.len().saturating_sub(message.len()))?;
         *buffer = rewritten;
         Ok(buffer)
     }

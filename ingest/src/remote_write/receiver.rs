@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
-use crate::receive::{Receiver, RequestPermit, WriteError, WriteSummary};
+use crate::receive::{Receiver, RequestMemory, RequestPermit, WriteError, WriteSummary};
 
 /// A write request that has been admitted.
 #[derive(Debug)]
@@ -20,6 +20,12 @@ impl Admission {
     pub fn new(receiver: &Arc<Receiver>, headers: RequestHeaders<'_>) -> Result<Self, WriteError> {
         let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
         Ok(Self { permit: receiver.permit()?, version })
+    }
+
+    /// Charges the decompressed and decoded request to `memory`.
+    pub fn with_memory(mut self, memory: RequestMemory) -> Self {
+        self.permit.memory = memory;
+        self
     }
 
     pub fn version(&self) -> Version {

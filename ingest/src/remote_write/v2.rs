@@ -13,8 +13,8 @@ use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL};
 
 use crate::receive::rejections::{INVALID_LABELS, NO_SAMPLES, Rejections};
 use crate::receive::request::metric_type;
-use crate::receive::{WriteError, labels};
-use crate::wire::{BYTES, Reader, Tag, VARINT, WireError, put_bytes, put_varint};
+use crate::receive::{RequestLimits, WriteError, labels};
+use crate::wire::{BYTES, EntryLimit, Reader, Tag, VARINT, WireError, put_bytes, put_varint};
 
 /// Maximum number of symbols in a request. An empty symbol takes 2 bytes on the wire but 16 bytes here.
 const SYMBOLS_MAX: usize = 1_000_000;
@@ -30,9 +30,10 @@ const TIMESERIES: u32 = 5;
 
 /// The options for rewriting a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct V2Options {
-    /// Maximum size of the rewritten message. Each symbol is copied once per reference.
-    pub bytes_max: usize,
+pub(super) struct V2Options<'l> {
+    /// The limit on the decompressed size also applies to the rewritten message, which copies each symbol once per
+    /// reference.
+    pub limits: &'l RequestLimits,
     /// Whether a series' known type and unit are added as labels, replacing labels of the same names.
     pub metadata_labels: bool,
 }
@@ -72,20 +73,21 @@ enum RefError {
     Text { what: &'static str, at: u32, size: usize },
 }
 
-impl V2Options {
+impl V2Options<'_> {
     /// Appends the request to `out` in version 1.0 encoding, omitting what is rejected.
     pub(super) fn to_v1(self, body: &[u8], out: &mut Vec<u8>, rejections: &mut Rejections) -> Result<(), WriteError> {
         let symbols = Symbols::read(body)?;
         let mut fields = Reader::new(body);
         let (mut parts, mut labels, mut series) = (Parts::default(), Vec::new(), Vec::new());
         let mut last_family = (Vec::new(), RawMetadata::default());
+        let mut skipped_bytes = 0;
         while let Some(tag) = fields.tag()? {
             if tag.field != TIMESERIES {
                 fields.skip(tag)?;
                 continue;
             }
             tag.expect(BYTES)?;
-            parts.read(fields.message(TIMESERIES)?)?;
+            parts.read(fields.message(TIMESERIES)?, self.limits)?;
             if let Err((what, reason)) = parts.resolve(&symbols, &mut labels) {
                 let text = || format!("parsing {what} for series {:?}: {reason}", Refs(&parts.labels));
                 rejections.add(INVALID_LABELS, parts.sample_count(), text);
@@ -96,6 +98,9 @@ impl V2Options {
             if parts.sample_count() == 0 {
                 let text = "TimeSeries must contain at least one sample or histogram for series";
                 rejections.add(NO_SAMPLES, 0, || format!("{text} {}", labels::series_name(&series)));
+                // Expanding these labels took time although they are not kept, so they count towards the limit too.
+                skipped_bytes += series.len();
+                self.check_bytes(skipped_bytes)?;
                 continue;
             }
             self.put_samples(&parts, &symbols, &mut series, rejections)?;
@@ -107,8 +112,12 @@ impl V2Options {
     }
 
     fn check_size(self, out: &[u8]) -> Result<(), WriteError> {
-        let (what, max) = ("bytes after expanding its symbols", self.bytes_max);
-        if out.len() > max { Err(WriteError::TooMany { what, max }) } else { Ok(()) }
+        self.check_bytes(out.len())
+    }
+
+    fn check_bytes(self, bytes: usize) -> Result<(), WriteError> {
+        let (what, max) = ("bytes after expanding its symbols", self.limits.body.decompressed_bytes_max);
+        if bytes > max { Err(WriteError::TooMany { what, max }) } else { Ok(()) }
     }
 
     fn put_labels(
@@ -189,7 +198,9 @@ impl V2Options {
 }
 
 impl<'a> Parts<'a> {
-    fn read(&mut self, mut fields: Reader<'a>) -> Result<(), WireError> {
+    fn read(&mut self, mut fields: Reader<'a>, limits: &RequestLimits) -> Result<(), WireError> {
+        let samples = EntryLimit { what: "samples", max: limits.samples_max };
+        let exemplars = EntryLimit { what: "exemplars", max: limits.exemplars_max };
         self.labels.clear();
         self.samples.clear();
         self.histograms.clear();
@@ -201,11 +212,11 @@ impl<'a> Parts<'a> {
                 2 | 3 => {
                     tag.expect(BYTES)?;
                     let message = fields.bytes(tag.field)?;
-                    if tag.field == 2 { &mut self.samples } else { &mut self.histograms }.push(message);
+                    samples.push(if tag.field == 2 { &mut self.samples } else { &mut self.histograms }, message)?;
                 }
                 4 => {
                     tag.expect(BYTES)?;
-                    self.exemplars.push(fields.message(4)?);
+                    exemplars.push(&mut self.exemplars, fields.message(4)?)?;
                 }
                 5 => {
                     tag.expect(BYTES)?;

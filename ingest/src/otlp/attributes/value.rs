@@ -86,7 +86,7 @@ impl<'a> Value<'a> {
 }
 
 fn list_json(mut list: Reader<'_>, depth: usize) -> Result<Option<String>, WireError> {
-    let mut items = Vec::new();
+    let mut items = String::new();
     while let Some(tag) = list.tag()? {
         if tag.field != 1 {
             list.skip(tag)?;
@@ -94,9 +94,10 @@ fn list_json(mut list: Reader<'_>, depth: usize) -> Result<Option<String>, WireE
         }
         tag.expect(BYTES)?;
         let Some(item) = Value::read(list.message(1)?)?.json(depth + 1)? else { return Ok(None) };
-        items.push(item);
+        items.push_str(if items.is_empty() { "" } else { "," });
+        items.push_str(&item);
     }
-    Ok(Some(format!("[{}]", items.join(","))))
+    Ok(Some(format!("[{items}]")))
 }
 
 fn map_json(map: Reader<'_>, depth: usize) -> Result<Option<String>, WireError> {

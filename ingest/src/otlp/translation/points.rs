@@ -46,7 +46,7 @@ impl<'a> Part<'a, '_> {
             Err(LabelsError::Wire(error)) => return Err(error.into()),
         }
         let series = 3 + point.bounds.len() + point.quantiles.len();
-        let bytes = series.saturating_mul(labels.all().len() + SERIES_BYTES);
+        let bytes = series.saturating_mul(family.names[BUCKET].len() + labels.all().len() + SERIES_BYTES);
         self.spend(bytes)?;
         let Buffers { labels, sample, content, .. } = &mut self.buffers;
         sample.set_times(to_ms(point.time_ns), to_ms(point.start_ns));

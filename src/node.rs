@@ -19,6 +19,7 @@ mod start_error;
 // The paths through a node.
 mod alerting;
 mod maintenance;
+mod off_thread;
 mod read;
 mod write;
 
@@ -86,7 +87,8 @@ use write::scraping::Scraping;
 pub use alerting::rules::elements;
 pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
-pub use read::lookup::look_up;
+pub use off_thread::off_thread;
+pub use read::lookup::{look_up, parse_patterns};
 pub use signals::Signals;
 pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;

@@ -32,6 +32,7 @@ pub(super) const CONFIG_FILE: &str = "alertmanager.config.file";
 pub(super) const RETENTION: &str = "alertmanager.retention";
 pub(super) const ALERTS_GC_INTERVAL: &str = "alerts.gc-interval";
 pub(super) const ALERTS_PER_NAME: &str = "alerts.per-alertname-limit";
+pub(super) const ALERTS_TOTAL_SIZE: &str = "alerts.max-total-size";
 pub(super) const SILENCES_MAX: &str = "silences.max-silences";
 pub(super) const SILENCE_BYTES_MAX: &str = "silences.max-silence-size-bytes";
 pub(super) const SILENCES_LOGGED: &str = "log.silences";
@@ -46,7 +47,10 @@ impl AlertmanagerFlags {
         Ok(Self {
             config_file,
             grammar: grammar(features).map_err(|reason| read.error("enable-feature", reason))?,
-            alerts: store::Limits { per_alertname: read.limit(ALERTS_PER_NAME)? },
+            alerts: store::Limits {
+                per_alertname: read.limit(ALERTS_PER_NAME)?,
+                total_bytes: read.bytes(ALERTS_TOTAL_SIZE)? as usize,
+            },
             alerts_gc_interval: read.duration(ALERTS_GC_INTERVAL)?,
             silences: SilenceLimits {
                 retention_ms: read.duration(RETENTION)?.as_millis() as i64,

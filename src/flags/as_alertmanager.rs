@@ -11,8 +11,8 @@ use clap::{ArgMatches, Command};
 use pharos_model::{duration, go_duration};
 
 use super::alertmanager::{
-    ALERTS_GC_INTERVAL, ALERTS_PER_NAME, CONFIG_FILE, RETENTION, SETTLE_TIMEOUT, SILENCE_BYTES_MAX, SILENCES_LOGGED,
-    SILENCES_MAX,
+    ALERTS_GC_INTERVAL, ALERTS_PER_NAME, ALERTS_TOTAL_SIZE, CONFIG_FILE, RETENTION, SETTLE_TIMEOUT, SILENCE_BYTES_MAX,
+    SILENCES_LOGGED, SILENCES_MAX,
 };
 use super::peers::{self, OwnAddress};
 use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
@@ -40,6 +40,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     text("data.retention", "DURATION", "120h", "How long to keep expired silences and notification log entries."),
     text(ALERTS_GC_INTERVAL, "DURATION", "30m", "Interval at which resolved alerts are removed."),
     text(ALERTS_PER_NAME, "N", "0", "Maximum number of firing alerts per alertname; 0 is no limit."),
+    text(ALERTS_TOTAL_SIZE, "BYTES", "128MB", "Maximum size of all posted alerts on a node; 0 is no limit."),
     text(SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
     switch(SILENCES_LOGGED, "Log each change of a silence."),

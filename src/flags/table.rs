@@ -155,7 +155,13 @@ pub(super) const FLAGS: &[Flag] = &[
         "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics.",
     ),
     text("web.page-title", "TITLE", "Pharos", "Page title of the web UI."),
-    text("web.cors.origin", "REGEX", ".*", "Regular expression for the allowed CORS origins. It is fully anchored."),
+    text(
+        "web.cors.origin",
+        "REGEX",
+        ".*",
+        "Regular expression for the allowed CORS origins. It is fully anchored. Other origins may change state only if it names \
+         them, so .* allows only reading.",
+    ),
     Flag {
         alias: Some("storage.tsdb.path"),
         ..text(
@@ -421,6 +427,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "N",
         "0",
         "Maximum number of posted alerts that may be firing per alertname; 0 is no limit.",
+    ),
+    text(
+        alertmanager::ALERTS_TOTAL_SIZE,
+        "BYTES",
+        "128MB",
+        "Maximum size of all posted alerts on a node; 0 is no limit.",
     ),
     text(alertmanager::SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(alertmanager::SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),

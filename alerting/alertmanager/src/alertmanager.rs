@@ -51,6 +51,8 @@ const REPLICATION_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often a request polls whether a starting node has received its peers' state. The settle timeout bounds the total
 /// wait.
 const SETTLED_POLL: Duration = Duration::from_millis(50);
+/// The number of posted alerts that are applied at once.
+const POST_BATCH_ALERTS: usize = 500;
 /// Maximum time that shutdown waits for notifications in flight.
 const FINISH_MAX: Duration = Duration::from_secs(10);
 /// How long writes to the journal are suspended after a failure. The next write then rewrites the whole file.
@@ -208,7 +210,15 @@ impl Alertmanager {
             sleep(SETTLED_POLL).await;
         }
         let ctx = self.context();
-        let posted = self.0.dispatcher.lock().post(alerts, legacy_names, &ctx);
+        let (mut alerts, mut posted) = (alerts.into_iter(), PostResult::default());
+        while alerts.len() > 0 {
+            // The lock and the thread are released between batches, so that a large request does not stall others.
+            let batch = alerts.by_ref().take(POST_BATCH_ALERTS).collect();
+            posted.extend(self.0.dispatcher.lock().post(batch, legacy_names, &ctx));
+            if alerts.len() > 0 {
+                tokio::task::yield_now().await;
+            }
+        }
         self.0.wake.notify_one();
         if posted.accepted.is_empty() {
             return posted;

@@ -3,6 +3,7 @@
 
 mod annotations;
 mod changes;
+mod limits;
 pub mod merge;
 pub mod store;
 pub mod wire;

@@ -10,7 +10,7 @@ mod print;
 mod utf8;
 
 use pharos_model::matcher::{MatchOp, Matcher};
-use pharos_model::regex::RegexError;
+use pharos_model::regex::{RegexError, check_syntax};
 
 pub use print::{DisplayMatcher, display_all};
 
@@ -89,12 +89,26 @@ fn parse<T: PartialEq>(
 
 /// Compiles a matcher as the Alertmanager does. Unlike in PromQL, `.` does not match a newline.
 pub fn matcher(op: MatchOp, name: &str, value: &str) -> Result<Matcher, RegexError> {
-    let has_dot = matches!(op, MatchOp::Regex | MatchOp::NotRegex) && value.contains('.');
-    let mut matcher = Matcher::new(op, name, value)?;
-    if has_dot {
-        matcher = Matcher::new(op, name, format!("(?-s:{value})"))?;
-        value.clone_into(&mut matcher.value);
+    without_dot_newline(op, value, |pattern| Matcher::new(op, name, pattern))
+}
+
+/// Like [`matcher`], but a pattern is compiled only when it is first matched. Silences use such matchers.
+pub fn deferred_matcher(op: MatchOp, name: &str, value: &str) -> Result<Matcher, RegexError> {
+    without_dot_newline(op, value, |pattern| Matcher::deferred(op, name, pattern))
+}
+
+fn without_dot_newline(
+    op: MatchOp,
+    value: &str,
+    create: impl Fn(&str) -> Result<Matcher, RegexError>,
+) -> Result<Matcher, RegexError> {
+    if !matches!(op, MatchOp::Regex | MatchOp::NotRegex) || !value.contains('.') {
+        return create(value);
     }
+    // The enclosing group could balance an invalid pattern such as `a)(.`.
+    check_syntax(value)?;
+    let mut matcher = create(&format!("(?-s:{value})"))?;
+    value.clone_into(&mut matcher.value);
     Ok(matcher)
 }
 

@@ -10,7 +10,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::node::Node;
-use crate::node::silences::{ClusterSilences, Follower};
+use crate::node::off_thread;
+use crate::node::silences::ClusterSilences;
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager, Senders, Settings};
@@ -82,7 +83,7 @@ pub struct OwnAlertmanager {
     /// The version of the document that was tried last, or 0 if there is none.
     seen: Mutex<u64>,
     alert_labels: Mutex<AlertLabels>,
-    silences: ClusterSilences,
+    silences: Arc<ClusterSilences>,
     rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
     running: OnceLock<Running>,
 }
@@ -120,7 +121,7 @@ impl OwnAlertmanager {
             templates: Mutex::default(),
             seen: Mutex::default(),
             alert_labels: Mutex::default(),
-            silences,
+            silences: Arc::new(silences),
             rule_groups: Mutex::default(),
             running: OnceLock::new(),
         })
@@ -281,12 +282,12 @@ impl OwnAlertmanager {
         let supervisor = self.node.supervisor();
         let (running, following, node) = (alertmanager.clone(), alertmanager.clone(), self.node.clone());
         // Load the silences before the first flush, which would otherwise send notifications for silenced alerts.
-        let (follower, texts) = (Arc::new(Mutex::new(Follower::default())), node.meta().silences().borrow().clone());
-        alertmanager.change_silences(|silences| follower.lock().update(silences, &texts));
+        let (silences, current) = (self.silences.clone(), self.silences.read(Clone::clone));
+        alertmanager.change_silences(|silences| *silences = current);
         let tasks = [
             tokio::spawn(supervisor.run("alertmanager-dispatch", Need::Optional, move || running.clone().run())),
             tokio::spawn(supervisor.run("alertmanager-silences", Need::Optional, move || {
-                follow_silences(node.clone(), following.clone(), follower.clone())
+                follow_silences(node.clone(), following.clone(), silences.clone())
             })),
         ];
         self.node.receive_alert_messages(alertmanager.clone());
@@ -329,11 +330,19 @@ impl Notifier for OwnAlertmanager {
     }
 }
 
-async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, follower: Arc<Mutex<Follower>>) {
+/// Passes each change of the silences to the dispatcher, with their patterns already compiled.
+async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, silences: Arc<ClusterSilences>) {
     let mut texts = node.meta().silences();
     loop {
-        let now = texts.borrow_and_update().clone();
-        alertmanager.change_silences(|silences| follower.lock().update(silences, &now));
+        texts.mark_unchanged();
+        let (silences, now) = (silences.clone(), node.clock().now_ms());
+        let current = off_thread(move || {
+            let current = silences.read(Clone::clone);
+            current.compile_patterns(now);
+            current
+        })
+        .await;
+        alertmanager.change_silences(|silences| *silences = current);
         if texts.changed().await.is_err() {
             return;
         }

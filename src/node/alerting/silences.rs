@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pharos_alertmanager::mute::silence::{
-    PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, mutes_everything,
+    PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, mutes_everything, pattern_bytes,
 };
 use pharos_cluster::meta::{self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite};
 use pharos_model::Clock;
@@ -19,6 +19,10 @@ use crate::node::random_bytes;
 
 /// Maximum number of attempts at a change while the silences are being modified concurrently.
 const ATTEMPTS_MAX: usize = 10;
+
+/// Writes of silences with larger patterns than this are made one at a time on each node. Concurrent writes all see the
+/// same total, so they could otherwise exceed its limit by far.
+const CONCURRENT_PATTERN_BYTES_MAX: usize = 128 << 10;
 
 /// The reason why a silence was not written.
 #[derive(Debug, thiserror::Error)]
@@ -51,12 +55,13 @@ pub struct ClusterSilences {
     clock: Arc<dyn Clock>,
     retention_ms: i64,
     copy: Mutex<(Follower, Silences)>,
+    large_write: tokio::sync::Mutex<()>,
 }
 
 impl ClusterSilences {
     pub fn new(meta: MetaClient, clock: Arc<dyn Clock>, limits: SilenceLimits) -> Self {
         let copy = Mutex::new((Follower::default(), Silences::new(limits)));
-        Self { meta, clock, retention_ms: limits.retention_ms, copy }
+        Self { meta, clock, retention_ms: limits.retention_ms, copy, large_write: tokio::sync::Mutex::default() }
     }
 
     /// Calls `look` with the silences that this node currently knows, excluding those past their retention.
@@ -68,6 +73,7 @@ impl ClusterSilences {
     /// updated.
     pub async fn post(&self, posted: PostedSilence) -> Result<String, WriteError> {
         let fresh = uuid(random_bytes()?);
+        let _turn = self.turn(pattern_bytes(&posted.matchers)).await;
         self.change(|silences, now| {
             // An earlier attempt succeeded but its response was lost, and the silence has been changed since.
             if silences.get(&fresh).is_some() {
@@ -90,19 +96,25 @@ impl ClusterSilences {
         let (mut fit, mut taken) =
             (Vec::new(), ImportedSilences { silences: silences.len(), ..ImportedSilences::default() });
         for silence in silences {
-            match problem(&silence) {
+            match problem(&silence, self.clock.now_ms()) {
                 None => fit.push(silence),
                 Some(problem) => taken.left_out.push(format!("silence {:?}: {problem}", silence.id)),
             }
         }
         for some in fit.chunks(SILENCE_WRITES_MAX) {
+            let _turn = self.turn(some.iter().map(|silence| pattern_bytes(&silence.matchers)).sum()).await;
             let write = |silences: &Silences, now| {
                 let lacking: Vec<_> = some.iter().filter(|silence| silences.lacks(silence, now)).cloned().collect();
+                silences.check_patterns(&lacking.iter().collect::<Vec<_>>(), now)?;
                 Ok((lacking.len(), lacking))
             };
             taken.written += self.change(write).await?;
         }
         Ok(taken)
+    }
+
+    async fn turn(&self, pattern_bytes: usize) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        if pattern_bytes > CONCURRENT_PATTERN_BYTES_MAX { Some(self.large_write.lock().await) } else { None }
     }
 
     /// Atomically writes the changes that `decide` derives from the current silences. `decide` is called again if the
@@ -146,19 +158,20 @@ impl ClusterSilences {
         follower.update(silences, &texts);
         let outdated: Vec<String> = silences.outdated(self.clock.now_ms()).map(|silence| silence.id.clone()).collect();
         outdated.iter().for_each(|id| silences.remove(id));
+        silences.release_patterns(self.clock.now_ms());
         look(silences, &texts)
     }
 }
 
 /// Keeps a set of parsed silences in sync with the metadata, and remembers the state that it applied last.
 #[derive(Debug, Default)]
-pub struct Follower {
+struct Follower {
     read: Arc<meta::Silences>,
 }
 
 impl Follower {
     /// Applies the differences between `now` and the state of the previous call.
-    pub fn update(&mut self, silences: &mut Silences, now: &Arc<meta::Silences>) {
+    fn update(&mut self, silences: &mut Silences, now: &Arc<meta::Silences>) {
         if Arc::ptr_eq(&self.read, now) {
             return;
         }
@@ -183,7 +196,7 @@ impl Follower {
 }
 
 /// Returns the reason why a silence cannot be imported unchanged, if any.
-fn problem(silence: &Silence) -> Option<String> {
+fn problem(silence: &Silence, now: i64) -> Option<String> {
     let bytes = silence.to_stored().len();
     if !is_uuid(&silence.id) {
         Some("its id is not a UUID".to_owned())
@@ -192,7 +205,7 @@ fn problem(silence: &Silence) -> Option<String> {
     } else if bytes > SILENCE_BYTES_MAX {
         Some(format!("its size of {bytes} bytes exceeds the limit of {SILENCE_BYTES_MAX}"))
     } else {
-        None
+        silence.check_patterns(now).err().map(|error| error.to_string())
     }
 }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use pharos_model::metrics;
+use pharos_model::regex::{self, OverBudget};
 use pharos_query::QueryError;
 use pharos_query::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use pharos_query::memory::{Account, MEMORY_WAIT_MAX, MemoryKind, MemoryWaits};
@@ -11,12 +12,16 @@ use prometheus::{IntGauge, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::node::App;
+use crate::node::{App, off_thread};
+
+/// The number of requests whose regular expressions are compiled at once.
+const PARSERS_MAX: usize = 4;
 
 /// Limits the number of concurrent lookups. Further lookups wait in FIFO order.
 #[derive(Debug)]
 pub struct LookupGate {
     turns: Semaphore,
+    parsers: Arc<Semaphore>,
     requests: IntGauge,
 }
 
@@ -27,7 +32,11 @@ impl LookupGate {
             "pharos_metadata_requests",
             "Series and target metadata requests that are running or queued. Their concurrency limit equals that of queries.",
         )?;
-        Ok(Self { turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)), requests })
+        Ok(Self {
+            turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)),
+            parsers: Arc::new(Semaphore::new(PARSERS_MAX)),
+            requests,
+        })
     }
 }
 
@@ -59,4 +68,20 @@ pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
     };
     let waits = MemoryWaits::new(&app.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
     waits.attempts(attempt).await
+}
+
+/// Runs `parse` off the serving threads, with a budget of `bytes_max` for the regular expressions that it compiles.
+/// Returns its result and the bytes that they take.
+pub async fn parse_patterns<T: Send + 'static>(
+    app: &App,
+    bytes_max: usize,
+    parse: impl FnOnce() -> T + Send + 'static,
+) -> Result<(T, usize), OverBudget> {
+    let turn = app.lookups.parsers.clone().acquire_owned().await.expect("the gate is never closed");
+    off_thread(move || {
+        // The thread holds the turn, because it keeps running if the client disconnects.
+        let _turn = turn;
+        regex::with_budget(bytes_max, parse)
+    })
+    .await
 }

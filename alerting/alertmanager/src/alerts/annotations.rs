@@ -21,6 +21,10 @@ impl Annotations {
         self.0.is_empty()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// Returns the names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut rest = &*self.0;

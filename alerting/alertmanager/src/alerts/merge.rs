@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use pharos_model::labels::{LABEL_BYTES_MAX, is_legacy_label_name, push_label, quote};
+use pharos_model::labels::{is_legacy_label_name, push_label, quote};
 use pharos_model::{LabelSet, TimestampMs};
 
 use super::{Alert, AsOf, End};
@@ -13,6 +13,11 @@ use super::{Alert, AsOf, End};
 const SAME_TIME_MS: i64 = 1000;
 /// Go's zero time, 0001-01-01T00:00:00Z. Clients send it for a time that is unset.
 const GO_ZERO_TIME: TimestampMs = -62_135_596_800_000;
+
+/// Maximum total size of an alert's labels, annotations and URL. Alerts of rules have the same limit.
+const ALERT_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of an alert's labels, and of its annotations.
+const ENTRIES_MAX: usize = 4_096;
 
 /// An alert in the body of `POST /api/v2/alerts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,8 +49,10 @@ pub enum InvalidAlert {
     LabelName(String),
     #[error("invalid annotations: invalid name {}", quote(.0))]
     AnnotationName(String),
-    #[error("invalid label set: label {} is longer than {LABEL_BYTES_MAX} bytes", quote(.0))]
-    LabelTooLong(String),
+    #[error("the labels, annotations and URL of the alert take {0} bytes (limit: {ALERT_BYTES_MAX} bytes)")]
+    TooLarge(usize),
+    #[error("the alert has {0} labels or annotations (limit: {ENTRIES_MAX} of each)")]
+    TooManyEntries(usize),
 }
 
 impl PostedAlert {
@@ -69,6 +76,7 @@ impl PostedAlert {
         if end.at().is_some_and(|end| end < starts_at) {
             return Err(InvalidAlert::EndsBeforeStart);
         }
+        self.check_size()?;
         self.check_names(accept_options.legacy_names)?;
         Ok(Alert {
             labels: canonical(&self.labels),
@@ -80,17 +88,23 @@ impl PostedAlert {
         })
     }
 
+    fn check_size(&self) -> Result<(), InvalidAlert> {
+        let entries = self.labels.len().max(self.annotations.len());
+        if entries > ENTRIES_MAX {
+            return Err(InvalidAlert::TooManyEntries(entries));
+        }
+        let texts = self.labels.iter().chain(&self.annotations).map(|(name, value)| name.len() + value.len());
+        let bytes = self.generator_url.len() + texts.sum::<usize>();
+        if bytes > ALERT_BYTES_MAX { Err(InvalidAlert::TooLarge(bytes)) } else { Ok(()) }
+    }
+
     fn check_names(&self, legacy: bool) -> Result<(), InvalidAlert> {
         let is_wrong = |name: &&String| name.is_empty() || (legacy && !is_legacy_label_name(name));
-        let is_long = |(name, value): &(&String, &String)| name.len().max(value.len()) > LABEL_BYTES_MAX;
         if self.labels.is_empty() {
             return Err(InvalidAlert::NoLabels);
         }
         if let Some(name) = self.labels.keys().find(is_wrong) {
             return Err(InvalidAlert::LabelName(name.clone()));
-        }
-        if let Some((name, _)) = self.labels.iter().find(is_long) {
-            return Err(InvalidAlert::LabelTooLong(name.chars().take(100).collect()));
         }
         match self.annotations.keys().find(is_wrong) {
             Some(name) => Err(InvalidAlert::AnnotationName(name.clone())),

@@ -8,6 +8,8 @@ use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::changes::Changes;
+pub use super::limits::{LimitReached, Limits};
+use super::limits::{Usage, bytes_of};
 use super::merge::{is_renewal, merge, reported_while_firing};
 use super::{Alert, AsOf, End};
 
@@ -29,20 +31,7 @@ pub struct Store {
     rule_groups: BTreeMap<Arc<str>, RuleGroupAlerts>,
     changes: Changes,
     limits: Limits,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
-    /// Maximum number of firing posted alerts with the same name, or 0 for no limit (`--alerts.per-alertname-limit`).
-    pub per_alertname: usize,
-}
-
-/// An alert was dropped because of the per-name limit (`alertmanager_alerts_limited_total`).
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the limit of {limit} firing alerts named `{name}` has been reached")]
-pub struct LimitReached {
-    pub name: String,
-    pub limit: usize,
+    usage: Usage,
 }
 
 type ByName = BTreeMap<String, HashMap<LabelSet, Sources>>;
@@ -131,7 +120,12 @@ impl Store {
         let alert = if known.fires(as_of) { reported_while_firing(alert, known) } else { Some(alert) };
         // The report resolves a firing period that ended before the current one began.
         let Some(alert) = alert else { return Ok(versioned.clone()) };
-        let merged = merge(known, &alert).sharing(known);
+        let mut merged = merge(known, &alert).sharing(known);
+        // A known alert must still be renewed and resolved at the limit, so only its longer texts are dropped.
+        if !self.usage.has_room(bytes_of(&merged).saturating_sub(bytes_of(known)), self.limits) {
+            (merged.annotations, merged.generator_url) = (known.annotations.clone(), known.generator_url.clone());
+        }
+        self.usage.replace(Some(known), Some(&merged));
         // A later start is also a transition: a resolved alert may have fired and been resolved again without this node
         // seeing it fire.
         let is_transition = known.fires(as_of) != merged.fires(as_of) || merged.starts_at > known.starts_at;
@@ -168,6 +162,7 @@ impl Store {
             Some(last) if !is_news => last,
             last => self.changes.record_change(&alert.labels, last),
         };
+        self.usage.replace(sources.versioned().map(|known| &*known.alert), Some(&alert));
         let versioned = VersionedAlert { version, alert };
         sources.posted = Some(Posted { versioned: versioned.clone(), change });
         versioned
@@ -274,26 +269,34 @@ impl Store {
                 End::Open | End::Resolved(_) => continue,
             };
             let updated_at = alert.updated_at.saturating_add(by_ms);
-            posted.versioned.alert = Arc::new(Alert { end, updated_at, ..Alert::clone(alert) });
+            let extended = Alert { end, updated_at, ..Alert::clone(alert) };
+            self.usage.replace(Some(alert), Some(&extended));
+            posted.versioned.alert = Arc::new(extended);
         }
     }
 
     pub fn remove_posted(&mut self, labels: &LabelSet) {
         let posted = self.change(labels, |sources| sources.posted.take()).flatten();
-        posted.into_iter().for_each(|posted| self.changes.forget(posted.change));
+        if let Some(posted) = posted {
+            self.changes.forget(posted.change);
+            self.usage.replace(Some(&posted.versioned.alert), None);
+        }
     }
 
     /// Removes resolved posted alerts that are past their retention, except those for which a resolved notification is
     /// still due. Runs every `--alerts.gc-interval`.
     pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool, is_owed: impl Fn(&LabelSet) -> bool) {
         let retention_ms = if is_node_away { RESOLVED_RETENTION_NODE_DOWN_MS } else { RESOLVED_RETENTION_MS };
-        let changes = &mut self.changes;
+        let (changes, usage) = (&mut self.changes, &mut self.usage);
         self.alerts.retain(|_, named| {
             named.retain(|labels, sources| {
                 let outdated = sources
                     .posted
                     .take_if(|posted| is_outdated(&posted.versioned.alert, as_of, retention_ms) && !is_owed(labels));
-                outdated.into_iter().for_each(|posted| changes.forget(posted.change));
+                if let Some(posted) = outdated {
+                    changes.forget(posted.change);
+                    usage.replace(Some(&posted.versioned.alert), None);
+                }
                 !sources.is_empty()
             });
             named.shrink_to(2 * named.len());
@@ -301,11 +304,15 @@ impl Store {
         });
     }
 
-    fn check_limit(&self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
+    fn check_limit(&mut self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
         let (name, limit) = (alert.labels.get_or_empty(ALERT_NAME), self.limits.per_alertname);
         let posted = || self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);
-        if limit > 0 && posted().filter(|posted| posted.alert.fires(as_of)).count() >= limit {
-            return Err(LimitReached { name: name.to_owned(), limit });
+        let firing = || posted().filter(|posted| posted.alert.fires(as_of)).count();
+        if limit > 0 && self.usage.firing.get(name, as_of, firing) >= limit {
+            return Err(LimitReached::PerName { name: name.to_owned(), limit });
+        }
+        if !self.usage.has_room(bytes_of(alert), self.limits) {
+            return Err(LimitReached::Total { limit: self.limits.total_bytes });
         }
         Ok(())
     }

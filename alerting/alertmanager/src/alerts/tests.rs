@@ -159,7 +159,7 @@ fn an_end_counts_on_every_node_though_its_source_never_named_a_start() {
 
 #[test]
 fn the_limit_drops_new_alerts_of_a_name_and_renews_old_ones() {
-    let mut store = Store::new(Limits { per_alertname: 1 });
+    let mut store = Store::new(Limits { per_alertname: 1, ..Limits::default() });
     let alert = |job: &str, now| {
         let labels = map(&[("alertname", "Down"), ("job", job)]);
         PostedAlert { labels, ..PostedAlert::default() }.accept(accept_options(now)).unwrap()
@@ -169,6 +169,49 @@ fn the_limit_drops_new_alerts_of_a_name_and_renews_old_ones() {
     assert_eq!(rejected.to_string(), "the limit of 1 firing alerts named `Down` has been reached");
     store.post(alert("a", 12), at(12)).unwrap();
     store.post(alert("b", 17), at(17)).expect("the first one is over");
+}
+
+fn with_note(job: &str, note_bytes: usize) -> PostedAlert {
+    let (labels, annotations) =
+        (map(&[("alertname", "Down"), ("job", job)]), map(&[("note", &"x".repeat(note_bytes))]));
+    PostedAlert { labels, annotations, ..PostedAlert::default() }
+}
+
+#[test]
+fn the_limit_of_a_name_follows_changes_within_one_request() {
+    let mut store = Store::new(Limits { per_alertname: 2, ..Limits::default() });
+    let mut post = |alert: PostedAlert| store.post(alert.accept(accept_options(10)).unwrap(), at(10)).is_ok();
+    assert_eq!(
+        ["a", "b", "c"].map(|job| post(PostedAlert { starts_at: Some(1), ..with_note(job, 1) })),
+        [true, true, false]
+    );
+    assert!(post(PostedAlert { starts_at: Some(1), ends_at: Some(2), ..with_note("a", 1) }));
+    assert_eq!(["c", "d"].map(|job| post(with_note(job, 1))), [true, false]);
+}
+
+#[test]
+fn an_oversized_alert_is_invalid() {
+    let error = with_note("a", 256 << 10).accept(accept_options(10)).unwrap_err().to_string();
+    assert!(error.ends_with("(limit: 262144 bytes)"), "{error}");
+    let labels = (0..4097).map(|label| (format!("l{label}"), "v".to_owned())).collect();
+    let error = PostedAlert { labels, ..PostedAlert::default() }.accept(accept_options(10)).unwrap_err();
+    assert_eq!(error.to_string(), "the alert has 4097 labels or annotations (limit: 4096 of each)");
+}
+
+#[test]
+fn at_the_total_size_new_alerts_are_refused_and_known_ones_are_renewed() {
+    let mut store = Store::new(Limits { total_bytes: 25_000, ..Limits::default() });
+    let post = |store: &mut Store, job, bytes, now| {
+        store.post(with_note(job, bytes).accept(accept_options(now)).unwrap(), at(now))
+    };
+    post(&mut store, "a", 10_000, 10).unwrap();
+    post(&mut store, "b", 10_000, 10).unwrap();
+    let refused = post(&mut store, "c", 10_000, 10).unwrap_err().to_string();
+    assert!(refused.contains("limit of 25000 bytes"), "{refused}");
+    let renewed = post(&mut store, "a", 100_000, 12).unwrap().alert;
+    assert_eq!((renewed.updated_at, renewed.annotations.get("note").unwrap().len()), (at(12).now, 10_000));
+    store.forget_resolved(at(1000), false, |_| false);
+    post(&mut store, "c", 24_000, 1000).expect("the others are forgotten");
 }
 
 #[test]

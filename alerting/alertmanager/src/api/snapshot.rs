@@ -9,7 +9,7 @@ use crate::alerts::store::Store;
 use crate::alerts::{Alert, AsOf};
 use crate::dispatch::ActiveConfig;
 use crate::mute::inhibit::Inhibitor;
-use crate::mute::silence::{Silence, SilenceState, Silences};
+use crate::mute::silence::{Index, Silences};
 use crate::template::{Templates, fingerprint};
 
 /// The state from which a snapshot is taken.
@@ -33,8 +33,7 @@ pub struct Snapshot {
     pub(super) external_url: Arc<str>,
     pub(super) as_of: AsOf,
     pub(super) firing: Vec<Firing>,
-    /// The active silences, sorted by id.
-    silences: Vec<Silence>,
+    silences: Arc<Index>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,20 +51,25 @@ impl Snapshot {
             alert: alert.clone(),
             inhibited_by: inhibitor.inhibited_by(&alert.labels, as_of).map(|(source, _)| source.clone()),
         };
-        let is_active = |silence: &&Silence| silence.state(as_of.now) == SilenceState::Active;
         Self {
             active_config: active_config.clone(),
             templates: templates.clone(),
             external_url: external_url.clone(),
             as_of,
             firing: alerts.iter(as_of).filter(is_visible).map(firing).collect(),
-            silences: silences.iter().filter(is_active).cloned().collect(),
+            silences: silences.index().clone(),
         }
     }
 
+    /// Keeps only the alerts whose labels match. Unlike [`Self::take`], this needs no lock, so matching may be slow.
+    pub fn matching(mut self, matchers: &[Matcher]) -> Self {
+        self.firing.retain(|firing| all_match(matchers, &firing.alert.labels));
+        self
+    }
+
     pub(super) fn silenced_by(&self, firing: &Firing) -> Vec<String> {
-        let silencing = |silence: &&Silence| all_match(&silence.matchers, &firing.alert.labels);
-        self.silences.iter().filter(silencing).map(|silence| silence.id.clone()).collect()
+        let silencing = self.silences.silenced_by(&firing.alert.labels, self.as_of.now);
+        silencing.into_iter().map(|silence| silence.id.clone()).collect()
     }
 }
 

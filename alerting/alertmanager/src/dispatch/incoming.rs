@@ -18,6 +18,14 @@ pub struct PostResult {
     pub limited: Vec<LimitReached>,
 }
 
+impl PostResult {
+    pub(crate) fn extend(&mut self, other: Self) {
+        self.accepted.extend(other.accepted);
+        self.invalid.extend(other.invalid);
+        self.limited.extend(other.limited);
+    }
+}
+
 impl Dispatcher {
     /// Returns whether this node has caught up enough to accept posted alerts. Before that, a new report could get a
     /// lower version than the state that peers have, and lose against it.

@@ -4,15 +4,19 @@
 //! validate a request and compute its result. The caller writes the result to the metadata, from where it reaches each
 //! node through [`Silences::put`].
 
+mod index;
+mod patterns;
 mod stored;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, MatchOp, Matcher, TimestampMs};
 
+pub use self::index::Index;
+pub use self::patterns::pattern_bytes;
 pub use self::stored::StoredError;
 use crate::alerts::{Alert, AsOf};
 
@@ -75,6 +79,13 @@ pub enum SilenceError {
     TooMany { silences: usize, limit: usize },
     #[error("silence exceeded maximum size: {bytes} bytes (limit: {limit} bytes)")]
     TooLarge { bytes: usize, limit: usize },
+    #[error("the regular expressions of the silence would take {bytes} bytes when compiled (limit: {limit} bytes)")]
+    PatternsTooLarge { bytes: usize, limit: usize },
+    #[error(
+        "the regular expressions of all silences would take more than {limit} bytes when compiled: expire silences \
+         that are no longer needed"
+    )]
+    AllPatternsTooLarge { limit: usize },
 }
 
 /// The retention and limits of silences. A limit of 0 means no limit.
@@ -103,15 +114,18 @@ pub struct SilenceChange {
     pub expired: Option<Silence>,
 }
 
-#[derive(Debug, Default)]
+/// All silences. Clones share the silences and their compiled patterns.
+#[derive(Clone, Debug, Default)]
 pub struct Silences {
-    by_id: BTreeMap<String, Silence>,
+    by_id: BTreeMap<String, Arc<Silence>>,
+    /// Built on first use after a change.
+    index: OnceLock<Arc<Index>>,
     limits: SilenceLimits,
 }
 
 impl Silences {
     pub fn new(limits: SilenceLimits) -> Self {
-        Self { by_id: BTreeMap::new(), limits }
+        Self { limits, ..Self::default() }
     }
 
     /// Creates or updates a silence. An update is made in place if it does not change what the silence has muted so
@@ -131,7 +145,9 @@ impl Silences {
         }
         (silence.id, silence.starts_at) = (new_id, silence.starts_at.max(now));
         self.check_size(&silence)?;
-        Ok(SilenceChange { silence, expired: known.and_then(|known| known.expired(now)) })
+        let expired = known.and_then(|known| known.expired(now));
+        self.check_patterns(&expired.iter().chain([&silence]).collect::<Vec<_>>(), now)?;
+        Ok(SilenceChange { silence, expired })
     }
 
     /// Returns the silence with its end set to `now`, or `None` if it has already expired.
@@ -148,19 +164,21 @@ impl Silences {
 
     /// Applies a silence that was written to the metadata.
     pub fn put(&mut self, silence: Silence) {
-        self.by_id.insert(silence.id.clone(), silence);
+        self.by_id.insert(silence.id.clone(), Arc::new(silence));
+        self.index.take();
     }
 
     pub fn remove(&mut self, id: &str) {
         self.by_id.remove(id);
+        self.index.take();
     }
 
     pub fn get(&self, id: &str) -> Option<&Silence> {
-        self.by_id.get(id)
+        self.by_id.get(id).map(Arc::as_ref)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Silence> {
-        self.by_id.values()
+        self.by_id.values().map(Arc::as_ref)
     }
 
     /// Returns the expired silences that are past the retention and should be deleted.
@@ -173,8 +191,11 @@ impl Silences {
 
     /// Returns the active silences that match `labels`.
     pub fn silenced_by(&self, labels: &LabelSet, now: TimestampMs) -> impl Iterator<Item = &Silence> {
-        let active = self.iter().filter(move |silence| silence.state(now) == SilenceState::Active);
-        active.filter(|silence| all_match(&silence.matchers, labels))
+        self.index().silenced_by(labels, now).into_iter()
+    }
+
+    pub fn index(&self) -> &Arc<Index> {
+        self.index.get_or_init(|| Arc::new(Index::new(self.by_id.values())))
     }
 
     fn check_size(&self, silence: &Silence) -> Result<(), SilenceError> {

@@ -7,7 +7,7 @@ use pharos_model::regex::RegexError;
 use serde::{Deserialize, Serialize};
 
 use super::Silence;
-use crate::matcher::matcher;
+use crate::matcher::deferred_matcher;
 
 const VERSION: u32 = 1;
 
@@ -87,7 +87,7 @@ impl StoredMatcher {
         let Self { name, op, value } = self;
         let all = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
         let op = all.into_iter().find(|known| known.as_str() == op).ok_or(StoredError::Op { op })?;
-        matcher(op, &name, &value).map_err(|source| StoredError::Pattern { pattern: value, source })
+        deferred_matcher(op, &name, &value).map_err(|source| StoredError::Pattern { pattern: value, source })
     }
 }
 

@@ -185,3 +185,66 @@ fn a_preview_has_the_firing_alerts() {
     let as_of = AsOf { now: 10, quorum_at: 10 };
     assert_eq!(preview(&job("a"), alerts.iter(), as_of).collect::<Vec<_>>(), [&alerts[0]]);
 }
+
+fn pattern(pattern: &str) -> [Matcher; 1] {
+    [crate::matcher::deferred_matcher(MatchOp::Regex, "job", pattern).unwrap()]
+}
+
+fn is_compiled(silences: &Silences, id: &str) -> bool {
+    silences.get(id).unwrap().matchers[0].deferred_regex().unwrap().is_compiled()
+}
+
+#[test]
+fn patterns_are_limited_for_each_silence_and_for_all_together() {
+    let mut silences = Silences::default();
+    let refused = |silences: &Silences, text: &str, second: i64| {
+        silences.post(posted(None, &pattern(text), None, 200), second * 1000, "new".to_owned()).err()
+    };
+    assert!(matches!(refused(&silences, r"\pL{500}", 10), Some(SilenceError::PatternsTooLarge { .. })));
+    let large = pattern(r"\pL{100}");
+    for id in 0..(128 << 20) / pattern_bytes(&large) {
+        post(&mut silences, posted(None, &large, None, 100), 10, &id.to_string());
+    }
+    assert!(matches!(refused(&silences, r"\pL{100}", 10), Some(SilenceError::AllPatternsTooLarge { .. })));
+    assert_eq!(post(&mut silences, posted(Some("0"), &large, Some(10), 101), 11, "new"), "0", "it can be extended");
+    assert_eq!(refused(&silences, r"\pL{100}", 150), None, "expired silences do not count");
+    assert!(!is_compiled(&silences, "0"));
+}
+
+#[test]
+fn patterns_are_compiled_only_until_their_silence_expires() {
+    let mut silences = Silences::default();
+    post(&mut silences, posted(None, &pattern("a[0-9]+"), None, 100), 10, "1");
+    silences.compile_patterns(10_000);
+    assert!(is_compiled(&silences, "1"));
+    silences.release_patterns(101_000);
+    silences.compile_patterns(101_000);
+    let labels = LabelSet::from_pairs([("job", "a1")]);
+    assert_eq!((silences.silenced_by(&labels, 101_000).count(), is_compiled(&silences, "1")), (0, false));
+    assert_eq!(silences.silenced_by(&labels, 99_000).count(), 1, "it mutes again if the clock is set back");
+}
+
+#[test]
+fn a_stored_silence_beyond_the_limits_still_mutes() {
+    let mut matchers = pattern("a.*").to_vec();
+    matchers.push(crate::matcher::deferred_matcher(MatchOp::NotRegex, "absent", r"\pL{500}").unwrap());
+    let stored = posted(None, &matchers, None, 100).check(10_000).unwrap().to_stored();
+    let mut silences = Silences::default();
+    silences.put(Silence::from_stored("1", &stored).unwrap());
+    assert_eq!(silences.silenced_by(&LabelSet::from_pairs([("job", "ab")]), 20_000).count(), 1);
+}
+
+#[test]
+fn all_kinds_of_matching_silences_are_found_in_the_order_of_their_ids() {
+    let mut silences = Silences::default();
+    let both = |name, value| [Matcher::equal("job", "a"), Matcher::equal(name, value)];
+    post(&mut silences, posted(None, &both("zone", "z"), None, 100), 10, "1");
+    post(&mut silences, posted(None, &pattern("a|b"), None, 100), 10, "2");
+    post(&mut silences, posted(None, &both("absent", ""), None, 100), 10, "3");
+    post(&mut silences, posted(None, &both("zone", "other"), None, 100), 10, "4");
+    let labels = LabelSet::from_pairs([("job", "a"), ("zone", "z")]);
+    let ids = |silences: &Silences| silences.silenced_by(&labels, 20_000).map(|it| it.id.clone()).collect::<Vec<_>>();
+    assert_eq!(ids(&silences), ["1", "2", "3"]);
+    silences.remove("1");
+    assert_eq!(ids(&silences), ["2", "3"]);
+}

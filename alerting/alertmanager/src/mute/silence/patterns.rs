@@ -1,0 +1,81 @@
+//! Bounds the memory of the silences' regular expressions.
+//!
+//! The limits are checked before a silence is written, never when it is loaded, so every stored silence takes effect.
+//! A pattern is compiled only while its silence has not expired.
+
+use std::sync::Arc;
+
+use pharos_model::regex::DeferredRegex;
+use pharos_model::{Matcher, TimestampMs};
+
+use super::{Silence, SilenceError, SilenceState, Silences};
+
+/// Maximum estimated size of the compiled patterns of one silence.
+const PATTERN_BYTES_MAX: usize = 16 << 20;
+/// The same for all silences that have not expired.
+const ALL_PATTERN_BYTES_MAX: usize = 128 << 20;
+
+/// Returns the estimated size of the matchers' patterns once they are compiled.
+pub fn pattern_bytes(matchers: &[Matcher]) -> usize {
+    matchers.iter().filter_map(Matcher::deferred_regex).map(DeferredRegex::bytes).fold(0, usize::saturating_add)
+}
+
+impl Silence {
+    /// Returns the memory that the patterns may take from `now` on.
+    fn pattern_bytes_at(&self, now: TimestampMs) -> usize {
+        if self.state(now) == SilenceState::Expired { 0 } else { pattern_bytes(&self.matchers) }
+    }
+
+    /// Checks the limit on the patterns of one silence.
+    pub fn check_patterns(&self, now: TimestampMs) -> Result<(), SilenceError> {
+        let (bytes, limit) = (self.pattern_bytes_at(now), PATTERN_BYTES_MAX);
+        if bytes > limit { Err(SilenceError::PatternsTooLarge { bytes, limit }) } else { Ok(()) }
+    }
+}
+
+impl Silences {
+    /// Checks that the patterns stay within their limits if `changed` are written. A change that adds no patterns is
+    /// always allowed.
+    pub fn check_patterns(&self, changed: &[&Silence], now: TimestampMs) -> Result<(), SilenceError> {
+        let before = |silence: &Silence| self.get(&silence.id).map_or(0, |known| known.pattern_bytes_at(now));
+        let (mut added, mut freed) = (0, 0);
+        for silence in changed {
+            let (before, after) = (before(silence), silence.pattern_bytes_at(now));
+            if after > before {
+                silence.check_patterns(now)?;
+            }
+            (added, freed) = (added + after, freed + before);
+        }
+        if added <= freed {
+            return Ok(());
+        }
+        let all = self.iter().map(|silence| silence.pattern_bytes_at(now)).fold(added - freed, usize::saturating_add);
+        let limit = ALL_PATTERN_BYTES_MAX;
+        if all > limit { Err(SilenceError::AllPatternsTooLarge { limit }) } else { Ok(()) }
+    }
+
+    /// Compiles the patterns of the silences that have not expired, so that matching an alert does not have to. Stored
+    /// silences that exceed the limits are left to be compiled when an alert needs them.
+    pub fn compile_patterns(&self, now: TimestampMs) {
+        let mut left = ALL_PATTERN_BYTES_MAX;
+        for silence in self.iter() {
+            let bytes = silence.pattern_bytes_at(now);
+            if (1..=PATTERN_BYTES_MAX.min(left)).contains(&bytes) {
+                left -= bytes;
+                for pattern in silence.matchers.iter().filter_map(Matcher::deferred_regex) {
+                    pattern.get();
+                }
+            }
+        }
+    }
+
+    /// Frees the compiled patterns of the silences that have expired.
+    pub fn release_patterns(&mut self, now: TimestampMs) {
+        for silence in self.by_id.values_mut().filter(|silence| silence.state(now) == SilenceState::Expired) {
+            if silence.matchers.iter().filter_map(Matcher::deferred_regex).any(DeferredRegex::is_compiled) {
+                Arc::make_mut(silence).matchers.iter_mut().for_each(Matcher::release_regex);
+                self.index.take();
+            }
+        }
+    }
+}

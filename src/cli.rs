@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod convert;
 pub mod import;
 mod pages;
+mod printable;
 pub mod query;
 pub mod server;
 pub mod store;
@@ -55,7 +56,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     match dispatch(&matches) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("error: {error:#}");
+            eprint_line(format_args!("error: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -93,8 +94,13 @@ fn print_line(line: impl Display) -> io::Result<()> {
     print_text(format_args!("{line}\n"))
 }
 
-/// Writes text to standard output without a trailing newline. A broken pipe is not an error.
+/// Writes text to standard output without a trailing newline, and with its control characters escaped.
 fn print_text(text: impl Display) -> io::Result<()> {
+    print_verbatim(printable::printable(&text.to_string()))
+}
+
+/// Writes the content of a file to standard output unchanged. A broken pipe is not an error.
+fn print_verbatim(text: impl Display) -> io::Result<()> {
     match write!(io::stdout().lock(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
@@ -103,7 +109,7 @@ fn print_text(text: impl Display) -> io::Result<()> {
 
 /// Writes a line to standard error and ignores write errors.
 fn eprint_line(line: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    let _ = writeln!(io::stderr().lock(), "{}", printable::printable(&line.to_string()));
 }
 
 /// Returns the positional argument that takes one or more files.

@@ -11,7 +11,7 @@ use comfy_table::{Table, presets};
 use serde_json::Value;
 
 use super::client::{Client, config_file_arg};
-use super::print_line;
+use super::{eprint_line, print_line};
 
 /// The column headers of the tables for instant and range results.
 const INSTANT_COLUMNS: [&str; 2] = ["series", "value"];
@@ -104,7 +104,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = ask(matches, path, &form)?;
     for word in ["warnings", "infos"] {
         for note in answer[word].as_array().into_iter().flatten() {
-            eprintln!("{}: {}", word.trim_end_matches('s'), note.as_str().unwrap_or_default());
+            eprint_line(format_args!("{}: {}", word.trim_end_matches('s'), note.as_str().unwrap_or_default()));
         }
     }
     if text(matches, "output").as_deref() == Some("json") {

@@ -10,7 +10,7 @@ use pharos_alertmanager::template::Templates;
 use pharos_fs::{Disk, read_text};
 use serde_json::Value;
 
-use super::super::print_text;
+use super::super::print_verbatim;
 use super::values;
 
 const GLOB: &str = "template.glob";
@@ -54,7 +54,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let templates = Templates::read(&Disk, &values::all(matches, GLOB)).map_err(anyhow::Error::msg)?;
     let template = matches.get_one::<String>(TEXT).expect("clap requires it");
     let is_html = values::one(matches, TYPE) == Some("html");
-    print_text(templates.render(template, &data, now.timestamp_millis(), is_html).map_err(anyhow::Error::msg)?)?;
+    print_verbatim(templates.render(template, &data, now.timestamp_millis(), is_html).map_err(anyhow::Error::msg)?)?;
     Ok(ExitCode::SUCCESS)
 }
 

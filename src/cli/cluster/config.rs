@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::super::client::{Client, ClientError};
 use super::super::store::retention::report_deletions;
 use super::super::table::{self, plain, shown};
-use super::super::{print_line, print_text};
+use super::super::{print_line, print_verbatim};
 use super::duration;
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
@@ -111,7 +111,7 @@ async fn list(client: &Client) -> anyhow::Result<ExitCode> {
 async fn get(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "", &["version"])).await?;
     // Print the content verbatim, without an extra newline.
-    print_text(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
+    print_verbatim(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -3,17 +3,20 @@
 pub mod alertmanager;
 pub mod api;
 pub mod body;
+mod cross_origin;
 pub mod error;
 pub mod federate;
 pub mod guarded_body;
 pub mod json;
 pub mod lifecycle;
 pub mod listen;
+mod long_query;
 pub mod metrics;
 pub mod otlp;
 pub mod pages;
 pub mod params;
 pub mod paths;
+mod patterns;
 mod pushgateway;
 mod read_gate;
 pub mod remote_read;
@@ -96,13 +99,24 @@ async fn not_found(State(app): State<Arc<App>>, method: Method, uri: Uri) -> Res
     corrected.unwrap_or_else(|| (StatusCode::NOT_FOUND, "404 page not found\n").into_response())
 }
 
-/// Adds the CORS headers that Prometheus sends for allowed origins. Also responds to preflight requests for any path.
-async fn cors(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+/// Adds the CORS headers that Prometheus sends for allowed origins. Also responds to preflight requests for any path,
+/// and refuses changes from foreign origins.
+async fn cors(State(HttpState { app, metrics, .. }): State<HttpState>, request: Request, next: Next) -> Response {
+    let policy = cross_origin::Policy {
+        cors_origin: &app.flags.web_cors_origin,
+        external_url: &app.flags.web_external_url,
+        route_prefix: &app.flags.web_route_prefix,
+    };
     let origin = request.headers().get(header::ORIGIN).cloned();
     let mut response = if request.method() == Method::OPTIONS {
         StatusCode::NO_CONTENT.into_response()
-    } else {
+    } else if policy.allows(&request) {
         next.run(request).await
+    } else {
+        metrics.cross_origin_refused.inc();
+        let text = "a page of another origin may not change state: name that origin in --web.cors.origin, or set \
+                    --web.external-url if it is this node's address behind a proxy\n";
+        (StatusCode::FORBIDDEN, text).into_response()
     };
     if let Some(origin) = origin {
         allow_origin(&app.flags.web_cors_origin, &origin, response.headers_mut());

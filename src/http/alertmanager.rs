@@ -5,6 +5,7 @@ mod alerts;
 mod answer;
 mod body;
 mod choice;
+mod go_json;
 mod import;
 mod silences;
 mod status;

@@ -1,4 +1,5 @@
 //! Reads request bodies into memory. Each body has a size limit and a timeout, and all bodies share one memory budget.
+//! What a body expands to when it is decompressed and decoded is charged to the same budget.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,20 +9,28 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
+use pharos_ingest::receive::RequestMemory;
 use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::node::off_thread;
 
 /// The memory budget for the bodies of all requests together.
 const BUFFERED_BYTES_MAX: usize = 256 << 20;
 /// How long a client should wait before it retries, if the budget is exhausted or its request was too slow.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// The number of bodies that [`BodyReader::decode`] works on at once. It bounds the temporary memory of decoding.
+const DECODERS_MAX: usize = 4;
+
 /// The body reader that all requests share.
 #[derive(Debug)]
 pub struct BodyReader {
     /// One permit per byte.
     budget: Arc<Semaphore>,
+    decoders: Arc<Semaphore>,
     timeout: Duration,
     refused: IntCounter,
 }
@@ -30,7 +39,49 @@ pub struct BodyReader {
 #[derive(Debug)]
 pub struct Buffered {
     pub bytes: Bytes,
-    _permit: Option<OwnedSemaphorePermit>,
+    share: Arc<Share>,
+}
+
+/// One request's share of the budget.
+#[derive(Debug)]
+struct Share {
+    budget: Arc<Semaphore>,
+    budget_bytes: usize,
+    refused: IntCounter,
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+impl Share {
+    /// Charges `bytes` more, but at most two thirds of the budget in total. A request within the limits of its route
+    /// can thus always succeed on a retry and leaves room for small requests, and only one that large runs at a time.
+    fn charge(&self, bytes: usize) -> Result<(), BodyError> {
+        let mut permit = self.permit.lock();
+        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let bytes = bytes.min((self.budget_bytes / 3 * 2).saturating_sub(held));
+        let taken = u32::try_from(bytes).ok().and_then(|bytes| self.budget.clone().try_acquire_many_owned(bytes).ok());
+        let Some(taken) = taken else {
+            self.refused.inc();
+            return Err(BodyError::Full { max: self.budget_bytes });
+        };
+        match &mut *permit {
+            Some(permit) => permit.merge(taken),
+            None => *permit = Some(taken),
+        }
+        Ok(())
+    }
+}
+
+impl Buffered {
+    /// Charges memory that the body takes when it is decompressed or decoded, until the body is dropped.
+    pub fn charge(&self, bytes: usize) -> Result<(), BodyError> {
+        self.share.charge(bytes)
+    }
+
+    /// Returns a handle with which a receiver charges memory. The body stays charged while the handle exists.
+    pub fn memory(&self) -> RequestMemory {
+        let share = self.share.clone();
+        RequestMemory::new(move |bytes| share.charge(bytes).is_ok())
+    }
 }
 
 /// The reason why a body could not be read.
@@ -69,7 +120,12 @@ impl BodyReader {
             "pharos_http_bodies_refused_total",
             "Requests rejected because the memory for request bodies was in use.",
         )?;
-        Ok(Self { budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)), timeout, refused })
+        Ok(Self {
+            budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)),
+            decoders: Arc::new(Semaphore::new(DECODERS_MAX)),
+            timeout,
+            refused,
+        })
     }
 
     /// Reads a body of at most `bytes_max` bytes.
@@ -80,12 +136,24 @@ impl BodyReader {
         }
     }
 
+    /// Runs the decoding of a body off the serving threads, once a decoder is free.
+    pub async fn decode<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let decoder = self.decoders.clone().acquire_owned().await.expect("the semaphore is never closed");
+        off_thread(move || {
+            let _decoder = decoder;
+            work()
+        })
+        .await
+    }
+
     async fn collect(&self, mut body: Body, bytes_max: usize) -> Result<Buffered, BodyError> {
         let too_large = BodyError::TooLarge { max: bytes_max };
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large);
         }
-        let (mut bytes, mut permit) = (BytesMut::new(), None);
+        let (budget, refused) = (self.budget.clone(), self.refused.clone());
+        let share = Share { budget, budget_bytes: BUFFERED_BYTES_MAX, refused, permit: Mutex::default() };
+        let mut bytes = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
             if bytes.len() + data.len() > bytes_max {
@@ -93,23 +161,10 @@ impl BodyReader {
             }
             // Charge only the bytes that have arrived, so that a client cannot reserve memory by announcing a large
             // body.
-            self.reserve(data.len(), &mut permit)?;
+            share.charge(data.len())?;
             bytes.extend_from_slice(&data);
         }
-        Ok(Buffered { bytes: bytes.freeze(), _permit: permit })
-    }
-
-    fn reserve(&self, bytes: usize, permit: &mut Option<OwnedSemaphorePermit>) -> Result<(), BodyError> {
-        let taken = u32::try_from(bytes).ok().and_then(|bytes| self.budget.clone().try_acquire_many_owned(bytes).ok());
-        let Some(taken) = taken else {
-            self.refused.inc();
-            return Err(BodyError::Full { max: BUFFERED_BYTES_MAX });
-        };
-        match permit {
-            Some(permit) => permit.merge(taken),
-            None => *permit = Some(taken),
-        }
-        Ok(())
+        Ok(Buffered { bytes: bytes.freeze(), share: Arc::new(share) })
     }
 }
 
@@ -135,6 +190,18 @@ mod tests {
         assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX - 7);
         drop(read);
         assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX);
+    }
+
+    #[tokio::test]
+    async fn only_one_body_that_expands_beyond_the_budget_is_admitted_at_a_time() {
+        let reader = reader(Duration::from_secs(60));
+        let read = || reader.read(pieces(&[3]), 7);
+        let (first, second) = (read().await.unwrap(), read().await.unwrap());
+        first.charge(usize::MAX).unwrap();
+        assert_eq!(second.charge(usize::MAX).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
+        second.charge(1 << 20).expect("a small request still fits");
+        drop(first);
+        second.charge(usize::MAX).unwrap();
     }
 
     #[tokio::test]

@@ -30,12 +30,14 @@ pub enum ErrorType {
     NotFound,
     /// A concurrent write won.
     Conflict,
+    /// The request body exceeds its limit. Clients see the type `bad_data`.
+    TooLarge,
 }
 
 impl ErrorType {
     fn as_str(self) -> &'static str {
         match self {
-            Self::BadData => "bad_data",
+            Self::BadData | Self::TooLarge => "bad_data",
             Self::Execution => "execution",
             Self::Timeout => "timeout",
             Self::Canceled => "canceled",
@@ -56,6 +58,7 @@ impl ErrorType {
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Conflict => StatusCode::CONFLICT,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         }
     }
 }

@@ -21,6 +21,7 @@ use super::api::tenant_of;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
+use super::patterns::parse_params;
 use crate::node::{App, look_up};
 
 /// Serves `/federate`. Errors are plain text, which is easier to read in a scraper's log.
@@ -28,9 +29,9 @@ pub async fn federate(State(app): State<Arc<App>>, headers: HeaderMap, params: P
     exposed(&app, &headers, &params).await.unwrap_or_else(ApiError::into_plain)
 }
 
-async fn exposed(app: &App, headers: &HeaderMap, params: &Params) -> Result<Response, ApiError> {
-    let matcher_sets =
-        params.matcher_sets(&app.parser_options).map_err(|error| ApiError::bad_data(error.to_string()))?;
+async fn exposed(app: &Arc<App>, headers: &HeaderMap, params: &Params) -> Result<Response, ApiError> {
+    let read = |app: &App, params: &Params| params.matcher_sets(&app.parser_options).map_err(ApiError::bad_data);
+    let (matcher_sets, _patterns) = parse_params(app, params, read).await?;
     let tenant = tenant_of(headers)?;
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.

@@ -9,7 +9,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use pharos_model::metrics;
-use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounterVec, Registry, TextEncoder, exponential_buckets};
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Registry, TextEncoder, exponential_buckets,
+};
 
 use super::guarded_body::observed_until_sent;
 use crate::node::App;
@@ -20,6 +22,7 @@ pub struct HttpMetrics {
     requests: IntCounterVec,
     duration: HistogramVec,
     size: HistogramVec,
+    pub cross_origin_refused: IntCounter,
     /// The metrics of the Alertmanager API.
     pub alertmanager: alertmanager::Metrics,
 }
@@ -54,7 +57,18 @@ impl HttpMetrics {
                 &["handler"],
             )?,
         )?;
-        Ok(Self { requests, duration, size, alertmanager: alertmanager::Metrics::register(registry)? })
+        let cross_origin_refused = metrics::counter(
+            registry,
+            "pharos_http_cross_origin_refused_total",
+            "State-changing requests rejected because they came from a page of another origin.",
+        )?;
+        Ok(Self {
+            requests,
+            duration,
+            size,
+            cross_origin_refused,
+            alertmanager: alertmanager::Metrics::register(registry)?,
+        })
     }
 }
 

@@ -56,7 +56,7 @@ async fn store(
     let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Rejection::Export)?;
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
-    admission.write(&tenant, body.bytes.clone()).await.map_err(Rejection::Export)?;
+    admission.with_memory(body.memory()).write(&tenant, body.bytes.clone()).await.map_err(Rejection::Export)?;
     Ok(format)
 }
 

@@ -1,19 +1,27 @@
 //! The parameters of an API request. The form body of a POST and the URL query are merged as in Go's `Request.Form`.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
-use axum::extract::{FromRequest, Request};
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use bytes::Bytes;
 use chrono::DateTime;
+use http::request::Parts;
 use http::{Method, header};
+use pharos_ingest::receive::RequestMemory;
 use pharos_model::{Matcher, TimeRange, TimestampMs, duration, number};
-use pharos_promql::{ParseErrors, ParserOptions};
+use pharos_promql::ParserOptions;
 
 use super::error::ApiError;
+use super::long_query;
 use crate::http::HttpState;
 
 /// Maximum size of a form body, the same as Go's default.
 const FORM_BYTES_MAX: usize = 10 << 20;
+/// Maximum number of parameters in a form or URL. An empty one takes two bytes there and fifty in memory.
+const PARAMETERS_MAX: usize = 100_000;
+/// Maximum total size of the `match[]` selectors of a request.
+const SELECTORS_BYTES_MAX: usize = 2 << 20;
 /// The strings that Prometheus prints and parses as its minimum and maximum time. They are the rounded limits of Go's
 /// i64 time.
 const GO_MIN_TIME: &str = "-292273086-05-16T16:47:06Z";
@@ -22,7 +30,23 @@ const GO_MAX_TIME: &str = "292277025-08-18T07:12:54.999999999Z";
 /// Names and values in Go's order. The body comes first for a URL-encoded form, and the URL comes first for a multipart
 /// form.
 #[derive(Clone, Debug, Default)]
-pub struct Params(Vec<(String, String)>);
+pub struct Params {
+    pairs: Arc<[(String, String)]>,
+    /// Keeps a form charged to the budget of bodies while its request waits and runs.
+    _memory: RequestMemory,
+}
+
+/// The parameters of the URL alone, for requests whose body is not a form.
+#[derive(Debug)]
+pub struct UrlParams(pub Params);
+
+impl<S: Sync> FromRequestParts<S> for UrlParams {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        Ok(Self(Params { pairs: pairs(long_query::of(parts))?.into(), ..Params::default() }))
+    }
+}
 
 impl FromRequest<HttpState> for Params {
     type Rejection = ApiError;
@@ -31,42 +55,64 @@ impl FromRequest<HttpState> for Params {
         let (parts, body) = request.into_parts();
         let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
         let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        let in_url = form_urlencoded::parse(parts.uri.query().unwrap_or("").as_bytes()).into_owned();
-        let pairs = match media_type.as_str() {
+        let in_url = pairs(long_query::of(&parts))?.into_iter();
+        let (pairs, _memory) = match media_type.as_str() {
             "application/x-www-form-urlencoded" if parts.method != Method::GET => {
                 let form = state.bodies.read(body, FORM_BYTES_MAX).await?;
-                form_urlencoded::parse(&form.bytes).into_owned().chain(in_url).collect()
+                (pairs(&form.bytes)?.into_iter().chain(in_url).collect(), form.memory())
             }
             "multipart/form-data" if parts.method != Method::GET => {
                 let form = state.bodies.read(body, FORM_BYTES_MAX).await?;
-                let in_body = multipart(content_type, form.bytes.clone()).await;
-                in_url
-                    .chain(in_body.map_err(|error| ApiError::bad_data(format!("error parsing form values: {error}")))?)
-                    .collect()
+                (in_url.chain(multipart(content_type, form.bytes.clone()).await?).collect(), form.memory())
             }
-            _ => in_url.collect(),
+            _ => (in_url.collect(), RequestMemory::default()),
         };
-        Ok(Self(pairs))
+        Ok(Self { pairs, _memory })
     }
 }
 
+fn invalid_form(reason: impl std::fmt::Display) -> ApiError {
+    ApiError::bad_data(format!("error parsing form values: {reason}"))
+}
+
+fn check_count(parameters: usize) -> Result<(), ApiError> {
+    if parameters > PARAMETERS_MAX {
+        Err(invalid_form(format!("more than {PARAMETERS_MAX} parameters")))
+    } else {
+        Ok(())
+    }
+}
+
+/// Parses a URL query or a URL-encoded form.
+fn pairs(form: &[u8]) -> Result<Vec<(String, String)>, ApiError> {
+    let pairs: Vec<_> = form_urlencoded::parse(form).into_owned().take(PARAMETERS_MAX + 1).collect();
+    check_count(pairs.len()).map(|()| pairs)
+}
+
 /// Parses the fields of a multipart form, as `curl -F` sends it. File fields are skipped.
-async fn multipart(content_type: &str, body: Bytes) -> Result<Vec<(String, String)>, multer::Error> {
+async fn multipart(content_type: &str, body: Bytes) -> Result<Vec<(String, String)>, ApiError> {
     let body = futures::stream::iter([Ok::<_, Infallible>(body)]);
-    let mut form = multer::Multipart::new(body, multer::parse_boundary(content_type)?);
+    let mut form = multer::Multipart::new(body, multer::parse_boundary(content_type).map_err(invalid_form)?);
     let mut pairs = Vec::new();
-    while let Some(field) = form.next_field().await? {
+    while let Some(field) = form.next_field().await.map_err(invalid_form)? {
+        check_count(field.index() + 1)?;
         let name = field.name().filter(|_| field.file_name().is_none()).map(str::to_owned);
-        let value = field.bytes().await?;
+        let value = field.bytes().await.map_err(invalid_form)?;
         pairs.extend(name.map(|name| (name, String::from_utf8_lossy(&value).into_owned())));
+        // The body is already in memory, so nothing else in this loop would let other requests run.
+        tokio::task::coop::consume_budget().await;
     }
     Ok(pairs)
 }
 
 impl Params {
-    /// Parses only the URL query, for requests whose body is not a form.
+    #[cfg(test)]
     pub fn of(query: &str) -> Self {
-        Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
+        Self { pairs: pairs(query.as_bytes()).unwrap().into(), ..Self::default() }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Returns the first non-empty value of a parameter.
@@ -75,7 +121,7 @@ impl Params {
     }
 
     pub fn all<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Parses an optional time, with the error message that Prometheus has for optional times.
@@ -131,8 +177,13 @@ impl Params {
     }
 
     /// Parses every `match[]` selector.
-    pub fn matcher_sets(&self, options: &ParserOptions) -> Result<Vec<Vec<Matcher>>, ParseErrors> {
-        self.all("match[]").map(|selector| pharos_promql::parse_metric_selector(selector, options)).collect()
+    pub fn matcher_sets(&self, options: &ParserOptions) -> Result<Vec<Vec<Matcher>>, String> {
+        if self.all("match[]").map(str::len).sum::<usize>() > SELECTORS_BYTES_MAX {
+            return Err(format!("the selectors are longer than {SELECTORS_BYTES_MAX} bytes in total"));
+        }
+        let parse =
+            |selector| pharos_promql::parse_metric_selector(selector, options).map_err(|error| error.to_string());
+        self.all("match[]").map(parse).collect()
     }
 
     /// Parses every `match[]` selector, and rejects selectors that have no non-empty matcher.

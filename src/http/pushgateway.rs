@@ -11,24 +11,29 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use pharos_cluster::proposer::ProposeError;
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
 use pharos_pushgateway::{
-    Answer, Change, Command, Groups, MetricFamily, RequestError, as_json, as_protobuf, as_text, check_readable,
-    group_labels, parse_protobuf, parse_text,
+    Answer, Change, Command, GROUP_TOO_LARGE, Groups, Labels, MetricFamily, RequestError, as_json, as_protobuf,
+    as_text, check_readable, check_size, group_labels, parse_protobuf, parse_text,
 };
 use serde_json::json;
 
-use super::body::BodyError;
+use super::body::{BodyError, Buffered};
 use super::error::{ApiError, ErrorType};
 use super::federate::prefers_protobuf;
 use crate::http::HttpState;
-use crate::node::{App, PushError};
+use crate::node::{App, PushError, off_thread};
 
 /// The prefix of all Pushgateway paths.
 pub const PREFIX: &str = "/pushgateway";
 /// Maximum size of a body, before and after decompression. Metrics are several times larger as text than when stored in
 /// a group.
 const BODY_BYTES_MAX: usize = 8 << 20;
+/// Parsed metrics take up to this many times the size of their body, and up to `PARSED_BYTES_MAX` because the parsers
+/// stop at the size of a group.
+const PARSED_EXPANSION: usize = 32;
+const PARSED_BYTES_MAX: usize = 48 << 20;
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PROTOBUF: &str = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
@@ -64,6 +69,9 @@ impl IntoResponse for Rejection {
             Self::Request(error @ RequestError::NotFound) => (StatusCode::NOT_FOUND, error.to_string()),
             Self::Request(RequestError::Invalid(text)) | Self::Invalid(text) => (StatusCode::BAD_REQUEST, text),
             Self::Body(error) => return error.into_response(),
+            Self::Push(PushError::Propose(ProposeError::TooLarge { .. })) => {
+                (StatusCode::PAYLOAD_TOO_LARGE, GROUP_TOO_LARGE.to_owned())
+            }
             Self::Push(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };
         (status, format!("{text}\n")).into_response()
@@ -82,17 +90,18 @@ async fn read(app: &App) -> Result<Arc<Groups>, Rejection> {
 /// Serves the pushed metrics. Scrapers should use `honor_labels`.
 async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
-    let (content_type, body) = match prefers_protobuf(&headers) {
+    let (content_type, body) = off_thread(move || match prefers_protobuf(&headers) {
         true => (PROTOBUF, as_protobuf(&groups)),
         false => (TEXT, as_text(&groups).into_bytes()),
-    };
+    })
+    .await;
     Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
 }
 
 async fn groups(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
-    let answer = json!({"status": "success", "data": as_json(&groups)});
-    Ok(([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response())
+    let answer = off_thread(move || json!({"status": "success", "data": as_json(&groups)}).to_string()).await;
+    Ok(([(header::CONTENT_TYPE, "application/json")], answer).into_response())
 }
 
 async fn wipe(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
@@ -124,15 +133,16 @@ async fn change(
         apply(&app, Change::Delete { group }).await?;
         return Ok(StatusCode::ACCEPTED.into_response());
     }
-    let families = {
-        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
-        families(&headers, &body.bytes).map_err(Rejection::Invalid)?
+    let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
+    let (checked, group, _body) = bodies.decode(move || (checked_families(&headers, &body, &group), group, body)).await;
+    let families = match checked? {
+        Ok(families) => families,
+        Err(reason) => {
+            // Recording the failure is best effort. The client gets the validation error either way.
+            let _ = apply(&app, Change::failure(group)).await;
+            return Err(invalid(reason));
+        }
     };
-    if let Err(reason) = check_readable(&group, &families) {
-        // Recording the failure is best effort. The client gets the validation error either way.
-        let _ = apply(&app, Change::failure(group)).await;
-        return Err(invalid(reason));
-    }
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -166,10 +176,27 @@ fn decoded(path: &str) -> Result<String, Rejection> {
     String::from_utf8(bytes).map_err(|_| Rejection::Invalid("the path is not UTF-8".into()))
 }
 
-/// Decompresses and parses the metrics in a body.
-fn families(headers: &HeaderMap, body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
+/// Decompresses, parses and validates the metrics in a body. The inner error is for a well-formed push that cannot be
+/// stored, which counts as a failure of its group.
+fn checked_families(
+    headers: &HeaderMap,
+    body: &Buffered,
+    group: &Labels,
+) -> Result<Result<BTreeMap<String, MetricFamily>, String>, Rejection> {
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
-    let unpacked = match text(header::CONTENT_ENCODING).to_ascii_lowercase().as_str() {
+    let unpacked = unpack(text(header::CONTENT_ENCODING), &body.bytes).map_err(Rejection::Invalid)?;
+    body.charge(unpacked.len() + PARSED_BYTES_MAX.min(PARSED_EXPANSION * unpacked.len())).map_err(Rejection::Body)?;
+    match if is_protobuf(text(header::CONTENT_TYPE)) { parse_protobuf(&unpacked) } else { parse_text(&unpacked) } {
+        Ok(families) => {
+            Ok(check_size(group, &families).and_then(|()| check_readable(group, &families)).map(|()| families))
+        }
+        Err(reason) if reason == GROUP_TOO_LARGE => Ok(Err(reason)),
+        Err(reason) => Err(Rejection::Invalid(reason)),
+    }
+}
+
+fn unpack(encoding: &str, body: &[u8]) -> Result<Vec<u8>, String> {
+    Ok(match encoding.to_ascii_lowercase().as_str() {
         "gzip" => {
             check_gzip(body)?;
             let limits = BodyLimits { compressed_bytes_max: BODY_BYTES_MAX, decompressed_bytes_max: BODY_BYTES_MAX };
@@ -185,8 +212,7 @@ fn families(headers: &HeaderMap, body: &[u8]) -> Result<BTreeMap<String, MetricF
             bytes
         }
         _ => body.to_vec(),
-    };
-    if is_protobuf(text(header::CONTENT_TYPE)) { parse_protobuf(&unpacked) } else { parse_text(&unpacked) }
+    })
 }
 
 /// Checks that a body starts with a gzip header, with the Pushgateway's error messages.

@@ -15,6 +15,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
+use pharos_ingest::compression::snappy_block_bytes;
 use pharos_model::{LabelSet, TenantId};
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
@@ -25,9 +26,10 @@ use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
+use super::patterns;
 use crate::http::HttpState;
 use crate::node::{App, look_up};
-use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
+use request::{AnswerType, BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, Selection};
 
 /// The reason why a read was rejected.
 enum Rejection {
@@ -48,6 +50,9 @@ impl IntoResponse for Rejection {
         let text = match self {
             Self::Api(error) => return error.into_plain(),
             Self::Body(error) => return error.into_response(),
+            Self::Request(error @ RequestError::TooMany { .. }) => {
+                return (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n")).into_response();
+            }
             Self::Request(error) => error.to_string(),
             Self::TooManySamples { max } => format!("exceeded sample limit ({max})"),
         };
@@ -70,10 +75,12 @@ async fn answer(
 ) -> Result<Response, Rejection> {
     let tenant = tenant_of(headers)?;
     let external = app.external_labels();
-    let request = {
-        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
-        Request::read(&body.bytes, &external).map_err(Rejection::Request)?
-    };
+    let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
+    // The decoded matchers take about as much as the decompressed message, and stay until the queries have run.
+    body.charge(snappy_block_bytes(&body.bytes, &BODY_LIMITS)).map_err(Rejection::Body)?;
+    let (bytes, labels) = (body.bytes.clone(), external.clone());
+    let (request, _patterns) =
+        patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {

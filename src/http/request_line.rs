@@ -1,7 +1,7 @@
 //! Escapes request lines that users type by hand, such as `curl -g
 //! 'http://localhost:9090/api/v1/series?match[]=up{job="a"}'`. Some PromQL characters must be escaped in a URL.
 //! Prometheus accepts them unescaped but hyper rejects the request, so this module escapes them before hyper reads
-//! them.
+//! them. It also breaks lines that are too long for hyper, as [`super::long_query`] describes.
 //!
 //! Invariant: only HTTP/1 request lines are changed. They are located by means of `Content-Length`. After a request
 //! whose length is ambiguous or is given in another way, nothing more on the connection is changed.
@@ -12,6 +12,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::long_query::{LINE_BYTES_MAX, line_break};
 
 /// Number of bytes of each header line that are inspected. The relevant headers are shorter.
 const HEADER_BYTES_MAX: usize = 64;
@@ -50,13 +52,24 @@ impl<S: AsyncRead + Unpin> AsyncRead for Escaping<S> {
     }
 }
 
-fn escape(bytes: &[u8], positions: &[usize]) -> Vec<u8> {
+/// A change to one byte of a request line.
+#[derive(Clone, Copy, Debug)]
+enum Edit {
+    Escape,
+    BreakBefore,
+}
+
+fn escape(bytes: &[u8], positions: &[(usize, Edit)]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len() + 2 * positions.len());
     let mut from = 0;
-    for &at in positions {
+    for &(at, edit) in positions {
         out.extend_from_slice(&bytes[from..at]);
-        out.extend_from_slice(format!("%{:02X}", bytes[at]).as_bytes());
-        from = at + 1;
+        let (text, replaced) = match edit {
+            Edit::Escape => (format!("%{:02X}", bytes[at]), 1),
+            Edit::BreakBefore => (line_break(), 0),
+        };
+        out.extend_from_slice(text.as_bytes());
+        from = at + replaced;
     }
     out.extend_from_slice(&bytes[from..]);
     out
@@ -81,14 +94,16 @@ impl Default for ParseState {
 }
 
 impl ParseState {
-    /// Advances the state past `bytes` and returns the positions of the bytes that must be escaped.
-    fn pass(&mut self, bytes: &[u8]) -> Vec<usize> {
+    /// Advances the state past `bytes` and returns the positions of the bytes that must be changed.
+    fn pass(&mut self, bytes: &[u8]) -> Vec<(usize, Edit)> {
         let mut unescaped = Vec::new();
         let mut at = 0;
         while at < bytes.len() {
             let (rest, begin) = (&bytes[at..], at);
             at += match self {
-                Self::RequestLine(_) | Self::Headers(_) => self.pass_line(rest, |i| unescaped.push(begin + i)),
+                Self::RequestLine(_) | Self::Headers(_) => {
+                    self.pass_line(rest, |i, edit| unescaped.push((begin + i, edit)))
+                }
                 Self::Body { left } => {
                     let now = (*left).min(rest.len() as u64);
                     *left -= now;
@@ -104,7 +119,7 @@ impl ParseState {
     }
 
     /// Consumes input up to the end of the current line and returns the number of bytes consumed.
-    fn pass_line(&mut self, rest: &[u8], escape: impl FnMut(usize)) -> usize {
+    fn pass_line(&mut self, rest: &[u8], escape: impl FnMut(usize, Edit)) -> usize {
         let end = rest.iter().position(|&byte| byte == b'\n');
         let line = &rest[..end.unwrap_or(rest.len())];
         match self {
@@ -132,16 +147,27 @@ struct RequestLine {
     has_text: bool,
     has_space: bool,
     in_query: bool,
+    /// The length of the line so far, after escaping.
+    bytes: usize,
+    /// Whether the line has been broken, or its URL has ended.
+    is_unbreakable: bool,
 }
 
 impl RequestLine {
-    fn pass(&mut self, piece: &[u8], mut escape: impl FnMut(usize)) {
+    fn pass(&mut self, piece: &[u8], mut escape: impl FnMut(usize, Edit)) {
         for (i, byte) in piece.iter().enumerate() {
             self.has_text |= *byte != b'\r';
             self.has_space |= *byte == b' ';
+            self.is_unbreakable |= self.in_query && matches!(byte, b' ' | b'\r');
+            if self.in_query && !self.is_unbreakable && self.bytes >= LINE_BYTES_MAX {
+                self.is_unbreakable = true;
+                escape(i, Edit::BreakBefore);
+            }
             self.in_query |= *byte == b'?';
+            self.bytes += 1;
             if self.in_query && matches!(byte, b'"' | b'<' | b'>') {
-                escape(i);
+                self.bytes += 2;
+                escape(i, Edit::Escape);
             }
         }
     }

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
 
+use super::long_query::{self, HEAD_BYTES_MAX};
 use super::request_line::Escaping;
 use super::request_origin::ClientAddress;
 use super::timed_writes::TimedWrites;
@@ -34,6 +35,8 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// Maximum number of concurrent requests on one HTTP/2 connection. This is Go's default.
 const STREAMS_MAX: u32 = 250;
+/// Maximum size of the headers of an HTTP/2 request. It leaves room for the longest URL that hyper can represent.
+const HTTP2_HEADERS_BYTES_MAX: u32 = 80 << 10;
 /// Timeout for the response to an HTTP/2 ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -152,11 +155,12 @@ async fn serve_one(
 
 fn builder(read_timeout: Duration, watch: Watch) -> auto::Builder<Watch> {
     let mut builder = auto::Builder::new(watch);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(read_timeout);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(read_timeout).max_buf_size(HEAD_BYTES_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HTTP2_HEADERS_BYTES_MAX)
         // Pings detect a client that vanished without closing the connection, or that never acknowledges the shutdown.
         .keep_alive_interval(read_timeout)
         .keep_alive_timeout(PING_TIMEOUT);
@@ -195,8 +199,19 @@ impl Service<http::Request<Incoming>> for IdleTracker {
     fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
         *self.last_request.lock() = Instant::now();
         request.extensions_mut().insert(ClientAddress(self.peer));
+        let parsed_as = request.version();
+        long_query::rejoin(&mut request);
+        let is_misread = request.version() != parsed_as;
         let response = self.guarded.call(request);
-        Box::pin(async move { Ok(watched(response.await?)) })
+        Box::pin(async move {
+            let mut response = watched(response.await?);
+            // hyper took a long HTTP/1.0 request for HTTP/1.1, and would send chunks and keep the connection open.
+            if is_misread {
+                *response.version_mut() = http::Version::HTTP_10;
+                response.headers_mut().insert(http::header::CONNECTION, http::HeaderValue::from_static("close"));
+            }
+            Ok(response)
+        })
     }
 }
 

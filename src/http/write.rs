@@ -92,7 +92,7 @@ async fn receive(
     body: Body,
 ) -> Result<WriteSummary, WriteRejection> {
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
-    admission.write(tenant, body.bytes.clone()).await.map_err(WriteRejection::Write)
+    admission.with_memory(body.memory()).write(tenant, body.bytes.clone()).await.map_err(WriteRejection::Write)
 }
 
 impl IntoResponse for WriteRejection {

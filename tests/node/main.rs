@@ -32,6 +32,7 @@ mod released_data;
 mod remote_read;
 mod remote_write;
 mod restore;
+mod request_limits;
 mod routes;
 mod rule_files;
 mod rule_tests;

@@ -6,20 +6,25 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode};
 use pharos_alertmanager::alerts::merge::PostedAlert;
+use pharos_alertmanager::alerts::store::LimitReached;
 use pharos_alertmanager::api::{AlertFilter, Snapshot};
 use pharos_alertmanager::matcher::Grammar;
+use pharos_model::MatchOp;
 use pharos_model::labels::quote;
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde::de::MapAccess;
 use tracing::warn;
 
 use super::super::api::json_response;
 use super::super::guarded_body::until_sent;
-use super::super::params::Params;
+use super::super::params::{Params, UrlParams};
+use super::super::patterns::parse_params;
 use super::answer::{Rejection, WRONG_TYPE};
+use super::go_json::{self, Object, Texts, deserialize_object};
 use super::time::Time;
 use super::{body, choice};
 use crate::http::HttpState;
@@ -28,29 +33,35 @@ use crate::node::{App, look_up};
 
 /// Maximum size of a request that posts alerts. Prometheus sends 256 alerts at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of invalid alerts that an error lists.
+const REASONS_MAX: usize = 100;
+/// Maximum number of a filter's matchers that are applied while the alerts are locked.
+const LOCKED_MATCHERS_MAX: usize = 8;
 
-pub async fn alerts(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
-    list(&app, &uri, Snapshot::alerts).await
+pub async fn alerts(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
+    list(&app, &params, Snapshot::alerts).await
 }
 
-pub async fn groups(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
-    list(&app, &uri, Snapshot::groups).await
+pub async fn groups(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
+    list(&app, &params, Snapshot::groups).await
 }
 
 /// Responds with the result of `see` on a snapshot of the current alerts. It runs on a blocking thread, because it is
 /// slow with many alerts and silences.
 async fn list<T: Serialize + 'static>(
-    app: &App,
-    uri: &Uri,
+    app: &Arc<App>,
+    params: &Params,
     see: fn(&Snapshot, &AlertFilter) -> T,
 ) -> Result<Response, Rejection> {
-    let params = Params::of(uri.query().unwrap_or_default());
-    let choice = choice::of_alerts(&params, app.flags.alertmanager.grammar)?;
+    let (choice, _patterns) =
+        parse_params(app, params, |app, params| choice::of_alerts(params, app.flags.alertmanager.grammar)).await?;
+    let quick = choice.matchers.iter().filter(|matcher| matcher.op == MatchOp::Equal).take(LOCKED_MATCHERS_MAX);
+    let quick: Vec<_> = quick.cloned().collect();
     let work = |memory: Arc<Account>| {
-        let (choice, snapshot) = (choice.clone(), app.alertmanager.snapshot(&choice.matchers));
+        let (choice, snapshot) = (choice.clone(), app.alertmanager.snapshot(&quick));
         async move {
             let json = tokio::task::spawn_blocking(move || match snapshot {
-                Some(snapshot) => serde_json::to_vec(&see(&snapshot, &choice)),
+                Some(snapshot) => serde_json::to_vec(&see(&snapshot.matching(&choice.matchers), &choice)),
                 None => Ok(b"[]".to_vec()),
             });
             let json = json.await.map_err(|error| QueryError::Internal(error.to_string()))?;
@@ -64,18 +75,30 @@ async fn list<T: Serialize + 'static>(
 }
 
 /// An alert as clients post it. A `null` field counts as missing.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Default)]
 pub(super) struct PostableAlert {
     labels: Option<Texts>,
     annotations: Option<Texts>,
     starts_at: Option<Time>,
     ends_at: Option<Time>,
-    #[serde(rename = "generatorURL")]
     generator_url: Option<String>,
 }
 
-type Texts = BTreeMap<String, Option<String>>;
+deserialize_object!(PostableAlert);
+
+impl Object for PostableAlert {
+    fn set<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        match key {
+            "labels" => go_json::merge(&mut self.labels, map)?,
+            "annotations" => go_json::merge(&mut self.annotations, map)?,
+            "startsat" => self.starts_at = map.next_value()?,
+            "endsat" => self.ends_at = map.next_value()?,
+            "generatorurl" => self.generator_url = map.next_value()?,
+            _ => go_json::skip(map)?,
+        }
+        Ok(())
+    }
+}
 
 pub async fn post(
     State(HttpState { app, bodies, metrics, .. }): State<HttpState>,
@@ -83,21 +106,26 @@ pub async fn post(
     body: Body,
 ) -> Result<StatusCode, Rejection> {
     let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
-    let alerts: Option<Vec<Option<PostableAlert>>> =
-        body::read(&bodies, &headers, (body, ALERTS_BYTES_MAX), "alerts").await?;
-    let alerts = alerts.unwrap_or_default().into_iter().enumerate();
-    let alerts = alerts.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()?;
+    let convert = |alerts: Option<Vec<Option<PostableAlert>>>| {
+        let alerts = alerts.unwrap_or_default().into_iter().enumerate();
+        alerts.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()
+    };
+    let (alerts, _body) = body::read(&bodies, headers, (body, ALERTS_BYTES_MAX), "alerts", convert).await?;
     let metrics = &metrics.alertmanager;
     metrics.received(&alerts, app.clock.now_ms());
     let posted = alertmanager.post(alerts, app.flags.alertmanager.grammar == Grammar::Classic).await;
     metrics.rejected(posted.invalid.len(), posted.limited.len());
-    for limit in &posted.limited {
-        warn!(error = %limit, "dropped an alert");
+    if let Some(first) = posted.limited.first() {
+        warn!(error = %first, alerts = posted.limited.len(), "dropped an alert");
+    }
+    // The Alertmanager acknowledges alerts that it drops for their name. Any other dropped alert must be sent again.
+    if let Some(full) = posted.limited.iter().find(|limit| matches!(limit, LimitReached::Total { .. })) {
+        return Err(ApiError::temporary(full.to_string()).into());
     }
     if posted.invalid.is_empty() {
         return Ok(StatusCode::OK);
     }
-    let reasons: Vec<String> = posted.invalid.iter().map(ToString::to_string).collect();
+    let reasons: Vec<String> = posted.invalid.iter().take(REASONS_MAX).map(ToString::to_string).collect();
     Err(Rejection::bad_request(reasons.join("\n")))
 }
 

@@ -7,10 +7,11 @@ use axum::response::Response;
 use http::HeaderMap;
 use pharos_alertmanager::matcher::Grammar;
 use pharos_alertmanager::mute::silence::Silence;
-use serde::Deserialize;
+use serde::de::MapAccess;
 use tracing::info;
 
 use super::answer::Rejection;
+use super::go_json::{Object, deserialize_object};
 use super::silences::PostableSilence;
 use super::time::Time;
 use super::{answer, body};
@@ -19,12 +20,21 @@ use crate::http::HttpState;
 /// Maximum size of a request. A client with more silences sends several requests.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default)]
 pub(super) struct KnownSilence {
-    #[serde(flatten)]
     silence: PostableSilence,
     updated_at: Option<Time>,
+}
+
+deserialize_object!(KnownSilence);
+
+impl Object for KnownSilence {
+    fn set<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        match key {
+            "updatedat" => map.next_value().map(|time| self.updated_at = time),
+            _ => self.silence.set(key, map),
+        }
+    }
 }
 
 pub async fn silences(
@@ -32,9 +42,9 @@ pub async fn silences(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
-    let known: Vec<KnownSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silences").await?;
     let grammar = app.flags.alertmanager.grammar;
-    let silences = known.into_iter().map(|one| one.complete(grammar)).collect::<Result<Vec<_>, _>>()?;
+    let convert = move |known: Vec<KnownSilence>| known.into_iter().map(|one| one.complete(grammar)).collect();
+    let (silences, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silences", convert).await?;
     let taken = app.alertmanager.silences().take_over(silences).await?;
     info!(silences = taken.silences, written = taken.written, "imported silences from another Alertmanager");
     Ok(answer::json(&taken))

@@ -1,41 +1,41 @@
 //! The `silences` and `silence/<id>` endpoints. Any node can read and write the silences of the whole cluster. Writes
 //! require the metadata group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode};
 use pharos_alertmanager::api;
-use pharos_alertmanager::matcher::{Grammar, matcher};
+use pharos_alertmanager::matcher::{Grammar, deferred_matcher};
 use pharos_alertmanager::mute::silence::{PostedSilence, SilenceError};
 use pharos_cluster::meta::SILENCE_BYTES_MAX;
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::{MatchOp, Matcher};
-use serde::Deserialize;
+use serde::de::MapAccess;
 use serde_json::json;
 use tracing::info;
 
-use super::super::params::Params;
+use super::super::params::UrlParams;
+use super::super::patterns::parse_params;
 use super::alerts::texts;
 use super::answer::{Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
+use super::go_json::{self, Object, Texts, deserialize_object};
 use super::time::Time;
 use super::{answer, body, choice};
 use crate::http::HttpState;
-use crate::node::App;
 use crate::node::silences::{WriteError, is_uuid};
+use crate::node::{App, off_thread};
 
 /// Maximum size of a request body. It exceeds the limit of a stored silence, which does not include JSON escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;
 
-pub async fn silences(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
-    let params = Params::of(uri.query().unwrap_or_default());
-    let choice = choice::of_silences(&params, app.flags.alertmanager.grammar)?;
-    let now = app.clock.now_ms();
-    let seen = app.alertmanager.silences().read(|silences| api::silences(silences, &choice, now));
-    Ok(answer::json(&seen))
+pub async fn silences(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
+    let (choice, _patterns) =
+        parse_params(&app, &params, |app, params| choice::of_silences(params, app.flags.alertmanager.grammar)).await?;
+    let (silences, now) = (app.alertmanager.silences().read(Clone::clone), app.clock.now_ms());
+    Ok(off_thread(move || answer::json(&api::silences(&silences, &choice, now))).await)
 }
 
 pub async fn silence(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<Response, Rejection> {
@@ -61,8 +61,9 @@ pub async fn post(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
-    let posted: Option<PostableSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silence").await?;
-    let posted = posted.unwrap_or_default().posted(app.flags.alertmanager.grammar)?;
+    let grammar = app.flags.alertmanager.grammar;
+    let convert = move |posted: Option<PostableSilence>| posted.unwrap_or_default().posted(grammar);
+    let (posted, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silence", convert).await?;
     let id = app.alertmanager.silences().post(posted).await?;
     log(&app, &id, "silence written");
     Ok(answer::json(&json!({"silenceID": id})))
@@ -84,8 +85,7 @@ fn uuid(id: String) -> Result<String, Rejection> {
 }
 
 /// A silence as clients post it. A `null` field counts as missing.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Default)]
 pub(super) struct PostableSilence {
     id: Option<String>,
     matchers: Option<Vec<Option<PostableMatcher>>>,
@@ -93,16 +93,47 @@ pub(super) struct PostableSilence {
     ends_at: Option<Time>,
     created_by: Option<String>,
     comment: Option<String>,
-    annotations: Option<BTreeMap<String, Option<String>>>,
+    annotations: Option<Texts>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Default)]
 struct PostableMatcher {
     name: Option<String>,
     value: Option<String>,
     is_regex: Option<bool>,
     is_equal: Option<bool>,
+}
+
+deserialize_object!(PostableSilence);
+deserialize_object!(PostableMatcher);
+
+impl Object for PostableSilence {
+    fn set<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        match key {
+            "id" => self.id = map.next_value()?,
+            "matchers" => self.matchers = map.next_value()?,
+            "startsat" => self.starts_at = map.next_value()?,
+            "endsat" => self.ends_at = map.next_value()?,
+            "createdby" => self.created_by = map.next_value()?,
+            "comment" => self.comment = map.next_value()?,
+            "annotations" => go_json::merge(&mut self.annotations, map)?,
+            _ => go_json::skip(map)?,
+        }
+        Ok(())
+    }
+}
+
+impl Object for PostableMatcher {
+    fn set<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        match key {
+            "name" => self.name = map.next_value()?,
+            "value" => self.value = map.next_value()?,
+            "isregex" => self.is_regex = map.next_value()?,
+            "isequal" => self.is_equal = map.next_value()?,
+            _ => go_json::skip(map)?,
+        }
+        Ok(())
+    }
 }
 
 impl PostableSilence {
@@ -153,7 +184,7 @@ fn compile(at: usize, op: MatchOp, name: String, value: String, grammar: Grammar
     if name.is_empty() || (grammar == Grammar::Classic && !is_legacy_label_name(&name)) {
         return Err(SilenceError::LabelName { at, name });
     }
-    matcher(op, &name, &value).map_err(|error| SilenceError::Pattern {
+    deferred_matcher(op, &name, &value).map_err(|error| SilenceError::Pattern {
         at,
         pattern: value.clone(),
         reason: error.to_string(),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::Uri;
 use pharos_alertmanager::alertmanager::View;
 use pharos_alertmanager::api;
 use pharos_model::NodeId;
 use serde_json::{Value, json};
 
-use super::super::params::Params;
+use super::super::params::UrlParams;
+use super::super::patterns::parse_params;
 use super::answer::{self, Rejection};
 use super::choice;
 use crate::build_info;
@@ -51,10 +51,10 @@ fn cluster(app: &App, view: &View<'_>) -> Value {
     json!({"name": own.to_string(), "peers": peers, "status": status})
 }
 
-pub async fn receivers(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
+pub async fn receivers(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
     let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
-    let params = Params::of(uri.query().unwrap_or_default());
-    let matchers = choice::of_receivers(&params, app.flags.alertmanager.grammar)?;
+    let (matchers, _patterns) =
+        parse_params(&app, &params, |app, params| choice::of_receivers(params, app.flags.alertmanager.grammar)).await?;
     let active_config = alertmanager.inspect(|view| view.dispatcher.active_config().clone());
     Ok(answer::json(&api::receivers(&active_config.config, &matchers)))
 }

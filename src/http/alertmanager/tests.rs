@@ -155,3 +155,16 @@ async fn filters_are_read_and_switches_are_never_wrong() {
         assert_eq!(shown(read(query).unwrap_err()).await, (400, json!(text)), "{query}");
     }
 }
+
+#[test]
+fn keys_match_in_any_case_and_may_be_repeated() {
+    let body = r#"{"Labels": {"alertname": "A", "Job": "x"}, "LABELS": {"b": "c"}, "generatorUrl": "/a",
+        "GeneratorURL": "/b", "StartsAt": "1970-01-01T01:00:01+01:00"}"#;
+    let alert: PostableAlert = body::parse(&json_headers(), body.as_bytes(), "alerts").unwrap();
+    let alert = alert.posted(0).unwrap();
+    assert_eq!(alert.labels.keys().collect::<Vec<_>>(), ["Job", "alertname", "b"]);
+    assert_eq!((alert.generator_url.as_str(), alert.starts_at), ("/b", Some(1000)));
+    let body = r#"{"Matchers": [{"Name": "a", "Value": "b", "IsRegex": true}], "StartsAt": "2026-01-01T00:00:00Z",
+        "EndsAt": "2027-01-01T00:00:00Z", "CreatedBy": "ann", "Comment": ""}"#;
+    assert_eq!(silence(body).unwrap().matchers[0].to_string(), r#"a=~"b""#);
+}

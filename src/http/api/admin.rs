@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
+use super::super::patterns::parse_params;
 use super::{success, tenant_of, warned};
 use crate::node::App;
 
@@ -32,8 +33,10 @@ pub async fn delete_series(
     params: Params,
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
-    let matcher_sets =
-        params.matcher_sets(&app.parser_options).map_err(|error| ApiError::invalid_parameter("match[]", error))?;
+    let (matcher_sets, _patterns) = parse_params(&app, &params, |app, params| {
+        params.matcher_sets(&app.parser_options).map_err(|error| ApiError::invalid_parameter("match[]", error))
+    })
+    .await?;
     if matcher_sets.is_empty() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use http::Uri;
 use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Documents};
 use pharos_model::text;
 use serde::Serialize;
@@ -19,11 +18,11 @@ use serde_json::{Value, json};
 
 use super::super::error::{ApiError, ErrorType};
 use super::super::json::data_body;
-use super::super::params::Params;
+use super::super::params::{Params, UrlParams};
 use super::admin::allowed;
 use super::{json_response, success};
 use crate::http::HttpState;
-use crate::node::App;
+use crate::node::{App, parse_patterns};
 use diff::diff;
 
 /// The metadata of a version, without its content.
@@ -68,12 +67,12 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>, params: 
 pub async fn put(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     Path(name): Path<String>,
-    uri: Uri,
+    UrlParams(params): UrlParams,
     body: Body,
 ) -> Result<Response, ApiError> {
     allowed(&app)?;
     // The body is the document regardless of its content type, so parameters come only from the URL.
-    let expected = expected(&Params::of(uri.query().unwrap_or_default()))?;
+    let expected = expected(&params)?;
     let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
         let retry_after = error.retry_after();
         let kind = if retry_after.is_some() { ErrorType::Unavailable } else { ErrorType::BadData };
@@ -81,7 +80,7 @@ pub async fn put(
     })?;
     let content = text::decode(body.bytes.to_vec())
         .map_err(|error| ApiError::bad_data(format!("the document is not valid text: {error}")))?;
-    let warnings = checked(&app, &name, &content)?;
+    let warnings = checked(&app, &name, &content).await?;
     let written = app.node.meta().put_document(&name, expected, content, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
@@ -97,7 +96,7 @@ pub async fn roll_back(
         .ok_or_else(|| ApiError::bad_data("no to parameter provided: specify the version to roll back to"))?;
     let documents = app.node.meta().read_documents().await?;
     // Validate the old version again, because files that it references may have been deleted since.
-    let warnings = checked(&app, &name, &kept(&name, document(&documents, &name)?, to)?.content)?;
+    let warnings = checked(&app, &name, &kept(&name, document(&documents, &name)?, to)?.content).await?;
     let written = app.node.meta().roll_back_document(&name, expected, to, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
@@ -125,9 +124,15 @@ pub async fn difference(
     Ok(success(&json!({"name": name, "from": from, "to": to, "lines": lines})))
 }
 
-fn checked(app: &App, name: &str, content: &str) -> Result<Vec<String>, ApiError> {
-    let checked = app.check_document(name, content);
-    checked.map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))
+async fn checked(app: &Arc<App>, name: &str, content: &str) -> Result<Vec<String>, ApiError> {
+    // The budget is larger than that of a query, because a document holds many rules and some are parsed repeatedly.
+    const PATTERN_BYTES_MAX: usize = 256 << 20;
+    let (shared, owned_name, content) = (app.clone(), name.to_owned(), content.to_owned());
+    let check = move || shared.check_document(&owned_name, &content).map_err(|error| error.to_string());
+    let checked = parse_patterns(app, PATTERN_BYTES_MAX, check).await.map_err(|error| error.to_string());
+    checked
+        .and_then(|(checked, _)| checked)
+        .map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))
 }
 
 fn with_name(name: &str, version: &DocumentVersion, content: Option<&str>) -> Value {

@@ -9,6 +9,7 @@ use http::HeaderMap;
 use pharos_model::TimestampMs;
 use serde_json::json;
 
+use super::super::body::BodyError;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, tenant_of};
@@ -44,7 +45,10 @@ pub async fn part(
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
     let tenant = tenant_of(&headers)?;
-    let part = bodies.read(body, PART_BYTES_MAX).await?;
+    let part = bodies.read(body, PART_BYTES_MAX).await.map_err(|error| match error {
+        BodyError::TooLarge { .. } => ApiError::new(ErrorType::TooLarge, error.to_string()),
+        _ => ApiError { message: error.to_string(), ..error.into() },
+    })?;
     let samples = app.node.import(&tenant, part.bytes.clone()).await.map_err(refused)?;
     Ok(success(&json!({"samples": samples})))
 }

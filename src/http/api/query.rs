@@ -16,6 +16,7 @@ use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json;
 use super::super::params::Params;
+use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success, tenant_of};
@@ -136,11 +137,13 @@ fn limited(mut outcome: QueryOutcome, limit: Option<usize>) -> QueryOutcome {
 }
 
 pub async fn format(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    Ok(success(&parsed(&app, &params)?.pretty()))
+    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.pretty()));
+    Ok(parse_params(&app, &params, answer).await?.0)
 }
 
 pub async fn parse(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    Ok(success(&parsed(&app, &params)?.to_json()))
+    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.to_json()));
+    Ok(parse_params(&app, &params, answer).await?.0)
 }
 
 fn parsed(app: &App, params: &Params) -> Result<Expr, ApiError> {
@@ -155,7 +158,8 @@ pub async fn exemplars(State(app): State<Arc<App>>, headers: HeaderMap, params: 
     }
     let tenant = tenant_of(&headers)?;
     let mut selectors = Vec::new();
-    collect_selectors(&parsed(&app, &params)?, &mut selectors);
+    let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
+    collect_selectors(&tree, &mut selectors);
     let asked = |memory| {
         let (tenant, matcher_sets) = (tenant.clone(), selectors.clone());
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }

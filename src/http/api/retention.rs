@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::super::error::ApiError;
 use super::super::params::Params;
+use super::super::patterns;
 use super::admin::allowed;
 use super::success;
 use crate::node::{App, RetentionRules};
@@ -16,7 +17,11 @@ use crate::node::{App, RetentionRules};
 /// This requires the admin API, because it reads the indexes of all tenants' files.
 pub async fn preview(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
-    let rules = params.get("rules").map(|text| RetentionRules::read_new(text, &app.parser_options)).transpose();
-    let rules = rules.map_err(|error| ApiError::invalid_parameter("rules", error))?;
+    let shared = app.clone();
+    let (rules, _patterns) = patterns::parse(&app, move || {
+        let rules = params.get("rules").map(|text| RetentionRules::read_new(text, &shared.parser_options)).transpose();
+        rules.map_err(|error| ApiError::invalid_parameter("rules", error))
+    })
+    .await?;
     Ok(success(&json!({"rules": app.node.retention_preview(rules.as_ref()).await?})))
 }

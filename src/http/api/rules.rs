@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::Uri;
 use pharos_model::Matcher;
 use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
@@ -16,14 +15,17 @@ use serde_json::json;
 
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
-use super::super::params::Params;
+use super::super::params::{Params, UrlParams};
+use super::super::patterns::parse_params;
 use super::success;
-use crate::node::{App, look_up};
+use crate::node::{App, look_up, off_thread};
 
-pub async fn rules(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, ApiError> {
-    let choice = Choice::read(&Params::of(uri.query().unwrap_or_default()), &app.parser_options)?;
+pub async fn rules(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, ApiError> {
+    let (choice, _patterns) =
+        parse_params(&app, &params, |app, params| Choice::read(params, &app.parser_options)).await?;
     let (groups, memory) = groups(&app).await?;
-    Ok(until_sent(success(&choice.page(groups)?), memory))
+    let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
+    Ok(until_sent(page, memory))
 }
 
 pub async fn alerts(State(app): State<Arc<App>>) -> Result<Response, ApiError> {

@@ -9,17 +9,28 @@ use serde_json::{Value, json};
 
 use super::super::error::ApiError;
 use super::super::params::Params;
+use super::super::patterns;
 use super::success;
 use crate::node::App;
 
+/// Maximum length of `metric_name_pattern`.
+const PATTERN_BYTES_MAX: usize = 8 << 10;
+
 pub async fn self_metrics(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let pattern = params.get("metric_name_pattern").map(|pattern| regex::Regex::new(&format!("^(?:{pattern})$")));
-    let pattern =
-        pattern.transpose().map_err(|error| ApiError::bad_data(format!("invalid metric_name_pattern: {error}")))?;
+    let (pattern, _) =
+        patterns::parse(&app, move || params.get("metric_name_pattern").map(compile).transpose()).await?;
     let families = app.registry.gather();
     let chosen =
         families.iter().filter(|family| pattern.as_ref().is_none_or(|pattern| pattern.is_match(family.name())));
     Ok(success(&chosen.map(shown).collect::<Vec<_>>()))
+}
+
+fn compile(pattern: &str) -> Result<regex::Regex, ApiError> {
+    let invalid = |reason: String| ApiError::bad_data(format!("invalid metric_name_pattern: {reason}"));
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(invalid(format!("it is longer than {PATTERN_BYTES_MAX} bytes")));
+    }
+    regex::Regex::new(&format!("^(?:{pattern})$")).map_err(|error| invalid(error.to_string()))
 }
 
 fn shown(family: &MetricFamily) -> Value {

@@ -15,6 +15,7 @@ use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json::{self, List};
 use super::super::params::Params;
+use super::super::patterns::{PatternMemory, parse_params};
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, tenant_of, truncate};
 use crate::node::{App, IndexRequest, look_up};
@@ -23,7 +24,7 @@ use crate::node::{App, IndexRequest, look_up};
 const ESCAPED_PREFIX: &str = "U__";
 
 pub async fn labels(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
-    let asked = SeriesRequest::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params).await?;
     let (mut names, memory) = look_up(&app, |memory| app.node.label_names(asked.paid_by(memory))).await?;
     let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
@@ -40,7 +41,7 @@ pub async fn label_values(
     if name.is_empty() {
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
-    let asked = SeriesRequest::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params).await?;
     let (mut values, memory) = look_up(&app, |memory| app.node.label_values(&name, asked.paid_by(memory))).await?;
     let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
@@ -51,7 +52,7 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
     if params.all("match[]").next().is_none() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
-    let asked = SeriesRequest::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params).await?;
     let ((mut found, elsewhere), memory) = look_up(&app, |memory| asked.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
@@ -64,13 +65,15 @@ struct SeriesRequest {
     matcher_sets: Vec<Vec<Matcher>>,
     range: TimeRange,
     limit: Option<usize>,
+    _patterns: PatternMemory,
 }
 
 impl SeriesRequest {
-    fn of(app: &App, headers: &HeaderMap, params: &Params) -> Result<Self, ApiError> {
+    async fn of(app: &Arc<App>, headers: &HeaderMap, params: &Params) -> Result<Self, ApiError> {
         let (limit, range) = (params.limit()?, params.range()?);
-        let matcher_sets = params.selective_matcher_sets(&app.parser_options)?;
-        Ok(Self { tenant: tenant_of(headers)?, matcher_sets, range, limit })
+        let (matcher_sets, _patterns) =
+            parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
+        Ok(Self { tenant: tenant_of(headers)?, matcher_sets, range, limit, _patterns })
     }
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those

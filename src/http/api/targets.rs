@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
 use super::super::params::Params;
+use super::super::patterns::parse_params;
 use super::query::label_map;
 use super::{success, tenant_of, warned};
 use crate::node::{App, look_up};
@@ -77,11 +78,12 @@ pub async fn scrape_pools(State(app): State<Arc<App>>) -> Response {
 
 pub async fn target_metadata(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let limit = params.count("limit")?.unwrap_or(usize::MAX);
-    let matchers = match params.get("match_target") {
+    let (matchers, _patterns) = parse_params(&app, &params, |app, params| match params.get("match_target") {
         Some(selector) => pharos_promql::parse_metric_selector(selector, &app.parser_options)
-            .map_err(|error| ApiError::invalid_parameter("match_target", error))?,
-        None => Vec::new(),
-    };
+            .map_err(|error| ApiError::invalid_parameter("match_target", error)),
+        None => Ok(Vec::new()),
+    })
+    .await?;
     let metric = params.get("metric");
     let (gathered, _) =
         look_up(&app, |_| async { Ok(app.node.target_metadata(&matchers, metric, limit).await) }).await?;

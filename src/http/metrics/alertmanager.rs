@@ -65,7 +65,7 @@ impl Metrics {
                 registry,
                 IntCounter::with_opts(opts(
                     "alertmanager_alerts_limited_total",
-                    "Alerts that were dropped because their alertname had reached the limit of firing alerts.",
+                    "Posted alerts that were dropped because of the limit per alertname or the total size.",
                 ))?,
             )?,
         };

@@ -5,9 +5,17 @@ use pharos_model::matcher::MatchOp;
 use pharos_model::{LabelSet, Matcher, TimeRange};
 use pharos_remote_read::message::{LabelMatcher, Query, ReadRequest};
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 /// Maximum size of a request, before and after decompression.
 pub(super) const BODY_BYTES_MAX: usize = 32 << 20;
+
+pub(super) const BODY_LIMITS: BodyLimits =
+    BodyLimits { compressed_bytes_max: BODY_BYTES_MAX, decompressed_bytes_max: BODY_BYTES_MAX };
+/// Maximum numbers of queries, of matchers in all queries, and of bytes in the list of accepted response types.
+const QUERIES_MAX: usize = 1_000;
+const MATCHERS_MAX: usize = 100_000;
+const ANSWER_TYPES_BYTES_MAX: usize = 1_000;
 
 /// The reason why a request is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +32,8 @@ pub(super) enum RequestError {
     MatcherType,
     #[error("{0}")]
     Regex(String),
+    #[error("request has more than {max} {what}, the limit of one request")]
+    TooMany { what: &'static str, max: usize },
 }
 
 /// The encoding of the response.
@@ -55,14 +65,55 @@ pub(super) struct Selection {
 impl Request {
     /// Parses a request body. `external` holds the external labels, which stored series do not carry.
     pub(super) fn read(body: &[u8], external: &LabelSet) -> Result<Self, RequestError> {
-        let limits = BodyLimits { compressed_bytes_max: BODY_BYTES_MAX, decompressed_bytes_max: BODY_BYTES_MAX };
         let mut buffer = Vec::new();
-        let request = ReadRequest::decode(snappy_block(body, &limits, &mut buffer)?)?;
+        let message = snappy_block(body, &BODY_LIMITS, &mut buffer)?;
+        check_counts(message)?;
+        let request = ReadRequest::decode(message)?;
         let answer_type = answer_type(&request.accepted_response_types)?;
         let queries: Result<Vec<_>, _> =
             request.queries.into_iter().map(|query| Selection::of(query, external)).collect();
         Ok(Self { answer_type, queries: queries? })
     }
+}
+
+/// Counts the entries of a request before it is decoded, because an empty one takes two bytes in the message and about
+/// a hundred in memory.
+fn check_counts(message: &[u8]) -> Result<(), RequestError> {
+    let check = |count, what, max| if count > max { Err(RequestError::TooMany { what, max }) } else { Ok(()) };
+    let (mut queries, mut matchers, mut type_bytes) = (0, 0, 0);
+    each_field(message, |number, query| match number {
+        1 => {
+            queries += 1;
+            check(queries, "queries", QUERIES_MAX)?;
+            each_field(query, |number, _| {
+                matchers += usize::from(number == 3);
+                check(matchers, "matchers", MATCHERS_MAX)
+            })
+        }
+        2 => {
+            type_bytes += query.len();
+            check(type_bytes, "bytes of response types", ANSWER_TYPES_BYTES_MAX)
+        }
+        _ => Ok(()),
+    })
+}
+
+/// Calls `take` with the number and the encoded value of each field of a protobuf message.
+fn each_field(
+    mut message: &[u8],
+    mut take: impl FnMut(u32, &[u8]) -> Result<(), RequestError>,
+) -> Result<(), RequestError> {
+    while !message.is_empty() {
+        let (number, wire_type) = decode_key(&mut message)?;
+        let rest = message;
+        skip_field(wire_type, number, &mut message, DecodeContext::default())?;
+        let mut value = &rest[..rest.len() - message.len()];
+        if wire_type == WireType::LengthDelimited {
+            decode_varint(&mut value)?;
+        }
+        take(number, value)?;
+    }
+    Ok(())
 }
 
 /// Returns the first accepted response type that is supported.

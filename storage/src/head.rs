@@ -3,6 +3,7 @@
 //! - `append` validates and stores samples, and `deltas` accumulates delta samples.
 //! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
 //! - `expiry` seals, drops and deletes.
+//! - `memory` counts what the series cost.
 //! - [`selection`] reads.
 //! - `checkpoint` serializes and restores a head.
 //!
@@ -18,6 +19,7 @@ pub mod exemplars;
 mod expiry;
 mod histograms;
 mod lookup;
+mod memory;
 mod out_of_order;
 pub(crate) mod refs;
 pub mod sealing;
@@ -150,8 +152,10 @@ impl Head {
     }
 
     pub(crate) fn extent(&self, files: &ChunkFiles) -> HeadExtent {
+        // The chunks of series that a deletion removed stay in the chunk files until their blocks are dropped.
+        let has_data = self.index.len() > 0 || self.max_ts >= Some(self.dropped_until_ms);
         HeadExtent {
-            min_ts: self.min_ts.filter(|_| self.index.len() > 0),
+            min_ts: self.min_ts.filter(|_| has_data),
             max_ts: self.max_ts,
             sealed_until_ms: self.sealed_until_ms,
             dropped_until_ms: self.dropped_until_ms,

@@ -7,6 +7,7 @@
 
 mod distinct_values;
 mod labels;
+mod memory;
 mod pairs;
 mod postings;
 mod regex_matches;

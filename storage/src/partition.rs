@@ -11,6 +11,7 @@ mod checkpoint;
 mod checkpoint_store;
 mod export;
 mod import;
+mod memory;
 mod metrics;
 mod reading;
 mod restore;
@@ -20,7 +21,7 @@ mod state;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
@@ -29,12 +30,13 @@ use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
-use crate::head::{HeadExtent, HeadOptions};
+use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 use crate::record::{Command, encode_delete_answer, encode_malformed_answer, may_scan_head};
 
 pub use export::Export;
 pub use import::Import;
+pub use memory::{Growth, LargestMetric};
 pub use metrics::Metrics;
 
 use checkpoint_store::{CheckpointName, CheckpointStore};
@@ -157,6 +159,9 @@ pub struct Partition {
     /// Size of the chunks that await writing, in bytes, as of the last command.
     unwritten_bytes: AtomicUsize,
     unwritten_bytes_max: usize,
+    /// The charge for all heads. It changes only while `state` is locked for writing.
+    charged_bytes: AtomicU64,
+    growth: Mutex<Growth>,
 }
 
 impl Partition {
@@ -173,6 +178,7 @@ impl Partition {
             tracing::error!(path = %path.display(), reason, consequence, "damaged checkpoint renamed. Check the disk");
             metrics.counters().quarantined_checkpoints.inc();
         }
+        let charged_bytes = AtomicU64::new(opened.state.charged_bytes());
         let state = Arc::new(RwLock::new(opened.state));
         metrics.watch(&state);
         let partition = Self {
@@ -184,6 +190,8 @@ impl Partition {
             change_log: ChangeLog::default(),
             unwritten_bytes: AtomicUsize::new(0),
             unwritten_bytes_max: options.unwritten_bytes_max,
+            charged_bytes,
+            growth: Mutex::default(),
         };
         Ok(OpenedPartition { partition, raft_state: opened.raft_state, quarantined: opened.quarantined })
     }
@@ -214,6 +222,10 @@ impl Partition {
             }
         };
         let mut state = self.state.write();
+        let tenant = command.tenant().clone();
+        let head_bytes = state.head(&tenant).map(Head::charged_bytes);
+        let others_bytes = self.charged_bytes() - head_bytes.unwrap_or(0);
+        let has_ceiling = matches!(&command, Command::Append(record) if record.ceiling_bytes.is_some());
         let mut watched = None;
         if let Command::Append(record) = &command {
             let until_ms = watermark(&record.tenant);
@@ -222,11 +234,16 @@ impl Partition {
                 watched = Some(record.tenant.clone());
             }
         }
-        let answer = self.apply_decoded(command, &mut state);
+        let answer = self.apply_decoded(command, &mut state, others_bytes);
         let behind = watched.and_then(|tenant| {
             let samples = state.head_mut(&tenant)?.0.take_behind_watermark();
             (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
         });
+        if has_ceiling && head_bytes.is_none() {
+            // Otherwise each refused tenant would still take memory.
+            state.discard_new_head_if_empty();
+        }
+        self.charged_bytes.store(others_bytes + state.head(&tenant).map_or(0, Head::charged_bytes), Ordering::Relaxed);
         let flushed = state.flush_if_due(&*self.files);
         self.record_flush(&state, &flushed);
         (answer, behind)
@@ -237,11 +254,14 @@ impl Partition {
         !commands.iter().any(|command| may_scan_head(command.as_ref())) && self.state.try_write().is_some()
     }
 
-    fn apply_decoded(&self, command: Command, state: &mut State) -> Vec<u8> {
+    /// `others_bytes` is the charge for the heads of the tenants that the command does not concern.
+    fn apply_decoded(&self, command: Command, state: &mut State, others_bytes: u64) -> Vec<u8> {
         match command {
             Command::Append(record) => {
                 let (head, mut shared) = state.head_for_append(&record.tenant);
-                let (answer, counts) = head.append(&record, &mut shared);
+                let (answer, counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
+                    self.growth.lock().add(&record.tenant, series, bytes);
+                });
                 self.metrics.count_append(&answer, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());
@@ -264,8 +284,9 @@ impl Partition {
             }
             Command::DeleteSeries(command) => {
                 self.change_log.note(&command.tenant, command.range);
-                let head = state.head_mut(&command.tenant);
-                encode_delete_answer(head.map_or(0, |(head, _)| head.delete(&command)))
+                let (touched, removed) = state.delete(&command);
+                self.metrics.counters().series_removed.inc_by(removed);
+                encode_delete_answer(touched)
             }
         }
     }
@@ -374,6 +395,7 @@ impl Partition {
         let state = store.install(import, raft_state).map_err(CheckpointError::Install)?;
         let mut current = self.state.write();
         *current = state;
+        self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);
         self.change_log.mark_all_changed();
         drop(current);
         self.unwritten_bytes.store(0, Ordering::Relaxed);

@@ -13,7 +13,9 @@ mod start_timestamps;
 pub use append::{
     AppendLimits, AppendRecord, AppendRecordBuilder, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar,
 };
-pub use control::{DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_series, drop_covered, seal_floor};
+pub use control::{
+    DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_and_remove_series, delete_series, drop_covered, seal_floor,
+};
 pub use response::{AppendResponse, RejectedSample, decode_delete_answer};
 pub use start_timestamps::SampleStartTimestamps;
 
@@ -54,6 +56,8 @@ const KIND_APPEND_MIXED: u8 = 5;
 const KIND_APPEND_STARTED: u8 = 6;
 const KIND_APPEND_TIMED: u8 = 7;
 const KIND_APPEND_DELTA: u8 = 8;
+const KIND_APPEND_CEILING: u8 = 9;
+const KIND_REMOVE_SERIES: u8 = 10;
 
 /// One decoded command.
 #[derive(Clone, Debug)]
@@ -85,17 +89,30 @@ impl Command {
             }
             KIND_APPEND_TIMED => AppendRecord::decode_timed(tenant, &mut reader).map(Self::Append),
             KIND_APPEND_DELTA => AppendRecord::decode_delta(tenant, &mut reader).map(Self::Append),
+            KIND_APPEND_CEILING => AppendRecord::decode_with_ceiling(tenant, &mut reader).map(Self::Append),
             KIND_SEAL_FLOOR => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),
             KIND_DROP_COVERED => Ok(Self::DropCovered { tenant, until_ms: reader.signed("drop floor")? }),
-            KIND_DELETE_SERIES => DeleteCommand::decode_body(tenant, &mut reader).map(Self::DeleteSeries),
+            KIND_DELETE_SERIES | KIND_REMOVE_SERIES => {
+                DeleteCommand::decode_body(kind, tenant, &mut reader).map(Self::DeleteSeries)
+            }
             other => Err(RecordError::UnknownKind(other)),
+        }
+    }
+
+    /// Returns the tenant whose head the command changes.
+    pub fn tenant(&self) -> &TenantId {
+        match self {
+            Self::Append(AppendRecord { tenant, .. })
+            | Self::SealFloor { tenant, .. }
+            | Self::DropCovered { tenant, .. }
+            | Self::DeleteSeries(DeleteCommand { tenant, .. }) => tenant,
         }
     }
 }
 
 /// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
 pub(crate) fn may_scan_head(command: &[u8]) -> bool {
-    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES)))
+    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES)))
 }
 
 fn begin(kind: u8, tenant: &TenantId) -> Vec<u8> {

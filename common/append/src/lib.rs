@@ -99,6 +99,9 @@ pub enum RejectReason {
     DuplicateTimestamp,
     #[error("per-tenant limit of active series reached")]
     SeriesLimit,
+    /// The series is new, and the memory budget for series does not allow it.
+    #[error("not enough memory for new series")]
+    MemoryLimit,
 }
 
 impl RejectReason {
@@ -111,6 +114,7 @@ impl RejectReason {
             Self::TooFarAhead => "too_far_ahead",
             Self::DuplicateTimestamp => "duplicate_timestamp",
             Self::SeriesLimit => "series_limit",
+            Self::MemoryLimit => "memory_limit",
         }
     }
 }
@@ -124,6 +128,8 @@ pub struct AppendOutcome {
     /// labels.
     pub unknown_handles: Vec<usize>,
     pub rejected: Vec<(SamplePosition, RejectReason)>,
+    /// For samples rejected with [`RejectReason::MemoryLimit`], a sentence that says which series are refused and why.
+    pub memory_refusal: Option<String>,
     /// The number of samples that already existed with the same value. They count as stored.
     pub duplicates: usize,
 }

@@ -50,6 +50,8 @@ struct RecordAppender<'a, 'b> {
     /// Whether the samples are deltas, which are added to the newest value of their series.
     is_delta: bool,
     series_max: usize,
+    /// The charge from which this head creates no more series.
+    charged_bytes_max: u64,
     counts: AppendCounts,
     shared: &'a mut Shared<'b>,
 }
@@ -169,12 +171,20 @@ impl Bounds {
 }
 
 impl Head {
-    /// Applies a record of this tenant.
-    pub(crate) fn append(&mut self, record: &AppendRecord, shared: &mut Shared<'_>) -> (AppendResponse, AppendCounts) {
+    /// Applies a record of this tenant. `others_bytes` is the charge for the partition's other heads. `on_created` gets
+    /// the labels and the charge of each new series.
+    pub(crate) fn append(
+        &mut self,
+        record: &AppendRecord,
+        shared: &mut Shared<'_>,
+        others_bytes: u64,
+        mut on_created: impl FnMut(&LabelSet, u64),
+    ) -> (AppendResponse, AppendCounts) {
         let bounds = Bounds::new(self, &record.limits, record.time);
         let series_max = record.limits.series_max as usize;
         let (is_delta, counts) = (record.is_delta, AppendCounts::default());
-        let mut round = RecordAppender { bounds, is_delta, series_max, counts, shared };
+        let charged_bytes_max = record.ceiling_bytes.map_or(u64::MAX, |ceiling| ceiling.saturating_sub(others_bytes));
+        let mut round = RecordAppender { bounds, is_delta, series_max, charged_bytes_max, counts, shared };
         let mut answer = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
@@ -196,6 +206,7 @@ impl Head {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
             let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
+            let (created_before, charged_before) = (round.counts.series_created, self.series_charged_bytes());
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
             let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut round));
@@ -213,6 +224,9 @@ impl Head {
                     Err(reason)
                 }
             };
+            if round.counts.series_created > created_before {
+                on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
+            }
             note(taken, SamplePosition::Fresh(at), &mut answer, &mut round.counts);
         }
         for exemplar in &record.exemplars {
@@ -238,6 +252,9 @@ impl Head {
         round.bounds.route(ts, None)?;
         if self.index.len() >= round.series_max || !self.index.has_space_for(labels) {
             return Err(RejectReason::SeriesLimit);
+        }
+        if self.charged_bytes() >= round.charged_bytes_max {
+            return Err(RejectReason::MemoryLimit);
         }
         let slot = self.index.insert(labels);
         let Some(series) = round.shared.refs.assign(self.head_number, slot) else {

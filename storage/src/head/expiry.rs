@@ -25,11 +25,7 @@ impl Head {
         // suffices.
         let empty = |slot: &Slot| self.series[slot.0 as usize].chunk.newest_ts() < until_ms;
         let gone: Vec<Slot> = self.index.live_slots().iter().map(Slot).filter(empty).collect();
-        for &slot in &gone {
-            self.remove_series(slot, shared);
-        }
-        let (head_number, refs) = (self.head_number, &*shared.refs);
-        self.exemplars.retain(|series| refs.resolve(head_number, series).is_some());
+        self.remove_all(&gone, shared);
         self.out_of_order.retain(|_, buffer| {
             buffer.retain(|&(ts, _)| ts >= until_ms);
             !buffer.is_empty()
@@ -50,6 +46,14 @@ impl Head {
         gone.len() as u64
     }
 
+    fn remove_all(&mut self, slots: &[Slot], shared: &mut Shared<'_>) {
+        for &slot in slots {
+            self.remove_series(slot, shared);
+        }
+        let (head_number, refs) = (self.head_number, &*shared.refs);
+        self.exemplars.retain(|series| refs.resolve(head_number, series).is_some());
+    }
+
     fn remove_series(&mut self, slot: Slot, shared: &mut Shared<'_>) {
         let series = &mut self.series[slot.0 as usize];
         self.open_chunks -= usize::from(series.chunk.count() > 0);
@@ -63,19 +67,27 @@ impl Head {
         self.index.remove(slot);
     }
 
-    /// Adds tombstones for the existing samples of the matching series. Returns the number of affected series.
-    pub(crate) fn delete(&mut self, command: &DeleteCommand) -> u64 {
-        let mut touched = 0;
+    /// Deletes the existing samples of the matching series. A series that loses all its samples is removed if the
+    /// command says so, and the others get tombstones. Returns the number of affected series.
+    pub(crate) fn delete(&mut self, command: &DeleteCommand, shared: &mut Shared<'_>) -> u64 {
+        let removes = command.removes_series && Some(command.range.start_ms) <= self.min_ts;
+        let (mut touched, mut emptied) = (0, Vec::new());
         for slot in self.index.select(&command.matchers) {
             let series = &self.series[slot as usize];
             // Samples that arrive later with newer timestamps are not deleted.
             let end_ms = command.range.end_ms.min(series.chunk.newest_ts());
             let range = TimeRange::new(command.range.start_ms, end_ms);
-            if !range.is_empty() {
+            if range.is_empty() {
+                continue;
+            }
+            touched += 1;
+            if removes && end_ms == series.chunk.newest_ts() {
+                emptied.push(Slot(slot));
+            } else {
                 add_range(self.tombstones.entry(series.series).or_default(), range);
-                touched += 1;
             }
         }
+        self.remove_all(&emptied, shared);
         touched
     }
 

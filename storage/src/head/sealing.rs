@@ -11,7 +11,7 @@ const BLOCKS_MAX: usize = 64;
 /// The time range, floors and size of a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadExtent {
-    /// A lower bound on all timestamps, or `None` if the head has no series.
+    /// A lower bound on all timestamps, or `None` if the head has nothing left to seal or drop.
     pub min_ts: Option<TimestampMs>,
     /// The newest timestamp ever accepted.
     pub max_ts: Option<TimestampMs>,

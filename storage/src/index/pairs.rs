@@ -23,6 +23,8 @@ pub(super) struct Pairs {
     table: HashTable<u32>,
     by_name: BTreeMap<Box<str>, Named>,
     unused_bytes: usize,
+    /// Number of pairs that have series.
+    live_len: usize,
     /// One bit per pair that is set if the pair has series. This is much more compact than the postings, which are
     /// scattered in memory.
     has_series: Vec<u64>,
@@ -38,6 +40,7 @@ impl Pairs {
             table: HashTable::new(),
             by_name: BTreeMap::new(),
             unused_bytes: 0,
+            live_len: 0,
             has_series: Vec::new(),
         }
     }
@@ -45,6 +48,18 @@ impl Pairs {
     /// Returns the number of pairs, including those without series.
     pub(super) fn len(&self) -> usize {
         self.ends.len()
+    }
+
+    pub(super) fn live_len(&self) -> usize {
+        self.live_len
+    }
+
+    /// Estimates the allocated memory.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        const NAME_BYTES: usize = 256;
+        // Each pair number is in `ends` and in the list of its name.
+        let numbers = 2 * self.ends.capacity() * size_of::<u32>();
+        self.text.capacity() + numbers + self.table.allocation_size() + self.by_name.len() * NAME_BYTES
     }
 
     pub(super) fn live_bytes(&self) -> usize {
@@ -116,12 +131,14 @@ impl Pairs {
     /// Records that the pair has gained its first series.
     pub(super) fn mark_used(&mut self, pair: PairId) {
         self.unused_bytes -= self.text(pair).len();
+        self.live_len += 1;
         self.has_series[pair.0 as usize / 64] |= 1 << (pair.0 % 64);
     }
 
     /// Records that the pair has lost its last series.
     pub(super) fn mark_unused(&mut self, pair: PairId) {
         self.unused_bytes += self.text(pair).len();
+        self.live_len -= 1;
         self.has_series[pair.0 as usize / 64] &= !(1 << (pair.0 % 64));
     }
 

@@ -10,9 +10,12 @@ use pharos_model::{TenantId, TimestampMs};
 use crate::chunk::files::ChunkFiles;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
+use crate::record::DeleteCommand;
 
 /// Chunks are buffered in memory until they reach this many bytes.
 const FLUSH_BYTES: usize = 64 << 10;
+/// A head is rebuilt after a deletion that removes at least one series in this many.
+const REBUILD_ONE_IN: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -56,6 +59,30 @@ impl State {
         self.head_mut(tenant).expect("the head was just made")
     }
 
+    /// Returns the charge for all heads.
+    pub(super) fn charged_bytes(&self) -> u64 {
+        self.heads.iter().map(Head::charged_bytes).sum()
+    }
+
+    /// Removes the most recently created head if it has no series. Only the command that created it may call this.
+    pub(super) fn discard_new_head_if_empty(&mut self) {
+        if let Some(head) = self.heads.pop_if(|head| head.index().len() == 0) {
+            self.by_tenant.remove(head.tenant());
+        }
+    }
+
+    /// Applies a deletion. Returns the number of affected series, and how many of them were removed.
+    pub(super) fn delete(&mut self, command: &DeleteCommand) -> (u64, u64) {
+        let Some((head, mut shared)) = self.head_mut(&command.tenant) else { return (0, 0) };
+        let (head_number, before) = (head.head_number(), head.index().len());
+        let touched = head.delete(command, &mut shared);
+        let removed = before - head.index().len();
+        if removed > 0 && (removed * REBUILD_ONE_IN >= before || head.needs_rebuild()) {
+            self.rebuild(head_number);
+        }
+        (touched, removed as u64)
+    }
+
     /// Drops the samples of a tenant that data files cover. Returns the number of removed series and chunks.
     pub(super) fn drop_covered(&mut self, tenant: &TenantId, until_ms: TimestampMs) -> (u64, u64) {
         let Some((head, mut shared)) = self.head_mut(tenant) else { return (0, 0) };
@@ -74,7 +101,10 @@ impl State {
     /// Rebuilds a head by encoding and decoding it, which frees the leftovers of removed series.
     fn rebuild(&mut self, head_number: u32) {
         let mut bytes = Vec::new();
-        self.heads[head_number as usize].encode(&mut bytes);
+        let old = &mut self.heads[head_number as usize];
+        old.encode(&mut bytes);
+        // Free the old head first, so that both are never in memory together.
+        *old = Head::new(old.tenant().clone(), head_number, self.options);
         let head = Head::decode(&mut Reader::new(&bytes), head_number, self.options, &mut self.refs)
             .expect("a head reads back what it wrote");
         self.heads[head_number as usize] = head;

@@ -4,6 +4,7 @@ mod copies;
 mod deltas;
 mod disk;
 mod future;
+mod memory;
 mod model;
 mod reading;
 mod start_timestamps;

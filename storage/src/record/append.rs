@@ -12,7 +12,8 @@ use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
 use super::histograms::HistogramColumn;
 use super::start_timestamps::{SampleStartTimestamps, StartColumns};
 use super::{
-    KIND_APPEND, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, SeriesRef, begin,
+    KIND_APPEND, KIND_APPEND_CEILING, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED,
+    SeriesRef, begin,
 };
 use crate::start_timestamps::StartTimestampMode;
 
@@ -81,6 +82,8 @@ pub struct AppendRecord {
     pub time: RecordTime,
     /// Whether the samples are deltas, which are added to the newest value of their series.
     pub is_delta: bool,
+    /// No series is created while the partition is charged this many bytes or more.
+    pub ceiling_bytes: Option<u64>,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,
     pub known_value_bits: Vec<u64>,
@@ -99,6 +102,7 @@ pub struct AppendRecordBuilder {
     limits: AppendLimits,
     time: RecordTime,
     is_delta: bool,
+    ceiling_bytes: Option<u64>,
     known: usize,
     last_ref: u32,
     refs: Vec<u8>,
@@ -123,6 +127,7 @@ impl AppendRecordBuilder {
             limits,
             time: RecordTime::UNKNOWN,
             is_delta: false,
+            ceiling_bytes: None,
             known: 0,
             last_ref: 0,
             refs: Vec::new(),
@@ -192,6 +197,12 @@ impl AppendRecordBuilder {
     /// delta records.
     pub fn set_delta(&mut self, is_delta: bool) {
         self.is_delta = is_delta;
+    }
+
+    /// Sets the partition's charge from which no series is created. It is encoded only if the record has fresh samples.
+    /// Nodes that do not support version 7 of the cluster protocol cannot decode such a record.
+    pub fn set_ceiling(&mut self, bytes: Option<u64>) {
+        self.ceiling_bytes = bytes;
     }
 
     /// Sets how start timestamps are handled. They are ignored unless this is called.
@@ -265,8 +276,12 @@ impl AppendRecordBuilder {
             (false, 0) => KIND_APPEND,
             (false, _) => KIND_APPEND_MIXED,
         };
-        // The delta and timed kinds are prefixes, each followed by another kind.
+        // The ceiling, delta and timed kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
+        if let Some(bytes) = self.ceiling_bytes.filter(|_| !self.fresh_ts.is_empty()) {
+            kinds.push(KIND_APPEND_CEILING);
+            put_varint(&mut kinds, bytes);
+        }
         if self.is_delta {
             kinds.push(KIND_APPEND_DELTA);
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 
-use super::{KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_SEAL_FLOOR, RecordError, begin};
+use super::{KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin};
 
 /// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
@@ -15,6 +15,8 @@ pub struct DeleteCommand {
     pub tenant: TenantId,
     pub matchers: Vec<Matcher>,
     pub range: TimeRange,
+    /// Whether a series that loses all its samples is removed from the head, which frees its memory.
+    pub removes_series: bool,
 }
 
 /// Encodes a command that rejects the tenant's samples before `until_ms`. It never lowers the seal floor, and its
@@ -45,10 +47,24 @@ pub struct TooManyMatchers {
 /// Encodes a command that deletes the samples in `range` of the series that satisfy all matchers.
 /// [`super::decode_delete_answer`] decodes its response.
 pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
+    deletion(KIND_DELETE_SERIES, tenant, matchers, range)
+}
+
+/// Encodes a command like [`delete_series`] that also removes the series that lose all their samples. Nodes that do not
+/// support version 7 of the cluster protocol cannot decode it.
+pub fn delete_and_remove_series(
+    tenant: &TenantId,
+    matchers: &[Matcher],
+    range: TimeRange,
+) -> Result<Bytes, TooManyMatchers> {
+    deletion(KIND_REMOVE_SERIES, tenant, matchers, range)
+}
+
+fn deletion(kind: u8, tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
     if matchers.len() > MATCHERS_MAX {
         return Err(TooManyMatchers { matchers: matchers.len() });
     }
-    let mut out = begin(KIND_DELETE_SERIES, tenant);
+    let mut out = begin(kind, tenant);
     put_signed(&mut out, range.start_ms);
     put_signed(&mut out, range.end_ms);
     put_varint(&mut out, matchers.len() as u64);
@@ -61,14 +77,14 @@ pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) 
 }
 
 impl DeleteCommand {
-    pub(super) fn decode_body(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn decode_body(kind: u8, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let range = TimeRange::new(reader.signed("range start")?, reader.signed("range end")?);
         let count = reader.varint("count of matchers")?;
         if count > MATCHERS_MAX as u64 {
             return Err(Malformed("count of matchers").into());
         }
         let matchers = (0..count).map(|_| decode_matcher(reader)).collect::<Result<_, _>>()?;
-        Ok(Self { tenant, matchers, range })
+        Ok(Self { tenant, matchers, range, removes_series: kind == KIND_REMOVE_SERIES })
     }
 }
 

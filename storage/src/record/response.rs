@@ -83,12 +83,13 @@ impl AppendResponse {
 const NO_SERIES_STEP: i64 = i64::MAX;
 
 /// The rejection reasons of the store, indexed by their code in a response.
-const REJECT_REASONS: [RejectReason; 5] = [
+const REJECT_REASONS: [RejectReason; 6] = [
     RejectReason::OutOfOrder,
     RejectReason::TooOld,
     RejectReason::OutOfBounds,
     RejectReason::DuplicateTimestamp,
     RejectReason::SeriesLimit,
+    RejectReason::MemoryLimit,
 ];
 
 fn number(reason: RejectReason) -> u8 {
@@ -98,6 +99,7 @@ fn number(reason: RejectReason) -> u8 {
         RejectReason::OutOfBounds | RejectReason::TooFarAhead => 2,
         RejectReason::DuplicateTimestamp => 3,
         RejectReason::SeriesLimit => 4,
+        RejectReason::MemoryLimit => 5,
     }
 }
 

@@ -140,7 +140,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0..8_u8) {
+    fn hostile_bytes_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0..11_u8) {
         let mut command = begin(kind, &TenantId::anonymous());
         command.extend_from_slice(&bytes);
         let _ = Command::decode(&bytes);
@@ -175,13 +175,14 @@ fn reject_reasons_keep_their_numbers() {
         RejectReason::OutOfBounds,
         RejectReason::DuplicateTimestamp,
         RejectReason::SeriesLimit,
+        RejectReason::MemoryLimit,
     ];
     let rejected = (1..)
         .zip(rejections)
         .map(|(at, reason)| RejectedSample { position: SamplePosition::Fresh(at), reason })
         .collect();
     let answer = AppendResponse { rejected, ..AppendResponse::default() };
-    assert_eq!(answer.encode(), [1, 0, 0, 0, 5, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4]);
+    assert_eq!(answer.encode(), [1, 0, 0, 0, 6, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5]);
 }
 
 /// A fixture of a record that carries the proposer's time. The file must never change.
@@ -302,7 +303,9 @@ fn control_commands_round_trip() {
     let matchers = vec![Matcher::equal("job", "a"), Matcher::new(MatchOp::NotRegex, "pod", "x.*").unwrap()];
     let range = TimeRange::new(-5, i64::MAX);
     match Command::decode(&delete_series(&tenant, &matchers, range).unwrap()).unwrap() {
-        Command::DeleteSeries(delete) => assert_eq!(delete, DeleteCommand { tenant: tenant.clone(), matchers, range }),
+        Command::DeleteSeries(delete) => {
+            assert_eq!(delete, DeleteCommand { tenant: tenant.clone(), matchers, range, removes_series: false })
+        }
         other => panic!("{other:?}"),
     }
     assert!(matches!(Command::decode(&seal_floor(&tenant, -7)), Ok(Command::SealFloor { until_ms: -7, .. })));
@@ -326,4 +329,35 @@ fn a_record_of_differences_says_so_before_all_else() {
         assert_eq!(decode_append(&bytes), AppendRecord { is_delta: true, ..decode_append(&record(false)) });
     }
     assert!(Command::decode(&[KIND_APPEND_DELTA, 1, b't', KIND_APPEND_DELTA]).is_err());
+}
+
+#[test]
+fn a_ceiling_is_encoded_only_with_fresh_samples() {
+    let time = RecordTime { settled_ms: 1_700_000_000_000, future_from_ms: 1_700_000_010_000 };
+    for (time, is_delta) in [(RecordTime::UNKNOWN, false), (time, false), (time, true)] {
+        let record = |ceiling, fresh| {
+            let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), LIMITS);
+            builder.set_time(time);
+            builder.set_delta(is_delta);
+            builder.set_ceiling(ceiling);
+            builder.push_known(SeriesRef(3), 5, 1.0);
+            (0..fresh).for_each(|i| builder.push_fresh(&labels(i), 5, 2.0));
+            builder.finish()
+        };
+        let expected = AppendRecord { ceiling_bytes: Some(1 << 40), ..decode_append(&record(None, 1)) };
+        assert_eq!(decode_append(&record(Some(1 << 40), 1)), expected);
+        assert_eq!(record(Some(1 << 40), 0), record(None, 0));
+    }
+}
+
+#[test]
+fn the_kept_commands_of_protocol_7_are_decoded() {
+    let record = decode_append(include_bytes!("../../testdata/append-ceiling.bin"));
+    let series = FreshSeries { labels: LabelSet::from_pairs([("a", "b")]), ts: 5, value_bits: 2_f64.to_bits() };
+    assert_eq!((record.ceiling_bytes, record.fresh), (Some(300), vec![series]));
+
+    let kept = include_bytes!("../../testdata/remove-series.bin");
+    let (tenant, matchers) = (TenantId::new("t").unwrap(), [Matcher::equal("a", "b")]);
+    assert_eq!(delete_and_remove_series(&tenant, &matchers, TimeRange::new(0, 5)).unwrap()[..], kept[..]);
+    assert!(matches!(Command::decode(kept), Ok(Command::DeleteSeries(DeleteCommand { removes_series: true, .. }))));
 }

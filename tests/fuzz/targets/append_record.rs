@@ -67,6 +67,7 @@ fn encode_append(record: &AppendRecord) -> Bytes {
     let mut histograms = record.histograms.iter().peekable();
     builder.use_start_timestamps(record.start_timestamps.rule);
     builder.set_delta(record.is_delta);
+    builder.set_ceiling(record.ceiling_bytes);
     let start_at = |at: usize| record.start_timestamps.all.get(at).copied();
     let mut histogram_at = |at: usize| histograms.next_if(|(position, _)| *position as usize == at);
     for (at, (series, ts)) in record.known_refs.iter().zip(&record.known_ts).enumerate() {

@@ -5,7 +5,9 @@ use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
 
 use super::super::histograms;
 use super::super::start_timestamps::SampleStartTimestamps;
-use super::super::{KIND_APPEND, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, RecordError, SeriesRef};
+use super::super::{
+    KIND_APPEND, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, RecordError, SeriesRef,
+};
 use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
 use crate::start_timestamps::StartTimestampMode;
 
@@ -15,6 +17,21 @@ const LZ4_RATIO_MAX: u64 = 255;
 const LZ4_SLACK_BYTES: u64 = 64;
 
 impl AppendRecord {
+    /// Decodes an append record with the ceiling prefix, which is followed by the inner kind.
+    pub(in crate::record) fn decode_with_ceiling(
+        tenant: TenantId,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, RecordError> {
+        let ceiling_bytes = Some(reader.varint("memory ceiling")?);
+        let record = match reader.u8("kind of append")? {
+            KIND_APPEND_DELTA => Self::decode_delta(tenant, reader)?,
+            KIND_APPEND_TIMED => Self::decode_timed(tenant, reader)?,
+            kind @ (KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) => Self::decode_body(kind, tenant, reader)?,
+            _ => return Err(Malformed("kind of append").into()),
+        };
+        Ok(Self { ceiling_bytes, ..record })
+    }
+
     /// Decodes an append record with the delta prefix, which is followed by the inner kind.
     pub(in crate::record) fn decode_delta(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let record = match reader.u8("kind of append")? {
@@ -91,6 +108,7 @@ impl AppendRecord {
             limits,
             time: RecordTime::UNKNOWN,
             is_delta: false,
+            ceiling_bytes: None,
             known_refs,
             known_ts,
             known_value_bits,

@@ -88,6 +88,12 @@ pub struct ServerFlags {
     pub query_memory_bytes_max: usize,
     /// `None` if the limit is derived from the machine's memory.
     pub query_total_memory_bytes: Option<usize>,
+    /// Whether `--query.max-memory` was given, so that the default budget for queries must make room for it.
+    pub is_query_memory_given: bool,
+    /// `None` means the memory of the cgroup or the machine.
+    pub memory_limit_bytes: Option<usize>,
+    /// `None` derives the budget for heads from the memory limit.
+    pub head_memory_bytes: Option<usize>,
     pub query_results_cache_bytes: usize,
     pub rules_outage: OutageOptions,
     /// `None` if the rules of a group are evaluated sequentially.
@@ -162,6 +168,8 @@ impl ServerFlags {
         take_old_names(&mut texts);
         let is_unsaid = !FLAGS.iter().any(|flag| flag.name == table::DOWNSAMPLING && is_given(matches, flag));
         let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
+        flags.is_query_memory_given =
+            FLAGS.iter().any(|flag| flag.name == "query.max-memory" && is_given(matches, flag));
         if is_unsaid {
             let is_on = flags.node.has_bucket();
             flags.node.downsampling.is_on = is_on;
@@ -218,10 +226,10 @@ impl ServerFlags {
             query_concurrency_max: read.number("query.max-concurrency", 1)?,
             query_samples_max: read.number("query.max-samples", 1)? as u64,
             query_memory_bytes_max: read.memory("query.max-memory")?,
-            query_total_memory_bytes: match texts["query.max-total-memory"].as_str() {
-                "" => None,
-                _ => Some(read.memory("query.max-total-memory")?),
-            },
+            query_total_memory_bytes: read.memory_unless_empty("query.max-total-memory")?,
+            is_query_memory_given: false,
+            memory_limit_bytes: read.memory_limit("memory.limit")?,
+            head_memory_bytes: read.memory_unless_empty("storage.head.max-memory")?,
             query_results_cache_bytes: usize::try_from(read.bytes("query.results-cache.bytes")?).unwrap_or(usize::MAX),
             rules_outage: OutageOptions {
                 tolerance_ms: read.milliseconds("rules.alert.for-outage-tolerance")? as i64,
@@ -383,6 +391,8 @@ mod tests {
             ("--query.max-memory=1X", "--query.max-memory=1X: units: unknown unit X in 1X"),
             ("--query.max-memory=0", "--query.max-memory=0: must be above zero"),
             ("--query.max-total-memory=0", "--query.max-total-memory=0: must be above zero"),
+            ("--memory.limit=512B", "--memory.limit=512B: must be at least 64MB"),
+            ("--storage.head.max-memory=0", "--storage.head.max-memory=0: must be above zero"),
             ("--cluster.partitions=0", "--cluster.partitions=0: must be at least 1"),
         ] {
             assert_eq!(parse(&[arg]).unwrap_err(), error);

@@ -26,6 +26,7 @@ mod write;
 // What those paths share.
 mod applied_version;
 mod disk_space;
+mod memory_budget;
 mod open_error;
 mod peers;
 mod process_metrics;
@@ -50,6 +51,7 @@ pub use write::import_part;
 pub use maintenance::retention::{Retention, RetentionRules, default_retention};
 pub use maintenance::retention_rules::RETENTION_DOCUMENT;
 use maintenance::tasks::Tasks;
+pub use memory_budget::MemoryShares;
 pub use open::NodeContext;
 use peer_api::PeerApi;
 use peers::partition_locator::PartitionLocator;
@@ -57,6 +59,7 @@ pub use read::index::{IndexRequest, Newest, NewestValue};
 pub use read::remote_read::RemoteReadClients;
 use replicas::local_partitions::LocalPartitions;
 pub use replicas::ownership::OwnedPartitions;
+use write::guard::MemoryGuard;
 pub use write::import::{ImportRefused, ImportState};
 pub use write::pushgateway::PushError;
 pub use write::router::{SeriesLimits, WriteRouter};
@@ -73,6 +76,7 @@ use pharos_query::Engine;
 use pharos_remote_write::manager::RemoteWrite;
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::flags::ServerFlags;
 use crate::flags::node_config::Downsampling;
@@ -103,6 +107,9 @@ pub struct Node {
     local: Arc<LocalPartitions>,
     peer_api: Arc<PeerApi>,
     router: Arc<WriteRouter>,
+    guard: Arc<MemoryGuard>,
+    /// The task that renews the plan of the memory guard.
+    measuring: AbortOnDropHandle<()>,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
     memory: MemoryBudget,
@@ -120,6 +127,10 @@ pub struct Node {
 impl Node {
     pub fn router(&self) -> &Arc<WriteRouter> {
         &self.router
+    }
+
+    pub fn memory_guard(&self) -> &MemoryGuard {
+        &self.guard
     }
 
     pub fn source(&self) -> &Arc<dyn SeriesSource> {
@@ -208,6 +219,7 @@ impl Node {
 
     /// Finishes the work that was accepted and closes the WAL.
     pub async fn close(&self) {
+        self.measuring.abort();
         self.tasks.stop().await;
         match &self.member {
             Some(member) => member.shutdown().await,
@@ -234,6 +246,7 @@ pub struct App {
     pub engine: Arc<Engine>,
     /// The memory budget that queries, lookups and their responses are charged to.
     pub memory: MemoryBudget,
+    pub memory_shares: MemoryShares,
     lookups: LookupGate,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,

@@ -89,6 +89,9 @@ pub struct ScrapeOptions {
     /// the request to the append.
     pub runtimes: Arc<[Handle]>,
     pub features: ScrapeFeatures,
+    /// The memory budget for the bodies of all targets, in bytes. It also limits one body, unless its job sets
+    /// `body_size_limit`.
+    pub bodies_bytes_max: usize,
 }
 
 /// Optional scrape features, which are off unless enabled.

@@ -82,6 +82,18 @@ impl FlagReader<'_> {
         }
     }
 
+    pub(super) fn memory_unless_empty(&self, flag: &'static str) -> Result<Option<usize>, FlagError> {
+        if self.0[flag].is_empty() { Ok(None) } else { self.memory(flag).map(Some) }
+    }
+
+    /// Parses the memory of a whole node. A size in which no node can run is most likely a mistake in the unit.
+    pub(super) fn memory_limit(&self, flag: &'static str) -> Result<Option<usize>, FlagError> {
+        match self.memory_unless_empty(flag)? {
+            Some(bytes) if bytes < 64 << 20 => Err(self.error(flag, "must be at least 64MB")),
+            limit => Ok(limit),
+        }
+    }
+
     pub(super) fn one_of(&self, flag: &'static str, choices: &[&str]) -> Result<String, FlagError> {
         let value = &self.0[flag];
         if choices.contains(&value.as_str()) {

@@ -248,6 +248,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "Maximum number of active series of a tenant in one partition; 0 is no limit.",
     ),
     text(
+        "storage.head.max-memory",
+        "BYTES",
+        "",
+        "Memory for the series in the heads of this node. From 80% of it, new series are refused, starting with the fastest-growing metric. Default: 35% of --memory.limit, plus what --query.max-total-memory leaves unused.",
+    ),
+    text(
+        "memory.limit",
+        "BYTES",
+        "",
+        "Memory that the node divides among heads, queries, request bodies and caches, such as 4GB. Default: the memory of the cgroup or the machine.",
+    ),
+    text(
         "cluster.partitions",
         "N",
         "24",
@@ -364,7 +376,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.max-total-memory",
         "BYTES",
         "",
-        "Maximum total memory of all queries, label and series lookups, and the results cache, such as 4GB. A single one may use half of it. When the memory is in use, requests wait for up to 15 s. Default: half of the memory of the machine or cgroup, or up to three quarters if --query.max-memory requires it.",
+        "Maximum total memory of all queries, label and series lookups, and the results cache, such as 4GB. A single one may use half of it. When the memory is in use, requests wait for up to 15 s. Default: 30% to 52% of --memory.limit, or up to three quarters if an explicit --query.max-memory requires it.",
     ),
     text(
         "rules.alert.for-outage-tolerance",

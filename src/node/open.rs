@@ -10,11 +10,12 @@ use pharos_cluster::liveness::Liveness;
 use pharos_cluster::member::{Member, Phase};
 use pharos_cluster::node::RaftNode;
 use pharos_fs::Disk;
+use pharos_model::supervisor::Need;
 use pharos_model::{Clock, PartitionId, Supervisor};
 use pharos_query::distributed::{Worker, WorkerContext};
 use pharos_query::memory::MemoryBudget;
 use pharos_query::source::{Local, SeriesSource};
-use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
+use pharos_storage::datafile::FileCache;
 use pharos_storage::disk_cache::DiskCacheMetrics;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::metrics::StorageMetrics;
@@ -24,6 +25,7 @@ use pharos_storage::retention::SeriesExpiry;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::flags::node_config::NodeConfig;
 use crate::node::maintenance::retention::Retention;
@@ -31,6 +33,7 @@ use crate::node::maintenance::snapshot::SnapshotDir;
 use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::store_monitor::{StoreMonitor, open_bucket};
 use crate::node::maintenance::tasks::{Damage, Maintenance, RaftHeadLog, Tasks};
+use crate::node::memory_budget::MemoryShares;
 use crate::node::peer_api::{PeerApi, PeerApiState};
 use crate::node::peers::load;
 use crate::node::peers::membership::{ClusterOpener, OpenedCluster};
@@ -41,6 +44,7 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::manifest_pointers::MetaPointers;
 use crate::node::replicas::stores::{StoreOptions, Stores};
 use crate::node::restore::{self, Restore};
+use crate::node::write::guard::MemoryGuard;
 use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
 use crate::node::{Node, OpenError, disk_space, random_bytes};
@@ -63,6 +67,7 @@ pub struct NodeContext {
     pub query_threads: Handle,
     /// The memory budget for the requests of this node's clients and of other nodes' clients.
     pub memory: MemoryBudget,
+    pub shares: MemoryShares,
     /// Receives the progress of bootstrapping or joining a cluster.
     pub phase: watch::Sender<Phase>,
     /// The address on which the HTTP server listens.
@@ -95,18 +100,29 @@ impl Node {
         let store_monitor = Box::pin(StoreMonitor::open(config, adopter)).await?;
         let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
-        let local = local_partitions(config, &context.registry, &stores, &opened, &bucket)?;
+        let local = local_partitions(config, &context, &stores, &opened, &bucket)?;
         let OpenedCluster { cluster, member } = opened;
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
         let source: Arc<dyn SeriesSource> =
             Arc::new(Local::new(local.clone()).with_fetched_bytes_max(fetched_bytes_max));
         let worker = worker(&source, &cluster, &context)?;
-        let NodeContext { supervisor, query_threads: threads, memory, .. } = context;
-        peer_api.open(PeerApiState { local: local.clone(), worker: worker.clone(), memory: memory.clone(), threads });
+        let NodeContext { supervisor, query_threads: threads, memory, shares, registry, .. } = context;
+        let locator = locator(&cluster, member.as_ref());
+        let guard =
+            MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
+        let measuring = guard.clone();
+        let measuring = supervisor.run("memory", Need::Optional, move || measuring.clone().run());
+        peer_api.open(PeerApiState {
+            local: local.clone(),
+            worker: worker.clone(),
+            guard: guard.clone(),
+            memory: memory.clone(),
+            threads,
+        });
 
         let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
-        let write_rules = WriteRules { limits, start_timestamps: config.start_timestamps };
+        let write_rules = WriteRules { limits, start_timestamps: config.start_timestamps, guard: Some(guard.clone()) };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let maintenance = Maintenance {
             local: local.clone(),
@@ -127,7 +143,9 @@ impl Node {
             tasks.back_up_state(state_backup.clone(), bucket.clone(), &supervisor);
         }
         Ok(Arc::new(Self {
-            locator: locator(&cluster, member.as_ref()),
+            locator,
+            guard,
+            measuring: AbortOnDropHandle::new(tokio::spawn(measuring)),
             tasks,
             store_monitor,
             downsampling: config.downsampling,
@@ -168,6 +186,7 @@ async fn open_groups(
         stores: &stores,
         application: peer_api.clone(),
         read_load: load::read_load(head_metrics, config.storage_path.clone()),
+        wal_cache_bytes: context.shares.wal_cache,
         phase: context.phase.clone(),
         web: context.web,
         clock: context.clock.clone(),
@@ -180,7 +199,7 @@ async fn open_groups(
 
 fn local_partitions(
     config: &NodeConfig,
-    registry: &Registry,
+    NodeContext { registry, shares, .. }: &NodeContext,
     stores: &Arc<Stores>,
     OpenedCluster { cluster, member }: &OpenedCluster,
     bucket: &Bucket,
@@ -198,7 +217,7 @@ fn local_partitions(
         cluster: cluster.clone(),
         stores: stores.clone(),
         catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
-        cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()).with_disk(disk_cache)),
+        cache: Arc::new(FileCache::new(shares.file_cache, metrics.clone()).with_disk(disk_cache)),
         metrics,
         is_clustered: member.is_some(),
     }))

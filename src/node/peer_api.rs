@@ -29,6 +29,7 @@ use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesRespo
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::{active_queries, index_query};
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::write::guard::{MemoryGuard, existing};
 use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
 use crate::node::write::{import, pushgateway};
 
@@ -54,6 +55,7 @@ pub(crate) struct PeerApi {
 pub(crate) struct PeerApiState {
     pub local: Arc<LocalPartitions>,
     pub worker: Worker,
+    pub guard: Arc<MemoryGuard>,
     /// The memory budget that lookups for other nodes are charged to.
     pub memory: MemoryBudget,
     /// The runtime for query fragments, which also runs whole queries.
@@ -163,6 +165,8 @@ impl Service for PeerApi {
                 let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.answer(&body).await }));
                 answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
+            method::MEMORY => Arc::clone(&serving.guard).answer_report().await,
+            method::HAS_SERIES => existing::answer(&serving.local, body).await,
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
                 let answer = deletion::answer(&serving.local, &question).await;

@@ -1,4 +1,4 @@
-//! The read path: index lookups, caches, remote read, and the threads and memory that queries use.
+//! The read path: index lookups, caches, remote read, and the threads that queries use.
 //!
 //! A result covers all partitions, or it is an error.
 
@@ -9,7 +9,6 @@ pub mod head_stats;
 pub mod index;
 pub mod index_query;
 pub mod lookup;
-pub mod memory;
 pub mod query_log;
 pub mod query_threads;
 pub mod remote_read;

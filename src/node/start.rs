@@ -21,7 +21,6 @@ use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics}
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
 
 use crate::flags::ServerFlags;
 use crate::log;
@@ -31,7 +30,6 @@ use crate::node::alerting::rules::{ClusterStore, RuleFiles, Rules};
 use crate::node::applied_version::AppliedVersion;
 use crate::node::maintenance::retention_rules;
 use crate::node::read::lookup::LookupGate;
-use crate::node::read::memory;
 use crate::node::read::query_log::QueryLogs;
 use crate::node::read::query_threads::QueryThreads;
 use crate::node::start_error::StartError;
@@ -39,7 +37,8 @@ use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
 use crate::node::write::{otlp, scraping, tenant_limits};
 use crate::node::{
-    App, LocalScrapes, Node, NodeContext, RemoteReadClients, Retention, config, parser_options, process_metrics,
+    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, config, parser_options,
+    process_metrics,
 };
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.
@@ -84,7 +83,9 @@ pub async fn open(
     let retention = Retention::new(&flags.node);
     retention.register(&registry)?;
     let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
-    let budget = query_memory(&flags);
+    let shares = MemoryShares::of(&flags);
+    shares.publish(&registry)?;
+    let budget = MemoryBudget::new(shares.queries);
     registry.register(Box::new(budget.metrics().clone()))?;
     let lookups = LookupGate::new(flags.query_concurrency_max, &registry)?;
     let context = NodeContext {
@@ -93,6 +94,7 @@ pub async fn open(
         supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep)?,
         query_threads: query_threads.runtime().clone(),
         memory: budget.clone(),
+        shares,
         phase: begun.phase,
         web: begun.web,
     };
@@ -117,7 +119,11 @@ pub async fn open(
     registry.register(Box::new(engine.metrics().clone()))?;
     let metadata_labels = flags.feature("type-and-unit-labels");
     let receiver = Receiver::new(
-        ReceiverConfig { metadata_labels, ..ReceiverConfig::new(u128::from_le_bytes(crate::node::random_bytes()?)) },
+        ReceiverConfig {
+            metadata_labels,
+            cache_bytes_max: shares.series_cache,
+            ..ReceiverConfig::new(u128::from_le_bytes(crate::node::random_bytes()?))
+        },
         node.router().clone(),
         Arc::new(MetadataStore::new(METADATA_METRICS_MAX)),
         clock.clone(),
@@ -133,6 +139,7 @@ pub async fn open(
             type_and_unit_labels: metadata_labels,
             openmetrics2: flags.feature("openmetrics2"),
         },
+        bodies_bytes_max: shares.scrape_bodies,
         threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
     };
     let scraping = Scraping::start(node.router().clone(), clock.clone(), context, &registry)?;
@@ -190,6 +197,7 @@ pub async fn open(
         node,
         engine,
         memory: budget,
+        memory_shares: shares,
         lookups,
         _query_threads: query_threads,
         receiver,
@@ -226,13 +234,6 @@ fn external_address(flags: &ServerFlags, uses_tls: bool) -> ExternalAddress {
             ExternalAddress { scheme: scheme.into(), host: format!("{name}:{listen_port}"), listen_port }
         }
     }
-}
-
-fn query_memory(flags: &ServerFlags) -> MemoryBudget {
-    let derived = || memory::for_queries(flags.query_memory_bytes_max);
-    let bytes = flags.query_total_memory_bytes.unwrap_or_else(derived);
-    info!(bytes, "memory for queries");
-    MemoryBudget::new(bytes)
 }
 
 fn engine(

@@ -2,6 +2,7 @@
 //!
 //! A write is acknowledged only after a quorum of each partition that it touches has synced it.
 
+pub mod guard;
 pub mod import;
 pub mod import_part;
 pub mod otlp;

@@ -3,6 +3,7 @@
 
 mod bad_day;
 mod deltas;
+mod memory;
 mod notifications;
 mod object_store;
 mod pushgateway;

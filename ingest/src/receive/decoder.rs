@@ -322,6 +322,10 @@ impl Decoder {
         let learnt = learnt.filter_map(|(origin, handle)| Some((scratch.keys[origin.series as usize], (*handle)?)));
         let learnt: Vec<_> = learnt.collect();
         self.cache.insert(&learnt);
+        // This replaces any earlier reason, because it is the one that names what the sender has to fix.
+        if let Some(refusal) = &outcome.memory_refusal {
+            rejections.first = Some(format!("{}: {refusal}", pharos_append::RejectReason::MemoryLimit));
+        }
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());

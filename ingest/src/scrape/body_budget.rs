@@ -10,7 +10,7 @@ use std::sync::Arc;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Maximum total size of the bodies that a node holds at once, in bytes.
+/// The largest budget that a node chooses, however much memory it has.
 pub const BODIES_BYTES_MAX: usize = 512 << 20;
 
 /// The memory budget for bodies. Clones share the same budget.
@@ -27,6 +27,10 @@ impl BodyBudget {
     pub(super) fn new(bytes_max: usize, taken: IntGauge) -> Self {
         let bytes_max = bytes_max.min(u32::MAX as usize);
         Self { left: Arc::new(Semaphore::new(bytes_max)), bytes_max, taken }
+    }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        self.bytes_max
     }
 
     /// Returns an empty body with `bytes_expected` reserved. Writes fail if the body would reach `bytes_max`.

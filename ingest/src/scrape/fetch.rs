@@ -50,7 +50,8 @@ impl Request {
         let encoding = if config.enable_compression { "gzip" } else { "identity" };
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         headers.insert(TIMEOUT_HEADER, HeaderValue::try_from(seconds).expect("a number is printable"));
-        let limit = if config.body_size_limit.0 == 0 { BODY_BYTES_MAX_DEFAULT } else { config.body_size_limit.0 };
+        let default_limit = BODY_BYTES_MAX_DEFAULT.min(budget.bytes_max() as u64);
+        let limit = if config.body_size_limit.0 == 0 { default_limit } else { config.body_size_limit.0 };
         let timeout = timeout.max(timeout_min);
         Self { headers, timeout, body_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX), budget }
     }

@@ -16,7 +16,7 @@ use tokio::time::{Duration, Instant, sleep_until, timeout};
 use tracing::{error, warn};
 
 use super::ScrapeOptions;
-use super::body_budget::{BODIES_BYTES_MAX, BodyBudget};
+use super::body_budget::BodyBudget;
 use super::pool::{ScrapePool, StoppingLoops};
 use super::status::{Pools, ScrapeStatus};
 
@@ -52,7 +52,7 @@ impl ScrapeManager {
     pub fn start(options: ScrapeOptions, targets: watch::Receiver<Arc<TargetSets>>) -> Self {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (publish, status) = watch::channel(Arc::default());
-        let budget = BodyBudget::new(BODIES_BYTES_MAX, options.metrics.body_bytes.clone());
+        let budget = BodyBudget::new(options.bodies_bytes_max, options.metrics.body_bytes.clone());
         let (pools, ending, running) = (BTreeMap::new(), Vec::new(), JoinSet::new());
         let state = State { options, budget, targets, pools, ending, running, publish };
         let mut task = JoinSet::new();

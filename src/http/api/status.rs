@@ -115,11 +115,13 @@ pub async fn tsdb(State(app): State<Arc<App>>, headers: HeaderMap, params: Param
 }
 
 /// Returns the notifications that the web UI shows on every page.
-pub async fn notifications(State(app): State<Arc<App>>) -> Response {
+pub async fn notifications(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
     let config = app.config();
     let failed =
         json!({"text": "Configuration reload has failed.", "date": rfc3339(config.last_attempt_ms), "active": true});
-    success(&Vec::from_iter((!config.last_reload_successful).then_some(failed)))
+    let refusal = tenant_of(&headers).ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
+    let refusal = refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339(since_ms), "active": true}));
+    success(&(!config.last_reload_successful).then_some(failed).into_iter().chain(refusal).collect::<Vec<_>>())
 }
 
 /// Responds with 204, which stops the web UI from waiting for live notifications.

@@ -340,6 +340,9 @@ pub(crate) async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, P
     Ok(tenants)
 }
 
+/// The first peer protocol version in which a deletion removes series from the heads.
+const REMOVES_SERIES_SINCE: u32 = 7;
+
 /// The adapter through which the sealer changes the heads, by proposing to their Raft groups.
 #[derive(Debug)]
 pub(crate) struct RaftHeadLog(pub Arc<cluster::RaftNode>);
@@ -350,6 +353,10 @@ impl HeadLog for RaftHeadLog {
         let sending = SendOptions { linger: Duration::ZERO, timeout: COMMAND_MAX, repeat: OnUnknownOutcome::Retry };
         let proposed = self.0.propose(partition, command, sending).await;
         proposed.map(drop).map_err(|error| HeadLogError(error.to_string()))
+    }
+
+    fn can_remove_series(&self) -> bool {
+        self.0.protocol() >= REMOVES_SERIES_SINCE
     }
 }
 

@@ -41,6 +41,10 @@ pub(crate) mod method {
     pub(crate) const PUSHED: Method = Method(0x10a);
     /// A call: repairs a data file of a partition that the node leads.
     pub(crate) const REPAIR: Method = Method(0x10b);
+    /// A call: returns the node's report of the memory of its heads.
+    pub(crate) const MEMORY: Method = Method(0x10c);
+    /// A call: returns which of the given series exist in a partition.
+    pub(crate) const HAS_SERIES: Method = Method(0x10d);
 }
 
 /// Timeout of a call.

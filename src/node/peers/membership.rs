@@ -50,6 +50,8 @@ pub(crate) struct ClusterOpener<'a> {
     pub application: Arc<dyn Service>,
     /// The source of the load that the node reports.
     pub read_load: ReadLoad,
+    /// The memory for the WAL entries that all partitions keep cached.
+    pub wal_cache_bytes: usize,
     pub phase: watch::Sender<Phase>,
     pub web: SocketAddr,
     pub clock: Arc<AgreedClock>,
@@ -88,7 +90,10 @@ impl ClusterOpener<'_> {
                 node: NodeId(random_bytes::<8>().map(u64::from_le_bytes)?),
                 cluster: random_bytes::<16>().map(u128::from_le_bytes)?,
             },
-            log: LogOptions::default(),
+            log: LogOptions {
+                cache_bytes_max: self.wal_cache_bytes as u64 / u64::from(self.config.partitions),
+                ..LogOptions::default()
+            },
             proposer: ProposerOptions::default(),
             checkpoints: CheckpointPolicy { age_max: self.config.checkpoint_interval, ..CheckpointPolicy::default() },
             leader_wait_max: LEADER_WAIT_MAX,

@@ -1,5 +1,6 @@
 //! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
+mod admission;
 mod limits;
 mod split;
 mod tenant_limit;
@@ -13,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_append::{AppendError, AppendOutcome, SampleBatch, SamplePosition, SeriesHandle, Sink};
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
@@ -21,8 +22,9 @@ use pharos_model::{Clock, PartitionId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
 use crate::node::replicas::stores::Stores;
+use crate::node::write::guard::{Ceiling, MemoryGuard};
 pub use limits::SeriesLimits;
-use split::{Part, PartitionParts, RecordRules, SamplePositions, split};
+use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
 
 /// Samples may be this far ahead of the node's clock, as in Prometheus.
@@ -54,6 +56,7 @@ pub struct WriteRouter {
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
     tenants: TenantLimit,
+    guard: Option<Arc<MemoryGuard>>,
 }
 
 /// The settings that apply to the samples that a node accepts.
@@ -63,6 +66,8 @@ pub struct WriteRules {
     pub limits: SeriesLimits,
     /// How start timestamps are handled.
     pub start_timestamps: StartTimestampMode,
+    /// Decides which new series fit into memory. Without it, all do.
+    pub guard: Option<Arc<MemoryGuard>>,
 }
 
 impl WriteRouter {
@@ -81,6 +86,7 @@ impl WriteRouter {
             out_of_order_window_ms: AtomicI64::new(0),
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
+            guard: write_rules.guard,
         }
     }
 
@@ -118,13 +124,53 @@ impl WriteRouter {
         if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
     }
 
-    async fn split(&self, batch: &Arc<SampleBatch>) -> Result<Vec<PartitionParts>, AppendError> {
+    /// Proposes the selected samples and adds the responses to `outcome`. Returns the positions of the fresh samples
+    /// that a ceiling held back, which `outcome` does not list.
+    async fn propose(
+        &self,
+        batch: &Arc<SampleBatch>,
+        selection: Selection,
+        outcome: &mut AppendOutcome,
+    ) -> Result<Vec<usize>, AppendError> {
+        let selection = Arc::new(selection);
+        let partitions = self.split(batch, &selection).await?;
+        // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
+        if partitions.iter().any(|parts| self.is_full(parts.partition) && self.leads(parts.partition)) {
+            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
+            return Err(AppendError::DiskFull { reason, retry_after: RETRY_AFTER });
+        }
+        let mut delayed = Vec::new();
+        // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
+        // reported as duplicates.
+        for answered in join_all(partitions.into_iter().map(|parts| self.send(parts, batch.linger))).await {
+            for PartResponse { partition, positions, answer } in answered? {
+                let from = outcome.rejected.len();
+                merge(outcome, partition, &positions, &answer)?;
+                let held_back = match selection.ceiling(partition) {
+                    Some(Ceiling::Series(_)) => RejectReason::SeriesLimit,
+                    _ => RejectReason::MemoryLimit,
+                };
+                let taken = outcome.rejected.extract_if(from.., |(_, reason)| *reason == held_back);
+                delayed.extend(taken.filter_map(|(position, _)| match position {
+                    SamplePosition::Fresh(at) => Some(at),
+                    SamplePosition::Known(_) => None,
+                }));
+            }
+        }
+        Ok(delayed)
+    }
+
+    async fn split(
+        &self,
+        batch: &Arc<SampleBatch>,
+        selection: &Arc<Selection>,
+    ) -> Result<Vec<PartitionParts>, AppendError> {
         let (terms, partitions) = (self.terms_of(batch), self.cluster.cluster().partitions);
         if is_small(batch) {
-            return Ok(split(batch, terms, partitions));
+            return Ok(split(batch, selection, terms, partitions));
         }
-        let batch = Arc::clone(batch);
-        let parts = tokio::task::spawn_blocking(move || split(&batch, terms, partitions)).await;
+        let (batch, selection) = (Arc::clone(batch), Arc::clone(selection));
+        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, partitions)).await;
         parts.map_err(|panicked| unavailable(panicked.to_string()))
     }
 
@@ -186,18 +232,9 @@ impl Sink for WriteRouter {
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
             ));
         }
-        let partitions = self.split(&batch).await?;
-        // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
-        if partitions.iter().any(|parts| self.is_full(parts.partition) && self.leads(parts.partition)) {
-            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
-            return Err(AppendError::DiskFull { reason, retry_after: RETRY_AFTER });
-        }
-        // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
-        // reported as duplicates.
-        for answered in join_all(partitions.into_iter().map(|parts| self.send(parts, batch.linger))).await {
-            for PartResponse { partition, positions, answer } in answered? {
-                merge(&mut outcome, partition, &positions, &answer)?;
-            }
+        match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
+            Some(guard) => self.append_guarded(guard, &batch, &mut outcome).await?,
+            None => drop(self.propose(&batch, Selection::default(), &mut outcome).await?),
         }
         Ok(outcome)
     }

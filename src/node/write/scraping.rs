@@ -64,6 +64,8 @@ pub struct ScrapingContext {
     /// A random key for hashing series.
     pub secret: u128,
     pub features: ScrapeFeatures,
+    /// The memory for the bodies of all targets.
+    pub bodies_bytes_max: usize,
     pub threads: ScrapeThreads,
 }
 
@@ -91,6 +93,7 @@ impl Scraping {
             timeout_min: Duration::ZERO,
             runtimes: context.threads.runtimes(),
             features: context.features,
+            bodies_bytes_max: context.bodies_bytes_max,
         };
         let manager = ScrapeManager::start(options, discovery.targets());
         Ok(Self { options: discovery_options, discovery, manager, _threads: context.threads })

@@ -47,6 +47,8 @@ pub(super) struct DroppedSamples {
     too_large: usize,
     first_too_large: Option<LabelLimitError>,
     by_store: HashMap<RejectReason, usize>,
+    /// The store's explanation of why it has no memory for new series.
+    memory_refusal: Option<String>,
     /// Whether a report series already had a sample at this time or later, which indicates another scraper.
     pub(super) has_rival: bool,
 }
@@ -63,6 +65,7 @@ impl DroppedSamples {
     }
 
     pub(super) fn add(&mut self, outcome: &AppendOutcome, is_line: impl Fn(SamplePosition) -> bool) {
+        self.memory_refusal = self.memory_refusal.take().or_else(|| outcome.memory_refusal.clone());
         for (position, refusal) in &outcome.rejected {
             if is_line(*position) {
                 *self.by_store.entry(*refusal).or_default() += 1;
@@ -88,6 +91,10 @@ impl DroppedSamples {
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples of series with too many or too long labels");
         }
         let refused = |refusal| self.by_store.get(&refusal).copied().unwrap_or_default();
+        if let Some(reason) = &self.memory_refusal {
+            let num_dropped = refused(RejectReason::MemoryLimit);
+            warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting new series beyond the memory budget");
+        }
         let bounds = self.ahead
             + refused(RejectReason::TooOld)
             + refused(RejectReason::OutOfBounds)

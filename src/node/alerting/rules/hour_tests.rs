@@ -166,6 +166,7 @@ impl Bench {
             supervisor: Supervisor::register(&registry, agreed.clone(), tokio::time::sleep).unwrap(),
             query_threads: threads.runtime().clone(),
             memory: memory.clone(),
+            shares: crate::node::MemoryShares::of(&flags),
             phase: watch::Sender::default(),
             web: SocketAddr::from(([127, 0, 0, 1], 0)),
         };

@@ -1,11 +1,14 @@
 //! Splits a batch of samples into append records, with as many records per partition as its samples need.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
-use pharos_append::SampleBatch;
+use pharos_append::{KnownSample, SampleBatch};
 use pharos_model::{LabelSet, partition};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
 use super::open_handle;
+use crate::node::write::guard::Ceiling;
 
 /// The records of a batch for one partition, in batch order.
 #[derive(Debug)]
@@ -36,13 +39,50 @@ pub(super) struct RecordRules {
     pub start_timestamps: StartTimestampMode,
 }
 
-/// Returns the parts for each partition that the batch has data for.
-pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) -> Vec<PartitionParts> {
-    let mut splitter = Splitter::new(batch, terms, partitions);
-    splitter.expect_known();
+/// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
+/// batch without ceilings.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    /// Whether each fresh sample is included.
+    pub fresh: Option<Vec<bool>>,
+    /// Whether the batch has been proposed before, so that only the included fresh samples remain.
+    pub is_repeat: bool,
+    /// Indexed by partition.
+    pub ceilings: Vec<Option<Ceiling>>,
+}
+
+impl Selection {
+    pub(super) fn ceiling(&self, partition: usize) -> Option<Ceiling> {
+        *self.ceilings.get(partition)?
+    }
+
+    fn includes(&self, position: usize) -> bool {
+        self.fresh.as_ref().is_none_or(|fresh| fresh[position])
+    }
+
+    /// Returns the test of whether the exemplars of a series are included. They follow the samples of their series.
+    fn exemplar_filter<'a>(&self, batch: &'a SampleBatch) -> impl Fn(&LabelSet) -> bool + use<'a> {
+        let is_repeat = self.is_repeat;
+        let fresh = if batch.exemplars.is_empty() { &[][..] } else { &batch.fresh[..] };
+        let exceptions = fresh.iter().enumerate().filter(|(position, _)| self.includes(*position) == is_repeat);
+        let exceptions: HashSet<&LabelSet> = exceptions.map(|(_, fresh)| &fresh.labels).collect();
+        move |series| exceptions.contains(series) == is_repeat
+    }
+}
+
+/// Returns the parts for each partition that the selected samples belong to.
+pub(super) fn split(
+    batch: &SampleBatch,
+    selection: &Selection,
+    terms: RecordRules,
+    partitions: u16,
+) -> Vec<PartitionParts> {
+    let mut splitter = Splitter::new(batch, selection, terms, partitions);
+    let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
+    splitter.expect_known(known);
     let mut histograms = batch.histograms.known.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
-    for (position, sample) in batch.known.iter().enumerate() {
+    for (position, sample) in known.iter().enumerate() {
         let (partition, series) = open_handle(sample.series);
         let open = splitter.open(partition);
         match histograms.next_if(|(at, _)| *at == position) {
@@ -57,18 +97,24 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
     let mut histograms = batch.histograms.fresh.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.fresh.iter().peekable();
     for (position, fresh) in batch.fresh.iter().enumerate() {
+        let histogram = histograms.next_if(|(at, _)| *at == position);
+        let start = start_timestamps.next_if(|(at, _)| *at == position);
+        if !selection.includes(position) {
+            continue;
+        }
         let partition = splitter.partition_of(&fresh.labels);
         let open = splitter.open(partition);
-        match histograms.next_if(|(at, _)| *at == position) {
+        match histogram {
             Some((_, histogram)) => open.record.push_fresh_histogram(&fresh.labels, fresh.sample.ts, histogram),
             None => open.record.push_fresh(&fresh.labels, fresh.sample.ts, fresh.sample.value),
         }
-        if let Some((_, start)) = start_timestamps.next_if(|(at, _)| *at == position) {
+        if let Some((_, start)) = start {
             open.record.start_fresh(*start);
         }
         open.positions.fresh.push(position);
     }
-    for exemplar in &batch.exemplars {
+    let is_included = selection.exemplar_filter(batch);
+    for exemplar in batch.exemplars.iter().filter(|exemplar| is_included(&exemplar.series)) {
         let partition = splitter.partition_of(&exemplar.series);
         splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
     }
@@ -77,6 +123,7 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
 
 struct Splitter<'a> {
     batch: &'a SampleBatch,
+    selection: &'a Selection,
     terms: RecordRules,
     /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
@@ -98,13 +145,13 @@ impl OpenRecord {
 }
 
 impl<'a> Splitter<'a> {
-    fn new(batch: &'a SampleBatch, terms: RecordRules, partitions: u16) -> Self {
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, partitions: u16) -> Self {
         let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
-        Self { batch, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+        Self { batch, selection, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
     }
 
-    fn expect_known(&mut self) {
-        for sample in &self.batch.known {
+    fn expect_known(&mut self, known: &[KnownSample]) {
+        for sample in known {
             self.expected[open_handle(sample.series).0] += 1;
         }
     }
@@ -125,7 +172,13 @@ impl<'a> Splitter<'a> {
         let full = self.open[partition].take_if(|open| open.record.is_full());
         self.full[partition].extend(full.map(OpenRecord::finish));
         self.open[partition].get_or_insert_with(|| {
-            let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), self.terms.limits);
+            let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
+                Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
+                Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.terms.limits }, None),
+                None => (self.terms.limits, None),
+            };
+            let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
+            record.set_ceiling(ceiling_bytes);
             record.use_start_timestamps(self.terms.start_timestamps);
             record.set_time(self.terms.time);
             record.set_delta(self.batch.is_delta);

@@ -10,6 +10,7 @@ use pharos_model::clock::SystemClock;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, FloatHistogram, LabelSet, NodeId, Sample, Supervisor, TenantId, TimeRange, partition};
 use pharos_storage::partition as store;
+use pharos_storage::record::Command;
 use pharos_storage::select::{SampleColumns, SelectRequest};
 use pharos_wal::LogOptions;
 use prometheus::Registry;
@@ -98,7 +99,12 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
     let options = ProposerOptions { queue_bytes_max: 2 << 20, ..ProposerOptions::default() };
     let bench = Bench::open(options).await;
     let samples: Vec<_> = (0..4_000).map(|i| sample(&long_labels(i), NOW_MS)).collect();
-    let parts = split(&SampleBatch { fresh: samples.clone(), ..SampleBatch::default() }, TERMS, PARTITIONS);
+    let parts = split(
+        &SampleBatch { fresh: samples.clone(), ..SampleBatch::default() },
+        &Selection::default(),
+        TERMS,
+        PARTITIONS,
+    );
     let bytes: usize = parts.iter().flat_map(|of| &of.parts).map(|part| part.command.len()).sum();
     assert!(parts.len() == 1 && bytes > 2 * options.queue_bytes_max, "{bytes} bytes");
     let outcome = bench.append(samples).await.unwrap();
@@ -145,7 +151,7 @@ fn places_lead_back_to_the_batch() {
             .collect(),
         ..SampleBatch::default()
     };
-    for PartitionParts { partition, parts } in split(&batch, TERMS, PARTITIONS) {
+    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, PARTITIONS) {
         let [Part { positions, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
         assert_eq!(positions.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
         assert_eq!(positions.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
@@ -256,4 +262,30 @@ async fn start_timestamps_go_where_their_places_say() {
     });
     assert_eq!(found, expected.collect::<Vec<_>>());
     bench.cluster.shutdown().await;
+}
+
+#[test]
+fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series() {
+    let series: Vec<_> = (0..3).map(|i| LabelSet::from_pairs([("i", i.to_string())])).collect();
+    let histogram = |sum| PackedHistogram::try_from(&FloatHistogram { sum, ..FloatHistogram::default() }).unwrap();
+    let exemplar = Exemplar { labels: LabelSet::empty(), value: 1.0, ts: 5 };
+    let batch = SampleBatch {
+        known: vec![KnownSample { series: handle(PartitionId(0), SeriesRef(1)), ts: 5, value: 1.0 }],
+        fresh: series[..2].iter().map(|labels| sample(labels, 5)).collect(),
+        histograms: BatchHistograms { known: Vec::new(), fresh: vec![(0, histogram(1.0)), (1, histogram(2.0))] },
+        start_timestamps: BatchStartTimestamps { known: Vec::new(), fresh: vec![(0, 1), (1, 2)] },
+        exemplars: series.iter().map(|of| SeriesExemplar { series: of.clone(), exemplar: exemplar.clone() }).collect(),
+        ..SampleBatch::default()
+    };
+    let terms = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..TERMS };
+    for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
+        let ceilings = vec![Some(Ceiling::Bytes(7))];
+        let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings };
+        let part = split(&batch, &selection, terms, 1).remove(0).parts.remove(0);
+        let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
+        assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));
+        assert_eq!(record.histograms, [(known as u32, histogram(2.0))]);
+        assert_eq!(record.start_timestamps.all.last(), Some(&2));
+        assert_eq!(record.exemplars.into_iter().map(|exemplar| exemplar.series).collect::<Vec<_>>(), with_exemplars);
+    }
 }

@@ -7,17 +7,10 @@ const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 /// The amount of memory that is assumed if the system does not report it.
 const UNKNOWN_BYTES: u64 = 4 << 30;
 
-/// Returns the default memory budget for queries, which is half of the available memory. It grows to at most three
-/// quarters if half would not fit two queries of `one_query_bytes`.
-pub fn for_queries(one_query_bytes: usize) -> usize {
+/// Returns the available memory in bytes.
+pub(super) fn bytes() -> usize {
     let available = available_by(|path| std::fs::read_to_string(path).ok());
-    part_for_queries(available.unwrap_or(UNKNOWN_BYTES), one_query_bytes)
-}
-
-fn part_for_queries(available: u64, one_query_bytes: usize) -> usize {
-    let wanted = (one_query_bytes as u64).saturating_mul(2);
-    let bytes = wanted.clamp(available / 2, available / 4 * 3);
-    usize::try_from(bytes).unwrap_or(usize::MAX)
+    usize::try_from(available.unwrap_or(UNKNOWN_BYTES)).unwrap_or(usize::MAX)
 }
 
 fn available_by(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -61,14 +54,6 @@ mod tests {
             file.map(|(_, text)| (*text).to_owned())
         };
         available_by(read)
-    }
-
-    #[test]
-    fn queries_get_half_and_more_where_one_may_have_much() {
-        assert_eq!(part_for_queries(16 << 30, 1 << 30), 8 << 30);
-        assert_eq!(part_for_queries(16 << 30, 5 << 30), 10 << 30);
-        assert_eq!(part_for_queries(1 << 30, 1 << 30), 768 << 20);
-        assert_eq!(part_for_queries(0, 1), 0);
     }
 
     #[test]

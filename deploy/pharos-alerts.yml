@@ -194,6 +194,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting new series because a tenant has reached its series limit."
           runbook_url: "{{ $externalURL }}/runbooks#pharosserieslimitreached"
+      - alert: PharosNewSeriesRefused
+        expr: >
+          max by (job, tenant, metric, label) (pharos_memory_offender{job="pharos"})
+          and on (job) rate(pharos_memory_refused_samples_total{job="pharos"}[5m]) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Memory is short and new series are refused. The likely cause is the label {{ $labels.label }} of {{ $labels.metric }} in tenant {{ $labels.tenant }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosnewseriesrefused"
       - alert: PharosRemoteWriteBehind
         # Late samples do not advance the timestamps. The second condition covers them: requests are retried and none succeeds.
         expr: >

@@ -251,6 +251,15 @@ pub const TROUBLES: &[Trouble] = &[
         ..CLUSTER
     },
     Trouble {
+        name: "series-explosion",
+        about: "a sender creates more series than fit into memory",
+        alerts: &["PharosNewSeriesRefused"],
+        flags: &["--storage.head.max-memory=2MB"],
+        load: Some(Load::NewSeries),
+        unnoticed: Duration::from_secs(30),
+        ..CLUSTER
+    },
+    Trouble {
         name: "destination-away",
         about: "the remote-write destination is down",
         alerts: &["PharosRemoteWriteBehind"],

@@ -57,7 +57,7 @@ use entry::GroupId;
 use group_index::GroupIndex;
 use spare::{Spare, Spares};
 use worker::LogThread;
-use writer::{GroupTail, Queue, Writer};
+use writer::{GroupTail, LogOperation, Queue, Request, Writer};
 
 pub use damage::Damage;
 pub use group_log::GroupLog;
@@ -244,7 +244,7 @@ impl Log {
         let shared = Arc::new(Shared {
             groups: RwLock::new(groups.collect()),
             segments: RwLock::new(recovered.segments),
-            queue: Queue::new(metrics.queued_requests.clone()),
+            queue: Queue::new(metrics.queued_requests.clone(), Arc::clone(&clock)),
             space,
             spares: Arc::new(spares),
             failed: watch::Sender::new(None),
@@ -330,6 +330,32 @@ impl Log {
     /// Returns the admission control from which proposers reserve space before they propose.
     pub fn space(&self) -> &Arc<LogSpace> {
         &self.shared.space
+    }
+
+    /// Returns how long the latest write took to become durable, including its wait in the queue. While the disk hangs,
+    /// this grows with the age of the oldest request.
+    pub fn write_latency(&self) -> Duration {
+        self.shared.queue.latency()
+    }
+
+    /// Starts a write that changes no record, so that [`Log::write_latency`] is current on an idle node too.
+    pub fn probe_if_idle(&self) {
+        let group = self.shared.groups.read().values().next().cloned();
+        if let Some(group) = group.filter(|_| self.shared.queue.is_idle()) {
+            // This fails only if the WAL has stopped.
+            drop(self.shared.queue.push(Request { group, work: LogOperation::Probe, done: None }));
+        }
+    }
+
+    /// Returns a blocking function that returns a message if the disk has less free space than one segment. It warns
+    /// earlier than [`LogSpace::shortage`], which appears only once the pre-written segments are in use.
+    pub fn free_space_check(&self) -> impl FnOnce() -> Option<String> + Send + use<> {
+        let (fs, dir) = (Arc::clone(&self.shared.fs), self.shared.dir.clone());
+        let needed = self.shared.options.segment_bytes;
+        move || {
+            let free = fs.free_bytes(&dir).ok().flatten().filter(|free| *free < needed)?;
+            Some(format!("{free} bytes are free, a log segment takes {needed}"))
+        }
     }
 
     /// Returns a watch that is set to the reason once the WAL has failed. Only a restart recovers from that.

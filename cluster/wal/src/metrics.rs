@@ -18,6 +18,7 @@ pub struct LogMetrics {
     pub queued_requests: IntGauge,
     pub reserved_bytes: IntGauge,
     pub stalled: IntGauge,
+    pub slow: IntGauge,
     pub cached_bytes: IntGauge,
     pub quarantined_segments: IntCounter,
     pub damaged_groups: IntGauge,
@@ -76,6 +77,7 @@ impl LogMetrics {
                 "pharos_log_stalled",
                 "1 while the write-ahead log cannot be written and writes are rejected.",
             )?,
+            slow: gauge(registry, "pharos_log_slow", "1 while the disk of the write-ahead log counts as slow.")?,
             cached_bytes: gauge(registry, "pharos_log_cached_bytes", "Log entries in memory until they are applied.")?,
             quarantined_segments: counter(
                 registry,

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_fs::{File, FileSystem};
+use pharos_model::Clock;
 use prometheus::IntGauge;
 use tracing::{info, warn};
 
@@ -61,6 +62,8 @@ pub(super) enum LogOperation {
     Drop(u64),
     /// Writes nothing, but makes the writer check for segments that have become free.
     Free,
+    /// Writes no record, but measures the disk with a write and a sync.
+    Probe,
 }
 
 impl LogOperation {
@@ -71,7 +74,7 @@ impl LogOperation {
     fn bytes(&self) -> usize {
         match self {
             Self::Append { entries, .. } => entries.iter().map(|entry| payload::entry_len(&entry.payload)).sum(),
-            Self::Vote(_) | Self::Truncate(_) | Self::Purge { .. } | Self::Drop(_) | Self::Free => 0,
+            Self::Vote(_) | Self::Truncate(_) | Self::Purge { .. } | Self::Drop(_) | Self::Free | Self::Probe => 0,
         }
     }
 }
@@ -81,17 +84,29 @@ pub(super) struct Queue {
     state: Mutex<QueueState>,
     changed: Notifier,
     length: IntGauge,
+    clock: Arc<dyn Clock>,
 }
 
 #[derive(Default)]
 struct QueueState {
-    requests: VecDeque<Request>,
+    /// The requests, each with the monotonic time at which it was queued.
+    requests: VecDeque<(Duration, Request)>,
+    /// The time at which the oldest request of the batch that is being written was queued.
+    writing_since: Option<Duration>,
+    /// The time that the previous batch took, from the queue to the disk.
+    latency: Duration,
     stopping: bool,
 }
 
+impl QueueState {
+    fn oldest_at(&self) -> Option<Duration> {
+        self.writing_since.or(self.requests.front().map(|(queued_at, _)| *queued_at))
+    }
+}
+
 impl Queue {
-    pub(super) fn new(length: IntGauge) -> Self {
-        Self { state: Mutex::default(), changed: Notifier::default(), length }
+    pub(super) fn new(length: IntGauge, clock: Arc<dyn Clock>) -> Self {
+        Self { state: Mutex::default(), changed: Notifier::default(), length, clock }
     }
 
     /// Queues a request. Returns it as the error if the WAL has stopped.
@@ -100,7 +115,7 @@ impl Queue {
         if state.stopping {
             return Err(request);
         }
-        state.requests.push_back(request);
+        state.requests.push_back((self.clock.monotonic(), request));
         self.length.set(state.requests.len() as i64);
         self.changed.notify();
         Ok(())
@@ -110,6 +125,9 @@ impl Queue {
     /// empty.
     fn next(&self, bytes_max: usize) -> Option<Vec<Request>> {
         let mut state = self.state.lock();
+        if let Some(since) = state.writing_since.take() {
+            state.latency = self.clock.monotonic().saturating_sub(since);
+        }
         while state.requests.is_empty() {
             if state.stopping {
                 return None;
@@ -119,13 +137,28 @@ impl Queue {
         let mut bytes = 0;
         let mut batch = Vec::with_capacity(state.requests.len());
         while bytes < bytes_max
-            && let Some(request) = state.requests.pop_front()
+            && let Some((queued_at, request)) = state.requests.pop_front()
         {
+            // Freeing segments syncs no record, so it says nothing about the latency.
+            if !matches!(request.work, LogOperation::Free) {
+                state.writing_since.get_or_insert(queued_at);
+            }
             bytes += request.work.bytes();
             batch.push(request);
         }
         self.length.set(state.requests.len() as i64);
         Some(batch)
+    }
+
+    /// Returns the latency of the previous batch, or the age of the oldest unfinished request if that is greater.
+    pub(super) fn latency(&self) -> Duration {
+        let state = self.state.lock();
+        let waiting = state.oldest_at().map(|since| self.clock.monotonic().saturating_sub(since));
+        state.latency.max(waiting.unwrap_or_default())
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.state.lock().oldest_at().is_none()
     }
 
     /// Waits for up to `interval`, and returns whether the WAL is stopping.
@@ -272,8 +305,15 @@ impl Writer {
                 self.purged = true;
             }
             LogOperation::Free => self.purged = true,
+            LogOperation::Probe => self.probe()?,
         }
         Ok(())
+    }
+
+    /// Writes and syncs a zero byte after the last record, where the next batch overwrites it.
+    fn probe(&self) -> Result<(), LogError> {
+        // A failed write is handled when a record needs it.
+        if self.current.file.write_all_at(&[0], self.current.end).is_ok() { self.sync() } else { Ok(()) }
     }
 
     fn kept(&mut self, group: GroupId) -> &mut GroupTail {

@@ -49,6 +49,31 @@ impl ElectionGate {
     }
 }
 
+/// What a replica knows about its leader and itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FollowerView {
+    /// Time since an append arrived. Openraft's own timer also counts the time for which it waits for the disk.
+    pub leader_silence: Option<Duration>,
+    /// Whether the leader's node is in contact.
+    pub is_leader_alive: bool,
+    pub lacks_committed_entries: bool,
+    /// The latency of the slowest recent write to this node's disk.
+    pub disk_latency: Duration,
+}
+
+impl FollowerView {
+    /// A leader sends no heartbeats while it waits for its disk, which it may do for this many writes in a row.
+    const LEADER_WRITES_MAX: u32 = 4;
+
+    /// Returns whether an election could only do harm. A replica that lacks committed entries cannot win, but its term
+    /// would depose the leader. A replica with a slow disk allows its leader a disk that is as slow.
+    pub(crate) fn should_wait(self, times: ElectionGateTimes) -> bool {
+        let writes = if self.is_leader_alive { Self::LEADER_WRITES_MAX } else { 0 };
+        let patience = times.silence_max + self.disk_latency * writes;
+        self.lacks_committed_entries || self.leader_silence.is_some_and(|silence| silence < patience)
+    }
+}
+
 /// Returns whether the voters for which `counts` is true form a quorum of every voter set.
 pub(crate) fn has_quorum(voters: &[BTreeSet<NodeId>], counts: impl Fn(NodeId) -> bool) -> bool {
     let majority = |voters: &BTreeSet<NodeId>| voters.iter().filter(|&&voter| counts(voter)).count() > voters.len() / 2;
@@ -76,6 +101,18 @@ mod tests {
         assert!(!has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 2, 3])));
         assert!(has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 3, 4])));
         assert!(!has_quorum(&[], |_| true));
+    }
+
+    #[test]
+    fn a_follower_waits_if_it_cannot_win_or_is_as_slow_as_its_leader() {
+        let seconds = Duration::from_secs;
+        let silent = FollowerView { leader_silence: Some(seconds(3)), is_leader_alive: true, ..Default::default() };
+        assert!(!silent.should_wait(TIMES) && !FollowerView::default().should_wait(TIMES));
+        assert!(FollowerView { lacks_committed_entries: true, ..silent }.should_wait(TIMES));
+        let slow = FollowerView { disk_latency: seconds(1), ..silent };
+        assert!(slow.should_wait(TIMES));
+        assert!(!FollowerView { is_leader_alive: false, ..slow }.should_wait(TIMES));
+        assert!(!FollowerView { leader_silence: Some(seconds(6)), ..slow }.should_wait(TIMES));
     }
 
     #[test]

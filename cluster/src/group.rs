@@ -4,6 +4,7 @@
 //! immediately; it follows the current leader, or holds an election when `election_gate` allows it. A fresh replica
 //! waits for a leader to add it.
 
+mod backlog;
 mod leader_transfer;
 mod membership;
 mod opening;
@@ -11,6 +12,7 @@ mod replay;
 mod report;
 mod status;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -27,14 +29,17 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
+use crate::health::SharedDiskHealth;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, Checkpoints, IncomingSnapshot, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig,
-    to_log_id,
+    AppliedState, Checkpoints, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers,
+    StateMachineDriver, TypeConfig, to_log_id,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
+pub use backlog::Backlog;
+use backlog::BacklogTracker;
 pub use leader_transfer::LeaderTransferError;
 pub use membership::{ConfigPosition, MembershipChange, MembershipError, RemovedVoters};
 pub use report::GroupReport;
@@ -83,6 +88,9 @@ pub(crate) struct GroupContext {
     pub times: RaftTimes,
     /// Limits the number of Raft snapshots that are sent concurrently.
     pub snapshots: Arc<Semaphore>,
+    /// Limits the appends that are in flight to each node.
+    pub windows: Arc<SendWindows>,
+    pub disk: SharedDiskHealth,
     /// The protocol version in effect, as recorded in the node's directory.
     pub protocol: Arc<AtomicU32>,
     pub proposer: ProposerOptions,
@@ -151,9 +159,20 @@ pub struct Group {
     /// The members that are receiving a Raft snapshot from this node.
     pub(crate) copies: SnapshotReceivers,
     clock: Arc<dyn Clock>,
-    /// Monotonic time of the last message from a leader.
-    leader_contact_at: Mutex<Option<Duration>>,
+    leader_contact: Mutex<Option<LeaderContact>>,
+    switches: Arc<LeaderSwitches>,
+    /// The progress of the other members while this node is the leader.
+    backlogs: Mutex<BTreeMap<NodeId, BacklogTracker>>,
     metrics: RaftMetrics,
+}
+
+/// The last append from a leader.
+#[derive(Clone, Copy, Debug)]
+struct LeaderContact {
+    /// The monotonic time of its arrival.
+    at: Duration,
+    /// The leader's commit index.
+    committed: Option<u64>,
 }
 
 impl std::fmt::Debug for Group {
@@ -201,6 +220,17 @@ impl Group {
     /// Enables or disables the leader's heartbeats.
     pub(crate) fn set_heartbeats(&self, enabled: bool) {
         self.raft.runtime_config().heartbeat(enabled);
+        self.switches.without_heartbeats.store(!enabled, Ordering::Relaxed);
+    }
+
+    /// Makes this replica give up its leadership without the help of its disk: it falls silent, so that the others hold
+    /// an election, and no longer claims to lead. Returns whether this changes anything.
+    pub(crate) fn set_yielding(&self, yields: bool) -> bool {
+        self.switches.yielding.swap(yields, Ordering::Relaxed) != yields
+    }
+
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.switches.yielding.load(Ordering::Relaxed)
     }
 
     /// Enables or disables automatic elections. They stay disabled while a recreated replica may not vote; see
@@ -222,15 +252,25 @@ impl Group {
         config(&self.raft)
     }
 
-    /// Records that a message from a leader has arrived.
-    pub(crate) fn record_leader_contact(&self) {
-        *self.leader_contact_at.lock() = Some(self.clock.monotonic());
+    /// Records that an append has arrived, unless its sender has been deposed.
+    pub(crate) fn record_leader_contact(&self, vote: &openraft::Vote<NodeId>, committed: Option<RaftLogId>) {
+        let sender = (vote.leader_id.term, vote.leader_id.node_id);
+        if self.log.hard_state().vote.is_none_or(|own| (own.term, own.node) <= sender) {
+            let committed = committed.map(|id| id.index);
+            *self.leader_contact.lock() = Some(LeaderContact { at: self.clock.monotonic(), committed });
+        }
+    }
+
+    /// Returns whether a leader has committed entries that this replica does not have.
+    pub(crate) fn lacks_committed_entries(&self) -> bool {
+        let committed = self.leader_contact.lock().and_then(|contact| contact.committed);
+        self.last().map(|last| last.index) < committed
     }
 
     /// Returns the time since the last message from a leader, or `None` if there has been none since the group was
     /// opened.
     pub(crate) fn since_leader_contact(&self) -> Option<Duration> {
-        let led_at = (*self.leader_contact_at.lock())?;
+        let led_at = (*self.leader_contact.lock())?.at;
         Some(self.clock.monotonic().saturating_sub(led_at))
     }
 

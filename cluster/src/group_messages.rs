@@ -103,6 +103,7 @@ pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
             }
             Err(
                 error @ (ReadError::LeadershipUnconfirmed { .. }
+                | ReadError::NoQuorum(_)
                 | ReadError::Stopped { .. }
                 | ReadError::NotCaughtUp { .. }),
             ) => {
@@ -207,6 +208,8 @@ pub(crate) fn encode_proposed(outcome: &Result<Bytes, ProposeError>) -> Bytes {
         }
         Err(ProposeError::OutcomeUnknown { reason }) => put_reason(&mut out, OUTCOME_UNKNOWN, reason),
         Err(ProposeError::Stopped { reason }) => put_reason(&mut out, STOPPED, reason),
+        // The caller tries the other replicas, and judges the quorum by its own contacts.
+        Err(ProposeError::NoQuorum(lost)) => put_reason(&mut out, STOPPED, &lost.to_string()),
     }
     Bytes::from(out)
 }

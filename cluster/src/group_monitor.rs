@@ -1,5 +1,5 @@
 //! Monitors all groups of a node. It publishes their statuses, allows elections while a quorum is in contact, and gives
-//! up leaderships while the WAL cannot be written.
+//! up leaderships while the WAL cannot be written or its disk is much slower than those of the other voters.
 //!
 //! Each node runs one monitor task. The decision about elections is in [`crate::election_gate`].
 
@@ -17,9 +17,10 @@ use pharos_wal::entry::GroupId;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::election_gate::{ElectionGate, ElectionGateTimes, has_quorum};
+use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView, has_quorum};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
+use crate::health::SharedDiskHealth;
 use crate::metrics::RaftMetrics;
 
 /// The status of every open group.
@@ -35,6 +36,7 @@ pub(crate) struct GroupMonitor {
     pub clock: Arc<dyn Clock>,
     /// Reports whether the WAL can be written.
     pub space: Arc<LogSpace>,
+    pub disk: SharedDiskHealth,
     pub statuses: watch::Sender<GroupStatuses>,
     pub metrics: RaftMetrics,
 }
@@ -53,8 +55,8 @@ impl GroupMonitor {
             tokio::select! {
                 _ = tick.tick() => self.update_elections(&mut gates),
                 Some(changed) = watched.next(), if !watched.is_empty() => {
-                    if let Some((group, mut changes)) = changed {
-                        self.publish_status(&group, changes.status());
+                    if let Some((group, changes)) = changed {
+                        self.publish_status(&group);
                         watched.push(watch_group(group, changes));
                     }
                 }
@@ -73,17 +75,17 @@ impl GroupMonitor {
         let mut statuses = GroupStatuses::new();
         let watched = FuturesUnordered::new();
         for group in groups {
-            let mut changes = group.watch_status();
-            statuses.insert(group.id(), changes.status());
+            let changes = group.watch_status();
+            statuses.insert(group.id(), group.status());
             watched.push(watch_group(group, changes));
         }
         self.statuses.send_replace(statuses);
         watched
     }
 
-    fn publish_status(&self, group: &Group, status: GroupStatus) {
+    fn publish_status(&self, group: &Group) {
         if self.groups.get(group.id()).is_some_and(|open| std::ptr::eq(&*open, group)) {
-            self.statuses.send_modify(|statuses| drop(statuses.insert(group.id(), status)));
+            self.statuses.send_modify(|statuses| drop(statuses.insert(group.id(), group.status())));
         }
     }
 
@@ -94,9 +96,15 @@ impl GroupMonitor {
         gates.retain(|id, _| groups.iter().any(|group| group.id() == *id));
         // A leader that cannot write accepts no commands, and its heartbeats would prevent the election of another.
         let writes = self.space.check().is_ok();
+        let disk = self.disk.lock().clone();
         let mut shut = 0;
         for group in groups {
             let status = group.status();
+            group.sample_backlogs(&status, now);
+            let yields = has_quorum(&status.voters, |voter| disk.faster_nodes.contains(&voter) && self.is_alive(voter));
+            if group.set_yielding(yields) {
+                self.publish_status(&group);
+            }
             if status.is_sole_voter(self.own) || !status.is_voter(self.own) {
                 group.set_elections(status.is_voter(self.own));
                 continue;
@@ -111,7 +119,13 @@ impl GroupMonitor {
             let gate = gates.entry(group.id()).or_default();
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;
-            group.set_elections(elects && writes);
+            let follower = FollowerView {
+                leader_silence: group.since_leader_contact(),
+                is_leader_alive: status.leader.is_some_and(|leader| self.is_alive(leader)),
+                lacks_committed_entries: group.lacks_committed_entries(),
+                disk_latency: disk.speed.peak(),
+            };
+            group.set_elections(elects && writes && !yields && !follower.should_wait(self.times));
             group.set_heartbeats(writes);
             shut += i64::from(!elects);
         }

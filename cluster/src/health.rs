@@ -1,6 +1,13 @@
 //! Faults that a node detects in itself and reports to the others.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
+
+use crate::disk_speed::DiskSpeed;
 
 /// The faults of a node that is running. Nodes of older releases report none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -8,13 +15,25 @@ pub struct NodeHealth {
     /// Why the WAL cannot be written or has no room for another segment. Such a node does not lead if another can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_error: Option<String>,
+    /// Whether writes to the WAL have been slow for seconds. Such a node does not lead if others are much faster.
+    #[serde(default)]
+    pub disk_slow: bool,
+    /// The latency of the slowest recent write to the WAL, including its wait in the queue.
+    #[serde(default)]
+    pub disk_latency_ms: u64,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,
 }
 
-impl NodeHealth {
-    pub fn is_healthy(&self) -> bool {
-        self.disk_error.is_none() && self.object_store_error.is_none()
-    }
+/// What this node has found out about its disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DiskHealth {
+    pub speed: DiskSpeed,
+    /// Set while the disk has no room for another WAL segment.
+    pub low_space: Option<String>,
+    /// The nodes that should lead in place of this one. Empty unless the disk is slow.
+    pub faster_nodes: BTreeSet<NodeId>,
 }
+
+pub(crate) type SharedDiskHealth = Arc<Mutex<DiskHealth>>;

@@ -1,7 +1,8 @@
 //! Routes proposals and other leader-only requests to a group's leader, on whichever node it is.
 //!
 //! No source knows the leader for certain. The router tries the local replica's view, then the last hint from another
-//! node, then the placement, until it reaches the leader or the caller's timeout expires.
+//! node, then the placement, until it reaches the leader, finds that no quorum is reachable, or the caller's timeout
+//! expires.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,15 +12,17 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_rpc::peers::{CallError, Method, Peers};
-use pharos_wal::entry::GroupId;
+use pharos_wal::entry::{GroupId, META_GROUP};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+use crate::group::Group;
 use crate::group_messages::{self, Propose};
 use crate::groups::Groups;
 use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
+use crate::quorum::{NoQuorum, QuorumWatch};
 
 /// A callback that returns a group's placement, preferred leader first. It is the fallback when the local replica does
 /// not know the leader.
@@ -28,6 +31,10 @@ pub type Replicas = Arc<dyn Fn(GroupId) -> Vec<NodeId> + Send + Sync>;
 /// Maximum backoff before all candidates are retried after none of them was the leader.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// A search gives up for lack of a quorum only once its backoff has reached this, so that callers cannot spin.
+const PAUSE_BEFORE_NO_QUORUM: Duration = Duration::from_millis(40);
+/// Interval at which a request that waits on this node's leadership checks that it can still succeed.
+const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum total size of the commands that are being forwarded to other nodes.
 const FORWARD_BYTES_MAX: usize = 64 << 20;
 /// Added to the remote timeout to allow for the network round trip.
@@ -68,6 +75,7 @@ pub(crate) struct LeaderRouter {
     /// For each group, the leader according to the last response.
     hints: Mutex<BTreeMap<GroupId, NodeId>>,
     forwarding: Semaphore,
+    quorum: QuorumWatch,
 }
 
 /// A search for a group's leader, which yields the candidates one at a time.
@@ -80,17 +88,23 @@ pub(crate) struct LeaderSearch<'a> {
     leader_hint: Option<NodeId>,
     /// Backoff before the next round of candidates. Zero before the first round.
     pause: Duration,
+    /// Set if the search has ended because no quorum is reachable.
+    pub no_quorum: Option<NoQuorum>,
 }
 
 impl LeaderSearch<'_> {
-    /// Returns the next node to try, or `None` when the deadline is reached.
+    /// Returns the next node to try, or `None` when the deadline is reached or no quorum is reachable.
     pub(crate) async fn next(&mut self) -> Option<NodeId> {
         if self.leader_hint.is_some() {
             self.candidates.clear();
         }
         while self.candidates.is_empty() {
+            let redirect = self.leader_hint.take();
             if self.pause > Duration::ZERO {
-                self.router.cache_leader(self.group, self.leader_hint.take());
+                self.router.cache_leader(self.group, redirect);
+                if self.has_lost_quorum() {
+                    return None;
+                }
                 if Instant::now() + self.pause >= self.deadline {
                     return None;
                 }
@@ -98,8 +112,20 @@ impl LeaderSearch<'_> {
             }
             self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
             self.candidates = self.router.candidates(self.group).into();
+            // A redirect is newer than the local replica's view, which does not change while its disk hangs.
+            if let Some(leader) = redirect {
+                self.candidates.retain(|node| *node != leader);
+                self.candidates.push_front(leader);
+            }
         }
         self.candidates.pop_front()
+    }
+
+    fn has_lost_quorum(&mut self) -> bool {
+        let lost = self.router.check_quorum(self.group).err();
+        self.no_quorum = lost.filter(|_| self.pause >= PAUSE_BEFORE_NO_QUORUM);
+        self.router.metrics.no_quorum.inc_by(u64::from(self.no_quorum.is_some()));
+        self.no_quorum.is_some()
     }
 
     /// Records that `node` is not the leader and redirected to `leader`.
@@ -126,7 +152,65 @@ impl std::fmt::Debug for LeaderRouter {
 impl LeaderRouter {
     pub(crate) fn new(own: NodeId, groups: Arc<Groups>, routes: Routes, metrics: RaftMetrics) -> Self {
         let forwarding = Semaphore::new(FORWARD_BYTES_MAX);
-        Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding }
+        let quorum = QuorumWatch::new(own, Arc::clone(&routes.peers));
+        Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding, quorum }
+    }
+
+    /// Fails if this node cannot reach a quorum of the group. The voters of a partition are known from the local replica
+    /// and from the placement. Either may be outdated, so both must lack a quorum.
+    fn check_quorum(&self, group: GroupId) -> Result<(), NoQuorum> {
+        let voters = self.groups.get(group).map(|group| group.status().voters).unwrap_or_default();
+        let by_replica = self.quorum.check(group, &voters);
+        if group == META_GROUP {
+            return by_replica;
+        }
+        let by_placement = self.quorum.check(group, &[(self.routes.replicas)(group).into_iter().collect()]);
+        if voters.is_empty() { by_placement } else { by_placement.or(by_replica) }
+    }
+
+    /// Waits for `work`, which needs this node to lead `group` and takes at least `delay`. Returns the reason if the
+    /// leader loses its quorum or yields first, because the Raft core would not notice either.
+    pub(crate) async fn while_leading<T>(
+        &self,
+        group: &Group,
+        delay: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let ends = async {
+            sleep(delay + LEADERSHIP_CHECK_INTERVAL).await;
+            loop {
+                if group.is_yielding() {
+                    return format!("node {} has a slow disk and gives up its leadership", self.own);
+                }
+                if let Err(lost) = self.check_quorum(group.id()) {
+                    return lost.to_string();
+                }
+                sleep(LEADERSHIP_CHECK_INTERVAL / 2).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            reason = ends => Err(reason),
+        }
+    }
+
+    /// Proposes a command if this node leads `group` and can reach a quorum of it.
+    pub(crate) async fn propose_here(
+        &self,
+        group: &Group,
+        command: Bytes,
+        linger: Duration,
+        timeout: Duration,
+    ) -> Result<Bytes, ProposeError> {
+        if self.quorum.has_suspects() && group.status().is_leader && self.check_quorum(group.id()).is_err() {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
+        let proposed = self.while_leading(group, linger, group.propose_if_leader(command, linger, timeout)).await;
+        proposed.unwrap_or_else(|reason| {
+            self.metrics.proposals_unknown.inc();
+            Err(ProposeError::OutcomeUnknown { reason })
+        })
     }
 
     /// Returns the nodes to try, the most likely leader first.
@@ -189,6 +273,7 @@ impl LeaderRouter {
             candidates: VecDeque::new(),
             leader_hint: None,
             pause: Duration::ZERO,
+            no_quorum: None,
         }
     }
 
@@ -244,7 +329,11 @@ impl LeaderRouter {
                 Err(error) => return Err(unknown.unwrap_or(error)),
             }
         }
-        Err(unknown.unwrap_or(last))
+        Err(match (search.no_quorum, unknown) {
+            (Some(lost), Some(_)) => ProposeError::OutcomeUnknown { reason: lost.to_string() },
+            (Some(lost), None) => ProposeError::NoQuorum(lost),
+            (None, unknown) => unknown.unwrap_or(last),
+        })
     }
 
     async fn propose_at(
@@ -257,7 +346,7 @@ impl LeaderRouter {
         let SendOptions { linger, timeout, .. } = sending;
         if node == self.own {
             let Some(group) = self.groups.get(group) else { return Err(ProposeError::NotLeader { leader: None }) };
-            return group.propose_if_leader(command.clone(), linger, timeout).await;
+            return self.propose_here(&group, command.clone(), linger, timeout).await;
         }
         let bytes = command.len();
         let permit = self.forwarding.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));

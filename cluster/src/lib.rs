@@ -16,9 +16,11 @@ pub mod meta;
 pub mod node;
 pub mod proposer;
 
+mod disk_speed;
 mod election_gate;
 mod group_monitor;
 mod groups;
+pub mod quorum;
 pub mod read_error;
 mod read_index;
 

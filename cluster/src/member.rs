@@ -5,7 +5,7 @@
 //!   -> RaftNode::open -> background tasks:
 //!     replicas         opens the replicas that the placement assigns to this node
 //!     controller_loop  runs on the leader of the metadata group
-//!     handover         transfers leaderships while the disk is full
+//!     handover         gives up leaderships while the disk is full or slow
 //!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
 //!     clocks           compares this node's clock with those of other nodes
 //!     gossip           exchanges liveness and load
@@ -184,6 +184,11 @@ impl Member {
         let handover = self.handover();
         self.spawn(
             supervisor.run("disk-handover", Need::Optional, move || handover.clone().while_disk_is_full(times.round)),
+        );
+        let handover = self.handover();
+        self.spawn(
+            supervisor
+                .run("disk-comparison", Need::Optional, move || handover.clone().while_disk_is_slow(times.round / 2)),
         );
 
         if let Some(gossip) = &self.gossip {

@@ -108,7 +108,7 @@ impl MemoryNetwork {
         state.sent.iter().filter(|((_, _, of), _)| *of == method.0).map(|(_, count)| count).sum()
     }
 
-    /// Returns the receiver of a message. Never completes if the message is lost.
+    /// Returns the receiver of a message.
     async fn deliver(
         &self,
         from: &MemoryPeers,
@@ -123,21 +123,40 @@ impl MemoryNetwork {
         if let Some(hook) = hook {
             hook(from.own, to, method).await;
         }
-        // Model silent packet loss: the sender gets no error and has to time out.
-        if self.is_cut(from.own, to) || from.left.load(Ordering::SeqCst) {
+        // Model silent packet loss: the sender gets no error while the link is cut.
+        if from.left.load(Ordering::SeqCst) {
             return pending().await;
+        }
+        if self.is_cut(from.own, to) {
+            return Err(self.reset_when_healed(from.own, to, to).await);
         }
         let member = self.state.lock().nodes.get(&to).cloned();
         let found = member.and_then(|member| Some((member.clone(), member.service.upgrade()?)));
         found.ok_or(CallError::Unreachable { node: to, reason: "nobody is there".to_owned() })
     }
 
-    async fn carry_back<T>(&self, from: &MemoryPeers, to: (NodeId, &Member), method: Method, answer: T) -> T {
-        let left = from.left.load(Ordering::SeqCst) || to.1.left.load(Ordering::SeqCst);
-        if left || self.is_cut(to.0, from.own) || self.state.lock().lost_answers.contains(&method) {
+    async fn carry_back<T>(
+        &self,
+        from: &MemoryPeers,
+        to: (NodeId, &Member),
+        method: Method,
+        answer: Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        if from.left.load(Ordering::SeqCst) || self.state.lock().lost_answers.contains(&method) {
             return pending().await;
         }
+        if to.1.left.load(Ordering::SeqCst) || self.is_cut(to.0, from.own) {
+            return Err(self.reset_when_healed(to.0, from.own, to.0).await);
+        }
         answer
+    }
+
+    /// Fails a lost call to `callee` once the link works again. A real connection never loses a message and stays open.
+    async fn reset_when_healed(&self, from: NodeId, to: NodeId, callee: NodeId) -> CallError {
+        while self.is_cut(from, to) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        CallError::NoAnswer { node: callee, reason: "the connection was reset".to_owned() }
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {

@@ -42,6 +42,8 @@ pub struct RaftMetrics {
     pub snapshots_sent: IntCounter,
     pub snapshots_received: IntCounter,
     pub snapshots_failed: IntCounter,
+    pub window_waits: IntCounter,
+    pub no_quorum: IntCounter,
     pub transfers: IntCounter,
     pub damaged_dropped: IntCounter,
     pub elections_blocked: IntGauge,
@@ -113,6 +115,16 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_snapshots_failed_total",
                 "Raft snapshots that could not be sent to another node.",
+            )?,
+            window_waits: counter(
+                registry,
+                "pharos_raft_append_window_waits_total",
+                "Large appends that waited because 1 MiB was already in flight to the same node.",
+            )?,
+            no_quorum: counter(
+                registry,
+                "pharos_raft_no_quorum_total",
+                "Requests to a group that failed early because no quorum of its voters was reachable.",
             )?,
             transfers: counter(
                 registry,

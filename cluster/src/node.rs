@@ -12,6 +12,7 @@
 
 mod checkpointer;
 mod dir;
+mod disk_monitor;
 mod open;
 mod replicas;
 #[cfg(test)]
@@ -374,10 +375,19 @@ impl RaftNode {
 
     /// Returns the faults that this node reports to the others.
     pub fn health(&self) -> NodeHealth {
+        let disk = self.context.disk.lock().clone();
         NodeHealth {
-            disk_error: self.context.log.space().shortage(),
+            disk_error: self.context.log.space().shortage().or(disk.low_space),
+            disk_slow: disk.speed.is_slow(),
+            disk_latency_ms: u64::try_from(disk.speed.peak().as_millis()).unwrap_or(u64::MAX),
             object_store_error: self.object_store_error.lock().clone(),
         }
+    }
+
+    /// Compares this node's disk with those of the `others`. It yields in each group that has a much faster quorum.
+    pub(crate) fn compare_disks<'a>(&self, others: impl Iterator<Item = (NodeId, &'a NodeHealth)>) {
+        let mut disk = self.context.disk.lock();
+        disk.faster_nodes = disk.speed.faster_nodes(others, &disk.faster_nodes);
     }
 
     /// Records the result of the application's latest check of the object store.

@@ -28,6 +28,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::metrics::RaftMetrics;
+use crate::quorum::NoQuorum;
 use crate::raft::{Commands, Responses, StateMachineDriver, TypeConfig};
 use queue::{Next, PendingCommand, Queue};
 
@@ -82,6 +83,8 @@ pub enum ProposeError {
     DiskFull { reason: String },
     #[error("not the leader, {}", leader_text(*leader))]
     NotLeader { leader: Option<NodeId> },
+    #[error(transparent)]
+    NoQuorum(NoQuorum),
     #[error("timed out after {waited:?} in the queue: nothing was stored, it can be retried")]
     TimedOut { waited: Duration },
     #[error("unknown whether it was stored: {reason}")]
@@ -115,6 +118,7 @@ impl ProposeError {
             | Self::ForwardLimit { .. }
             | Self::DiskFull { .. }
             | Self::NotLeader { .. }
+            | Self::NoQuorum(_)
             | Self::TimedOut { .. }
             | Self::Stopped { .. } => RetryAdvice::Later,
         }

@@ -6,10 +6,12 @@
 #![expect(clippy::result_large_err, reason = "the library's storage errors are what its traits return")]
 
 mod adapter;
+mod append;
 mod arrival;
 mod codec;
 mod config;
 mod network;
+mod send_window;
 mod snapshot;
 mod snapshot_retention;
 mod snapshot_send;
@@ -30,11 +32,13 @@ use crate::simulation::random::Runtime;
 use snapshot::SnapshotData;
 
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
+pub(crate) use append::LeaderSwitches;
 pub(crate) use arrival::IncomingSnapshot;
 pub(crate) use codec::{AppliedState, to_log_id};
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};
 pub(crate) use network::GroupNetworkFactory;
+pub(crate) use send_window::SendWindows;
 pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
 pub(crate) use store::{LogStore, from_entry, reset_vote, resign};

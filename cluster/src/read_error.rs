@@ -6,6 +6,7 @@ use pharos_model::NodeId;
 use pharos_wal::entry::GroupId;
 
 use crate::proposer::leader_text;
+use crate::quorum::NoQuorum;
 
 /// The reason why a read cannot be served linearizably.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -14,6 +15,8 @@ pub enum ReadError {
     NotLeader { group: GroupId, leader: Option<NodeId> },
     #[error("cannot confirm the leader of {group}: {reason}")]
     LeadershipUnconfirmed { group: GroupId, reason: String },
+    #[error(transparent)]
+    NoQuorum(NoQuorum),
     #[error("{group} is stopped on this node")]
     Stopped { group: GroupId },
     #[error("the replica of {group} on this node has not caught up to entry {index} within {waited:?}")]

@@ -100,6 +100,9 @@ impl ReadIndexer {
                     }
                 }
             }
+            if let Some(lost) = search.no_quorum {
+                last = ReadError::NoQuorum(lost);
+            }
             None
         };
         let found = tokio::time::timeout(timeout, asked).await.ok().flatten();
@@ -135,7 +138,9 @@ impl ReadIndexer {
         if !status.is_leader || !group.has_voted_for(self.router.own, status.term) {
             return Err(refused());
         }
-        let index = group.applied_in_term(status.term, timeout).await?;
+        let applied = self.router.while_leading(&group, Duration::ZERO, group.applied_in_term(status.term, timeout));
+        let index =
+            applied.await.map_err(|reason| ReadError::LeadershipUnconfirmed { group: group.id(), reason })??;
         self.router.metrics.read_indexes.inc();
         self.confirm_leadership(&group, &status).await?;
         Ok(index)

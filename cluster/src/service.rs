@@ -110,7 +110,7 @@ impl Serving {
         let (group, request) = readable(decode_append(body))?;
         check_sender(from, request.vote.leader_id.node_id)?;
         let group = self.group(group)?;
-        group.record_leader_contact();
+        group.record_leader_contact(&request.vote, request.leader_commit);
         let answer = group.raft().append_entries(request).await;
         answer.map(|answer| encode_append_answer(&answer)).map_err(|error| rejected(error.to_string()))
     }
@@ -144,7 +144,7 @@ impl Serving {
 
     async fn propose(&self, body: &Bytes) -> Result<Bytes, CallError> {
         let Propose { group, linger, timeout, command } = readable(Propose::decode(body))?;
-        let outcome = self.group(group)?.propose_if_leader(command, linger, timeout).await;
+        let outcome = self.router.propose_here(&*self.group(group)?, command, linger, timeout).await;
         Ok(group_messages::encode_proposed(&outcome))
     }
 

@@ -2,6 +2,7 @@
 //! and of the controller's observations. Node ids are strings of 16 hexadecimal digits, because JSON numbers of that
 //! size lose precision.
 
+mod problems;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use pharos_model::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
+use crate::group::Backlog;
 use crate::health::NodeHealth;
 use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
 use crate::placement::replication_factor;
@@ -62,6 +64,9 @@ pub struct NodeStatus {
     pub peer: String,
     pub http: String,
     pub alive: bool,
+    /// Whether the node did not respond to the request for its report, so that its health is unknown.
+    #[serde(default)]
+    pub unresponsive: bool,
     /// Time since the last message from the node. Missing if unknown.
     pub silence_ms: Option<u64>,
     /// Number of partitions that the node leads.
@@ -70,6 +75,15 @@ pub struct NodeStatus {
     pub replicas: usize,
     /// Number of replicas that are being moved to the node.
     pub coming: usize,
+    /// Number of the node's replicas, including that of the metadata, that are behind and making progress.
+    #[serde(default)]
+    pub replicas_catching_up: usize,
+    /// Number of the node's replicas that are behind and make no progress.
+    #[serde(default)]
+    pub replicas_stalled: usize,
+    /// Number of the node's replicas that have lost data and must be rebuilt.
+    #[serde(default)]
+    pub replicas_damaged: usize,
     /// The newest protocol version that the node supports. Missing if it does not respond.
     #[serde(default)]
     pub protocol: Option<u32>,
@@ -131,6 +145,9 @@ pub struct ReplicaStatus {
     pub node: NodeName,
     /// Number of entries that the replica lacks. Missing if the leader does not know.
     pub lag: Option<u64>,
+    /// Set if the replica has lagged for several seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<Backlog>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -245,10 +262,17 @@ impl View<'_> {
         self.observed.partitions.values().filter(|report| report.leader == node).count()
     }
 
+    /// Counts the node's replicas in this state. Replicas that are being moved to it are expected to be behind.
+    fn behind(self, node: NodeId, backlog: Backlog) -> usize {
+        let partitions = self.observed.partitions.values().filter(|report| report.voters.contains(&node));
+        partitions.chain(&self.observed.meta).filter(|report| report.behind.get(&node) == Some(&backlog)).count()
+    }
+
     fn node(self, member: &Member) -> NodeStatus {
         let id = member.spec.id;
         let report = self.observed.nodes.get(&id);
         let silence = report.map(|report| report.silence);
+        let is_led = |report: &&GroupReport| report.leader == id && self.has_live_quorum(report);
         NodeStatus {
             id: id.into(),
             state: member.state,
@@ -257,10 +281,14 @@ impl View<'_> {
             peer: member.spec.peer.clone(),
             http: member.spec.http.clone(),
             alive: self.observed.is_alive(id, self.limits),
+            unresponsive: report.is_none_or(|report| report.protocol.is_none()),
             silence_ms: silence.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
-            leaders: self.leads(id),
+            leaders: self.observed.partitions.values().filter(is_led).count(),
             replicas: self.count(|placed| placed.replicas.contains(&id)),
             coming: self.count(|placed| placed.replica_move.is_some_and(|moving| moving.add == Some(id))),
+            replicas_catching_up: self.behind(id, Backlog::CatchingUp),
+            replicas_stalled: self.behind(id, Backlog::Stalled),
+            replicas_damaged: report.map_or(0, |report| report.damaged.len()),
             protocol: report.and_then(|report| report.protocol),
             clock_ahead_ms: report.and_then(|report| report.clock_ahead_ms),
             health: report.map(|report| report.health.clone()).unwrap_or_default(),
@@ -284,8 +312,11 @@ impl View<'_> {
                 }
                 Some(_) => PartitionState::Degraded,
             };
-            let replica =
-                |node: NodeId| ReplicaStatus { node: node.into(), lag: report.and_then(|report| report.lag(node)) };
+            let replica = |node: NodeId| ReplicaStatus {
+                node: node.into(),
+                lag: report.and_then(|report| report.lag(node)),
+                behind: report.and_then(|report| report.behind.get(&node).copied()),
+            };
             PartitionStatus {
                 partition: at,
                 state,

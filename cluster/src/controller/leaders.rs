@@ -44,8 +44,12 @@ fn better_leader(
 ) -> Option<NodeId> {
     let can_lead = |node: &NodeId| *node != report.leader && can_lead(view, report, *node);
     if view.topology.is_active(report.leader) && !view.is_damaged(report.leader, partition, placed) {
-        // A healthy leader is replaced only by the preferred leader.
-        return placed.replicas.first().copied().filter(can_lead);
+        // A healthy leader is replaced only by the preferred leader, and only once that node has caught up everywhere.
+        // Until then, writes would share its link with the backlog.
+        let is_behind = |node: &NodeId| {
+            view.observed.partitions.values().any(|of| of.voters.contains(node) && of.behind.contains_key(node))
+        };
+        return placed.replicas.first().copied().filter(can_lead).filter(|node| !is_behind(node));
     }
     placed.replicas.iter().copied().find(can_lead)
 }

@@ -89,7 +89,17 @@ impl Scene {
 
 fn group(leader: NodeId, voters: BTreeSet<NodeId>) -> GroupReport {
     let (learners, match_index) = (BTreeSet::new(), BTreeMap::new());
-    GroupReport { leader, term: 2, config_index: 5, voters, learners, is_stable: true, last_index: 10_000, match_index }
+    GroupReport {
+        leader,
+        term: 2,
+        config_index: 5,
+        voters,
+        learners,
+        is_stable: true,
+        last_index: 10_000,
+        match_index,
+        behind: Default::default(),
+    }
 }
 
 fn no_zone(_: NodeId) -> &'static str {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
+use pharos_wal::entry::LogId;
 
 use super::{Group, GroupStatus};
 use crate::group_messages;
@@ -59,21 +60,24 @@ impl Group {
         if !status.is_voter(to) {
             return Err(LeaderTransferError::NotVoter { node: to });
         }
+        let last_before = self.last();
+        // Writes are not paused for a target that is far behind.
+        self.wait_matched(to, || last_before).await?;
         let hold = self.proposer.pause();
         let waited = SETTLE_MAX;
         let settled = tokio::time::timeout(waited, hold.wait_in_flight()).await;
         settled.map_err(|_| LeaderTransferError::ProposalsPending { waited })?;
-        self.wait_matched(to).await?;
+        self.wait_matched(to, || self.last()).await?;
         self.send_timeout_now(to, status.term).await?;
         self.metrics.transfers.inc();
         Ok(())
     }
 
-    /// Waits until a member has every entry of the Raft log. Proposals must be paused.
-    async fn wait_matched(&self, node: NodeId) -> Result<(), LeaderTransferError> {
+    /// Waits until a member has the entry that `wanted` returns.
+    async fn wait_matched(&self, node: NodeId, wanted: impl Fn() -> Option<LogId>) -> Result<(), LeaderTransferError> {
         let mut changes = self.raft.data_metrics();
         let matched = async {
-            while self.matched(node) != self.last() {
+            while self.matched(node) < wanted() {
                 if changes.changed().await.is_err() {
                     break;
                 }
@@ -112,7 +116,7 @@ impl Group {
         if status.is_leader && after(&status) {
             return true;
         }
-        if self.is_vote_suspended() {
+        if self.is_vote_suspended() || self.is_yielding() {
             return false;
         }
         // Proceed only if this node follows the requesting leader, or is a candidate from an earlier request.

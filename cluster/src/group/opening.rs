@@ -19,8 +19,8 @@ use super::{
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    GroupNetworkFactory, LogStore, RaftStateMachineAdapter, SnapshotReceivers, StateMachineDriver, TypeConfig,
-    library_config, reset_vote, resign,
+    GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, SnapshotReceivers, StateMachineDriver,
+    TypeConfig, library_config, reset_vote, resign,
 };
 
 impl Group {
@@ -41,11 +41,16 @@ impl Group {
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
         let config = Arc::new(library_config(id.0, context.times));
         let copies = SnapshotReceivers::default();
+        let switches = Arc::new(LeaderSwitches::default());
         let network = GroupNetworkFactory {
             group: id,
             copies: copies.clone(),
             peers: Arc::clone(&context.peers),
             snapshots: Arc::clone(&context.snapshots),
+            snapshots_sent: Arc::default(),
+            windows: Arc::clone(&context.windows),
+            switches: Arc::clone(&switches),
+            heartbeat: context.times.heartbeat,
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
         };
@@ -101,7 +106,9 @@ impl Group {
             installing: AtomicUsize::new(0),
             copies,
             clock: Arc::clone(&context.clock),
-            leader_contact_at: Mutex::new(None),
+            leader_contact: Mutex::new(None),
+            switches,
+            backlogs: Mutex::default(),
             metrics: context.metrics.clone(),
         })
     }

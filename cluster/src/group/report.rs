@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::Backlog;
+
 /// A leader's view of its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
@@ -26,6 +28,9 @@ pub struct GroupReport {
     /// Index of the last entry that each member is known to have. Missing until the member has responded to the leader.
     #[serde(rename = "matched")]
     pub match_index: BTreeMap<NodeId, u64>,
+    /// The members that have lagged for several seconds. Leaders of older releases report none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub behind: BTreeMap<NodeId, Backlog>,
 }
 
 impl GroupReport {
@@ -41,11 +46,12 @@ impl GroupReport {
         self.match_index.get(&node).map(|matched| self.last_index.saturating_sub(*matched))
     }
 
-    /// Returns whether a member lags by at most `lag_entries_max` entries and has the configuration in effect, so that
-    /// it knows it is a member.
+    /// Returns whether a member lags by at most `lag_entries_max` entries, is not `behind`, and has the
+    /// configuration in effect, so that it knows it is a member.
     pub fn has_caught_up(&self, node: NodeId, lag_entries_max: u64) -> bool {
         let knows =
             node == self.leader || self.match_index.get(&node).is_some_and(|matched| *matched >= self.config_index);
-        knows && self.has_member(node) && self.lag(node).is_some_and(|lag| lag <= lag_entries_max)
+        let keeps_up = self.lag(node).is_some_and(|lag| lag <= lag_entries_max) && !self.behind.contains_key(&node);
+        knows && self.has_member(node) && keeps_up
     }
 }

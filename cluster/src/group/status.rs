@@ -9,7 +9,7 @@ use pharos_model::NodeId;
 use pharos_wal::entry::LogId;
 use tokio::sync::watch;
 
-use super::{Group, GroupReport, LeaderTerm, has_applied_own_entry};
+use super::{BacklogTracker, Group, GroupReport, LeaderTerm, has_applied_own_entry};
 use crate::raft::{TypeConfig, to_log_id};
 use crate::read_error::ReadError;
 
@@ -19,7 +19,7 @@ pub struct GroupStatus {
     pub term: u64,
     /// The leader as far as this node knows. May be stale.
     pub leader: Option<NodeId>,
-    /// Whether this node was elected in this term and knows of no later term.
+    /// Whether this node was elected in this term and knows of no later term, and is not giving up its leadership.
     pub is_leader: bool,
     /// One voter set, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
@@ -79,7 +79,26 @@ impl StatusWatch {
 
 impl Group {
     pub fn status(&self) -> GroupStatus {
-        status(&self.raft)
+        let status = status(&self.raft);
+        // With a hung disk, the Raft core cannot record that another leader has been elected.
+        if status.is_leader && self.is_yielding() {
+            return GroupStatus { is_leader: false, leader: None, ..status };
+        }
+        status
+    }
+
+    /// Samples the progress of the other members for [`GroupReport::behind`].
+    pub(crate) fn sample_backlogs(&self, status: &GroupStatus, now: Duration) {
+        let mut backlogs = self.backlogs.lock();
+        backlogs.retain(|node, _| status.is_leader && status.is_member(*node));
+        if !status.is_leader {
+            return;
+        }
+        let last = self.last().map(|last| last.index);
+        for &node in status.voters.iter().flatten().chain(&status.learners).filter(|node| **node != self.node_id) {
+            let matched = self.matched(node).map(|matched| matched.index);
+            backlogs.entry(node).or_insert_with(|| BacklogTracker::new(now)).sample(matched, last, now);
+        }
     }
 
     pub(crate) fn watch_status(&self) -> StatusWatch {
@@ -132,6 +151,7 @@ impl Group {
         let is_stable = status.voters.len() == 1 && self.members_committed();
         let members = status.all_voters().into_iter().chain(status.learners.iter().copied());
         let match_index = members.filter_map(|node| Some((node, self.matched(node)?.index))).collect();
+        let behind = self.backlogs.lock().iter().filter_map(|(node, of)| Some((*node, of.backlog()?))).collect();
         Some(GroupReport {
             leader: self.node_id,
             term: status.term,
@@ -141,6 +161,7 @@ impl Group {
             is_stable,
             last_index: self.last().map_or(0, |last| last.index),
             match_index,
+            behind,
         })
     }
 

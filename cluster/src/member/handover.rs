@@ -1,4 +1,4 @@
-//! Transfers this node's leaderships to other nodes, before a shutdown and while its disk is full.
+//! Transfers this node's leaderships to other nodes, before a shutdown and while its disk is full or slow.
 //!
 //! The node does this itself instead of waiting for the controller, which transfers one leadership per round and may
 //! run on the node with the full disk.
@@ -13,7 +13,7 @@ use pharos_wal::entry::partition_of;
 use tracing::warn;
 
 use super::report_collector::ReportCollector;
-use crate::controller::ControllerLimits;
+use crate::controller::{ControllerLimits, Observed};
 use crate::group::Group;
 use crate::node::RaftNode;
 
@@ -51,6 +51,20 @@ impl Handover {
                 accepts && group.report().is_some_and(|report| report.has_caught_up(node, self.limits.lag_entries_max))
             })
             .await;
+        }
+    }
+
+    /// Compares a slow disk with those of the other nodes at every `interval`. [`crate::group_monitor`] then gives up
+    /// the leaderships. It cannot transfer them, because a transfer needs this node's disk.
+    pub(super) async fn while_disk_is_slow(self, interval: Duration) {
+        loop {
+            tokio::time::sleep(interval).await;
+            let topology = Arc::clone(&self.node.meta().topology().borrow());
+            let is_slow = self.node.health().disk_slow;
+            let observed = if is_slow { self.reports.collect(&topology).await } else { Observed::default() };
+            let own = self.node.node_id();
+            let others = observed.nodes.iter().filter(|(node, report)| **node != own && report.protocol.is_some());
+            self.node.compare_disks(others.map(|(node, report)| (*node, &report.health)));
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Report {
     pub damaged: Vec<u16>,
     /// The reports of the groups that the node leads, by group number.
     pub leads: Vec<(u32, GroupReport)>,
-    /// The node accepts no leadership, because it is shutting down or its disk is full.
+    /// The node accepts no leadership, because it is shutting down or its disk is full or slow.
     #[serde(default)]
     pub leaving: bool,
     /// The newest protocol version that the node supports. A report without this field means version 1.

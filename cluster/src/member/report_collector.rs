@@ -42,7 +42,8 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let clock_ahead_ms = clock.ahead_ms();
     let health = node.health();
     // Controllers of older releases do not know `health`, but they transfer no leadership to a node that is leaving.
-    let leaving = node.is_leaving() || health.disk_error.is_some();
+    let is_yielding = node.groups().iter().any(|group| group.is_yielding());
+    let leaving = node.is_leaving() || health.disk_error.is_some() || is_yielding;
     Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health }
 }
 

@@ -1,12 +1,14 @@
 //! Tests of clusters with several members in one process. They use the real RPC code over an in-memory transport, and a
 //! simulated disk per member.
 
+mod bad_day;
 mod comings;
 mod damage;
 mod goings;
 mod protocols;
 mod refusals;
 mod silences;
+mod slow_link;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,11 +45,15 @@ const PARTITIONS: u16 = 4;
 
 type Stores = Arc<Mutex<BTreeMap<PartitionId, Arc<Journal>>>>;
 
+type Adjust = Box<dyn Fn(&mut MemberOptions)>;
+
 /// A test cluster, with its members keyed by port.
 #[derive(Default)]
 struct TestCluster {
     /// The protocol versions of the nodes that are started next.
     spoken: Versions,
+    /// Changes the options of each node that is started.
+    adjust: Option<Adjust>,
     memory: Memory,
     sims: BTreeMap<u16, Sim>,
     members: BTreeMap<u16, Member>,
@@ -143,6 +149,7 @@ impl TestCluster {
             let port: u16 = flags.address.rsplit_once(':').unwrap().1.parse().unwrap();
             let sim = self.sims.entry(port).or_default().clone();
             let mut options = self.options(flags);
+            self.adjust.iter().for_each(|adjust| adjust(&mut options));
             let removing = sim.clone();
             options.node.cluster.remove = Arc::new(move |partition| {
                 removing.delete(&Journal::path(partition));

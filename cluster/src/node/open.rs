@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tracing::{error, info};
 
 use super::checkpointer::Checkpointer;
+use super::disk_monitor::DiskMonitor;
 use super::{NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode, blocking};
 use crate::election_gate::ElectionGateTimes;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
@@ -24,6 +25,7 @@ use crate::group_monitor::{GroupMonitor, GroupStatuses};
 use crate::groups::Groups;
 use crate::leader_router::{LeaderRouter, Routes};
 use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
+use crate::raft::SendWindows;
 use crate::read_index::ReadIndexer;
 
 /// Maximum number of Raft snapshots that are sent at the same time, because they are held in memory.
@@ -81,6 +83,14 @@ impl RaftNode {
         let checkpointer =
             options.supervisor.run("checkpoints", Need::Vital, move || Arc::clone(&checkpointer).run(stops.clone()));
         let checkpointer = tokio::spawn(checkpointer);
+        let disk_monitor = DiskMonitor {
+            log: Arc::clone(&context.log),
+            health: Arc::clone(&context.disk),
+            clock: Arc::clone(&options.clock),
+            slow: options.metrics.log.slow.clone(),
+        };
+        let stops = stopping.subscribe();
+        let disk_monitor = options.supervisor.run("disk", Need::Vital, move || disk_monitor.clone().run(stops.clone()));
         // Log the id in both forms: as `pharos cluster status` shows it, and as it appears in `node.json` and in the
         // names of data files.
         info!(node = %node_id, node_id = node_id.0, cluster = cluster.id, partitions = cluster.partitions, "node started");
@@ -99,7 +109,7 @@ impl RaftNode {
             object_store_error: Mutex::default(),
             recovery,
             statuses,
-            tasks: Mutex::new(vec![monitor, checkpointer]),
+            tasks: Mutex::new(vec![monitor, checkpointer, tokio::spawn(disk_monitor)]),
             stopping,
             shutting_down: AtomicBool::new(false),
             spoken: options.cluster.spoken,
@@ -141,6 +151,12 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         peers: Arc::clone(&options.cluster.peers),
         times: options.cluster.times,
         snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+        // A window is as large as the largest entry.
+        windows: Arc::new(SendWindows::new(
+            options.proposer.entry_bytes_max,
+            options.metrics.raft.window_waits.clone(),
+        )),
+        disk: Arc::default(),
         protocol: Arc::new(AtomicU32::new(PROTOCOL_OLDEST)),
         proposer: options.proposer,
         leader_wait_max: options.leader_wait_max,
@@ -165,6 +181,7 @@ fn monitor(
         tick: context.times.heartbeat,
         clock: Arc::clone(&context.clock),
         space: Arc::clone(context.log.space()),
+        disk: Arc::clone(&context.disk),
         statuses,
         metrics: context.metrics.clone(),
     });

@@ -5,14 +5,14 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, OptionalSend, Snapshot, Vote};
+use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_model::binary::Malformed;
 use pharos_rpc::peers::{CallError, Peers};
@@ -22,6 +22,8 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::TypeConfig;
+use super::append::{Appender, LeaderSwitches, Link};
+use super::send_window::SendWindows;
 use super::snapshot::SnapshotData;
 use super::snapshot_retention::SnapshotReceivers;
 use super::snapshot_send::{Measure, SnapshotDelay, measure, pieces, with_progress_timeout};
@@ -51,16 +53,22 @@ pub(crate) struct GroupNetworkFactory {
     pub snapshots: Arc<Semaphore>,
     /// The members of this group that are receiving a snapshot.
     pub copies: SnapshotReceivers,
+    /// The number of snapshots that this group has sent.
+    pub snapshots_sent: Arc<AtomicU64>,
+    pub windows: Arc<SendWindows>,
+    pub switches: Arc<LeaderSwitches>,
+    pub heartbeat: Duration,
     /// The protocol version in effect.
     pub protocol: Arc<AtomicU32>,
     pub metrics: RaftMetrics,
 }
 
 /// The client through which one group calls one member.
-#[derive(Debug)]
 pub(crate) struct GroupNetwork {
     network: GroupNetworkFactory,
     to: NodeId,
+    /// Never locked. The mutex only makes the client `Sync`, which openraft requires.
+    appender: Mutex<Appender>,
     holdback: SnapshotDelay,
     /// The last logged reason why a snapshot was not sent.
     last_logged: String,
@@ -84,6 +92,13 @@ enum LinkError {
     Damaged { damage: String },
 }
 
+impl GroupNetworkFactory {
+    fn appender(&self, to: NodeId) -> Appender {
+        let (peers, switches) = (Arc::clone(&self.peers), Arc::clone(&self.switches));
+        Appender::new(Link { group: self.group, to, peers, window: self.windows.of(to), switches })
+    }
+}
+
 impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
     type Network = GroupNetwork;
 
@@ -91,6 +106,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
         GroupNetwork {
             network: self.clone(),
             to: target,
+            appender: Mutex::new(self.appender(target)),
             holdback: SnapshotDelay::default(),
             last_logged: String::new(),
         }
@@ -98,18 +114,6 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
 }
 
 impl GroupNetwork {
-    async fn call<T>(
-        &self,
-        method: pharos_rpc::peers::Method,
-        body: Bytes,
-        option: &RPCOption,
-        decode: impl FnOnce(&[u8]) -> Result<T, Malformed>,
-    ) -> Result<T, Unreachable> {
-        let called = self.network.peers.call(self.to, method, body, option.hard_ttl()).await;
-        let decoded = called.map_err(LinkError::from).and_then(|answer| self.read(&answer, decode));
-        decoded.map_err(|error| Unreachable::new(&error))
-    }
-
     fn read<T>(&self, answer: &[u8], decode: impl FnOnce(&[u8]) -> Result<T, Malformed>) -> Result<T, LinkError> {
         decode(answer).map_err(|_| LinkError::Answer { node: self.to })
     }
@@ -153,10 +157,10 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
-        let body = wire::encode_append(self.network.group, request);
-        Ok(self.call(method::APPEND, body, &option, wire::decode_append_answer).await?)
+        let snapshots_sent = self.network.snapshots_sent.load(Ordering::SeqCst);
+        Ok(self.appender.get_mut().append(request, snapshots_sent).await?)
     }
 
     async fn vote(
@@ -165,7 +169,9 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
         let body = wire::encode_vote(self.network.group, &request);
-        Ok(self.call(method::VOTE, body, &option, wire::decode_vote_answer).await?)
+        let called = self.network.peers.call(self.to, method::VOTE, body, option.hard_ttl()).await;
+        let decoded = called.map_err(LinkError::from).and_then(|answer| self.read(&answer, wire::decode_vote_answer));
+        Ok(decoded.map_err(|error| Unreachable::new(&error))?)
     }
 
     async fn full_snapshot(
@@ -175,9 +181,10 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
-        let metrics = self.network.metrics.clone();
+        let (network, committed) = (self.network.clone(), snapshot.meta.last_log_id);
+        let mut heartbeats = network.appender(self.to);
         // Retain the entries that openraft will replicate after the snapshot.
-        self.network.copies.note(self.to, snapshot.meta.last_log_id.map_or(0, |last| last.index));
+        self.network.copies.note(self.to, committed.map_or(0, |last| last.index));
         let send = async {
             let snapshots = Arc::clone(&self.network.snapshots);
             // The semaphore is never closed.
@@ -195,9 +202,11 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         };
         tokio::select! {
             closed = cancel => Err(closed.into()),
+            never = heartbeats.keep_alive_forever(vote, committed, network.heartbeat) => match never {},
             sent = send => {
                 let vote = sent.map_err(|error| Unreachable::new(&error))?;
-                metrics.snapshots_sent.inc();
+                network.snapshots_sent.fetch_add(1, Ordering::SeqCst);
+                network.metrics.snapshots_sent.inc();
                 Ok(SnapshotResponse::new(vote))
             }
         }

@@ -21,9 +21,9 @@ type LogId = openraft::LogId<NodeId>;
 type RaftVote = openraft::Vote<NodeId>;
 type Result<T> = std::result::Result<T, StorageError<NodeId>>;
 
-/// Maximum size of the commands in one replication request, unless a single entry is larger. The response, including
-/// the follower's flush, must arrive within one heartbeat interval.
-const READ_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the commands in one replication request, unless a single entry is larger. Two requests fit a node's
+/// send window, so that one is on the wire while the other awaits its response.
+const READ_BYTES_MAX: usize = 512 << 10;
 
 /// The log store of the Raft core. The core reads entries only to apply them, so reading evicts them from memory.
 /// Replication reads through [`LogReader`] instead.

@@ -16,7 +16,7 @@ thread_local! {
 pub(crate) struct Running(());
 
 impl Running {
-    pub(super) fn with_seed(seed: u64) -> Self {
+    pub(crate) fn with_seed(seed: u64) -> Self {
         RANDOM.set(Some(fastrand::Rng::with_seed(seed)));
         set_simulated(true);
         Self(())

@@ -35,6 +35,7 @@ fn report(leader: NodeId) -> GroupReport {
         is_stable: true,
         last_index: 100,
         match_index: BTreeMap::from([(NodeId(1), 100), (NodeId(2), 90)]),
+        behind: BTreeMap::new(),
     }
 }
 
@@ -102,9 +103,9 @@ fn a_move_and_its_lag_are_told() {
     let with_learner = observed.partitions.get_mut(&PartitionId(0)).unwrap();
     with_learner.match_index.insert(NodeId(3), 40);
     let partition = status(&topology, &observed).partitions.remove(0);
-    let add = ReplicaStatus { node: NodeId(3).into(), lag: Some(60) };
+    let add = ReplicaStatus { node: NodeId(3).into(), lag: Some(60), behind: None };
     assert_eq!(partition.moving, Some(MoveStatus { add: Some(add), remove: Some(NodeId(2).into()) }));
-    assert_eq!(partition.replicas[1], ReplicaStatus { node: NodeId(2).into(), lag: Some(10) });
+    assert_eq!(partition.replicas[1], ReplicaStatus { node: NodeId(2).into(), lag: Some(10), behind: None });
     assert_eq!(status(&topology, &observed).nodes[2].coming, 1);
 }
 
@@ -133,6 +134,54 @@ fn a_drain_tells_what_is_left_until_nothing_is() {
     assert!(!status(&topology, &observed).drains[0].done, "it hands the lead over");
     observed.meta = None;
     assert!(!status(&topology, &observed).drains[0].done, "nobody knows whether it votes");
+}
+
+/// Returns the problems of a cluster of two nodes that is healthy and at rest until `change`.
+fn problems(change: impl FnOnce(&mut Observed)) -> Vec<String> {
+    let (mut topology, mut observed) = (topology(), observed());
+    topology.remove(NodeId(3), false, 7).unwrap();
+    change(&mut observed);
+    let problems = ClusterStatus { left: Imbalance::default(), ..status(&topology, &observed) }.problems();
+    problems.iter().map(|problem| problem.replace("000000000000000", "")).collect()
+}
+
+#[test]
+fn each_fault_of_a_node_is_a_problem() {
+    let of_node = |change: fn(&mut NodeReport)| problems(|all| change(all.nodes.get_mut(&NodeId(2)).unwrap()));
+    assert_eq!(of_node(|_| {}), [""; 0]);
+    assert_eq!(of_node(|node| node.protocol = None), ["Node 2 does not report its status."]);
+    assert_eq!(
+        of_node(|node| node.health.disk_error = Some("no space".into())),
+        ["Node 2 reports that its disk is full or failing: no space."]
+    );
+    assert_eq!(
+        of_node(|node| (node.health.disk_slow, node.health.disk_latency_ms) = (true, 900)),
+        ["Node 2 has a slow disk: recent writes took up to 900 ms."]
+    );
+    assert_eq!(
+        of_node(|node| node.health.object_store_error = Some("timeout".into())),
+        ["Node 2 cannot use the object store: timeout."]
+    );
+    assert_eq!(of_node(|node| node.damaged = [PartitionId(1)].into()), ["Node 2 has 1 replica with damaged data."]);
+    assert_eq!(
+        of_node(|node| node.silence = Duration::from_secs(4)),
+        [
+            "2 partitions have no quorum (unreachable: 2).",
+            "The metadata group has no quorum (unreachable: 2).",
+            "Node 2 is down or unreachable."
+        ]
+    );
+}
+
+#[test]
+fn each_fault_of_a_group_is_a_problem() {
+    let stall = |report: &mut GroupReport| report.behind = [(NodeId(2), Backlog::Stalled)].into();
+    assert_eq!(
+        problems(|all| all.partitions.values_mut().for_each(stall)),
+        ["Node 2 has 2 replicas making no progress.", "2 partitions are degraded."]
+    );
+    assert_eq!(problems(|all| all.meta.iter_mut().for_each(stall)), ["Node 2 has 1 replica making no progress."]);
+    assert_eq!(problems(|all| all.meta = None), ["The metadata group has no leader."]);
 }
 
 #[test]

@@ -34,7 +34,8 @@ fn partition_needs(status: &ClusterStatus, partition: &PartitionStatus, node: &N
     // During an election nobody knows the lag. Only `node` gets the benefit of the doubt, so that it waits.
     let is_electing = partition.leader.is_none();
     let replicas = partition.replicas.iter().map(|replica| {
-        let has_caught_up = replica.lag.is_some_and(|lag| lag <= lag_max) || is_electing && replica.node == *node;
+        let keeps_up = replica.lag.is_some_and(|lag| lag <= lag_max) && replica.behind.is_none();
+        let has_caught_up = keeps_up || is_electing && replica.node == *node;
         (&replica.node, has_caught_up && is_up(status, &replica.node))
     });
     group_needs(status, &replicas.collect::<Vec<_>>(), node)
@@ -77,6 +78,8 @@ mod tests {
         assert_eq!(stoppable(|status| status.nodes[2].alive = false), [false, false, true]);
         assert_eq!(stoppable(|status| status.nodes[1].health.disk_error = Some("full".into())), [false, true, false]);
         assert_eq!(stoppable(|status| status.partitions[1].replicas[2].lag = Some(5000)), [false, false, true]);
+        let stalled = Some(pharos_cluster::group::Backlog::Stalled);
+        assert_eq!(stoppable(|status| status.partitions[1].replicas[2].behind = stalled), [false, false, true]);
         assert_eq!(stoppable(|status| status.partitions[0].replicas[1].lag = None), [false, true, false]);
     }
 

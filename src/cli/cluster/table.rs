@@ -23,8 +23,8 @@ const REMARKABLE_MAX: usize = 10;
 /// or a move.
 pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: bool) -> String {
     let mut parts = vec![headline(status), summary(status)];
-    let faults: Vec<String> = status.nodes.iter().flat_map(|node| faults(status, node)).collect();
-    parts.extend((!faults.is_empty()).then(|| faults.join("\n")));
+    let problems = status.problems();
+    parts.extend((!problems.is_empty()).then(|| problems.join("\n")));
     parts.push(nodes(status));
     parts.extend(gossip(status));
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();
@@ -82,10 +82,7 @@ fn summary(status: &ClusterStatus) -> String {
     let silent = status.nodes.iter().filter(|node| !node.alive).count();
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some()).count();
     let (partitions, nodes, left) = (status.partitions.len(), status.nodes.len(), status.left);
-    let is_well = in_state(PartitionState::Ok) == partitions
-        && silent == 0
-        && status.nodes.iter().all(|node| node.health.is_healthy());
-    if is_well && moving + left.replicas + left.leaders == 0 {
+    if status.problems().is_empty() {
         return format!("all well: {} on {}, at rest", count(partitions, "partition"), count(nodes, "node"));
     }
     let states: Vec<String> = [
@@ -116,14 +113,6 @@ fn wrong_clock(status: &ClusterStatus, node: &NodeStatus) -> Option<String> {
     let by = duration::format_ms(ahead_ms.abs() / 1000 * 1000);
     let side = if ahead_ms > 0 { "ahead" } else { "behind" };
     Some(format!("{}: its clock is {by} {side}, it goes by the others", short(status, &node.id)))
-}
-
-/// Describes the faults that a node reports about itself.
-fn faults(status: &ClusterStatus, node: &NodeStatus) -> Vec<String> {
-    let name = short(status, &node.id);
-    let disk = node.health.disk_error.iter().map(|error| format!("{name}: its disk is full or failing: {error}"));
-    let store = node.health.object_store_error.iter();
-    disk.chain(store.map(|error| format!("{name}: it cannot use the object store: {error}"))).collect()
 }
 
 fn nodes(status: &ClusterStatus) -> String {
@@ -330,7 +319,7 @@ mod tests {
         status.partitions[1].state = PartitionState::Degraded;
         status.partitions[1].replicas[1].lag = Some(40);
         status.partitions[1].replicas[2].lag = None;
-        let add = ReplicaStatus { node: NodeName::from(NodeId(0xff << 56)), lag: Some(1200) };
+        let add = ReplicaStatus { node: NodeName::from(NodeId(0xff << 56)), lag: Some(1200), behind: None };
         status.partitions[1].moving = Some(MoveStatus { add: Some(add), remove: Some(status.nodes[1].id.clone()) });
         let differs = Difference {
             config: ConfigReport { origin: Origin::File, hash: "00ff".to_owned(), applied: false, refused: None },

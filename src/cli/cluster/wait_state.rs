@@ -194,7 +194,7 @@ pub(super) mod tests {
             votes_in_metadata: !done,
             done,
         });
-        let add = ReplicaStatus { node: name(2), lag: Some(40) };
+        let add = ReplicaStatus { node: name(2), lag: Some(40), behind: None };
         status.partitions[1].moving = Some(MoveStatus { add: Some(add), remove: Some(name(3)) });
         status
     }

@@ -27,8 +27,8 @@ pub async fn status(State(app): State<Arc<App>>) -> Response {
     success(&response)
 }
 
-/// Returns the status with each node's configuration report, and with `config_differences` for nodes whose
-/// configurations differ.
+/// Returns the status with its `problems`, with each node's configuration report, and with `config_differences` for
+/// nodes whose configurations differ.
 fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) -> Value {
     let mut answer = json!(status);
     for (at, node) in status.nodes.iter().enumerate() {
@@ -36,6 +36,7 @@ fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) ->
             answer["nodes"][at]["config"] = json!(config);
         }
     }
+    answer["problems"] = json!(status.problems());
     answer["config_differences"] = json!(differences(configs));
     answer
 }

@@ -275,6 +275,7 @@ impl Group {
     pub(super) fn report(&self) -> Option<GroupReport> {
         let config = self.config();
         Some(GroupReport {
+            behind: Default::default(),
             leader: self.leader?,
             term: self.term,
             config_index: config.index,

@@ -1,0 +1,73 @@
+//! Measures the latency and the free space of the WAL's disk. The decisions are in [`crate::disk_speed`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use pharos_model::Clock;
+use pharos_wal::Log;
+use prometheus::IntGauge;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::health::SharedDiskHealth;
+
+const LATENCY_INTERVAL: Duration = Duration::from_millis(250);
+const SPACE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct DiskMonitor {
+    pub log: Arc<Log>,
+    pub health: SharedDiskHealth,
+    pub clock: Arc<dyn Clock>,
+    pub slow: IntGauge,
+}
+
+impl DiskMonitor {
+    pub(super) async fn run(self, mut stopping: watch::Receiver<bool>) {
+        tokio::select! {
+            // The loops are separate because the request for the free space may hang together with the disk.
+            _ = join(self.watch_latency(), self.watch_space()) => {}
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
+    }
+
+    async fn watch_latency(&self) {
+        loop {
+            sleep(LATENCY_INTERVAL).await;
+            self.sample_latency();
+        }
+    }
+
+    fn sample_latency(&self) {
+        let (latency, now) = (self.log.write_latency(), self.clock.monotonic());
+        let (was_slow, speed) = {
+            let speed = &mut self.health.lock().speed;
+            let was_slow = speed.is_slow();
+            speed.sample(latency, now);
+            (was_slow, *speed)
+        };
+        match (was_slow, speed.is_slow()) {
+            (false, true) => {
+                warn!(?latency, "the disk is slow: this node gives up its leaderships if others are faster")
+            }
+            (true, false) => info!("the disk is fast again"),
+            _ => {}
+        }
+        self.slow.set(i64::from(speed.is_slow()));
+        if speed.is_suspect() {
+            self.log.probe_if_idle();
+        }
+    }
+
+    async fn watch_space(&self) {
+        loop {
+            sleep(SPACE_INTERVAL).await;
+            let check = self.log.free_space_check();
+            if let Ok(low_space) = crate::blocking::spawn(check).await {
+                self.health.lock().low_space = low_space;
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Lists everything that keeps a cluster from being healthy and at rest.
+
+use super::{ClusterStatus, NodeName, NodeStatus, PartitionState};
+
+impl ClusterStatus {
+    /// Returns one sentence per problem, the most severe first. The cluster is "all well" exactly if there is none.
+    pub fn problems(&self) -> Vec<String> {
+        if self.cluster.is_none() {
+            return vec!["The cluster has not been bootstrapped yet.".to_owned()];
+        }
+        let partitions = |state: PartitionState, singular: &str, plural: &str| match self
+            .partitions
+            .iter()
+            .filter(|partition| partition.state == state)
+            .count()
+        {
+            0 => None,
+            1 => Some(format!("1 partition {singular}.")),
+            many => Some(format!("{many} partitions {plural}.")),
+        };
+        let leaderless = self.leaderless_text();
+        let mut problems = Vec::new();
+        problems.extend(partitions(PartitionState::Lost, "is lost", "are lost"));
+        let (singular, plural) = (format!("has {leaderless}"), format!("have {leaderless}"));
+        problems.extend(partitions(PartitionState::NoLeader, &singular, &plural));
+        problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
+        for node in &self.nodes {
+            let name = self.short_name(&node.id);
+            problems.extend(node_problems(node).into_iter().map(|problem| format!("Node {name} {problem}.")));
+        }
+        problems.extend(partitions(PartitionState::Degraded, "is degraded", "are degraded"));
+        let is_moving = self.partitions.iter().any(|partition| partition.moving.is_some());
+        if is_moving || self.left.replicas + self.left.leaders > 0 {
+            problems.push("Some replicas or leaders are not yet where they should be.".to_owned());
+        }
+        problems
+    }
+
+    /// Describes a group without a leader. While all nodes are alive, it is only holding an election.
+    fn leaderless_text(&self) -> String {
+        let down = self.nodes.iter().filter(|node| !node.alive);
+        let down: Vec<&str> = down.map(|node| self.short_name(&node.id)).collect();
+        if down.is_empty() { "no leader".to_owned() } else { format!("no quorum (unreachable: {})", down.join(", ")) }
+    }
+
+    fn short_name<'a>(&'a self, node: &'a NodeName) -> &'a str {
+        node.short(self.nodes.iter().map(|node| &node.id))
+    }
+}
+
+/// Returns the problems of one node, each as the predicate of a sentence.
+fn node_problems(node: &NodeStatus) -> Vec<String> {
+    if !node.alive {
+        return vec!["is down or unreachable".to_owned()];
+    }
+    let health = &node.health;
+    let replicas = |count: usize, state: &str| {
+        (count > 0).then(|| format!("has {count} {} {state}", if count == 1 { "replica" } else { "replicas" }))
+    };
+    let is_only_slow = health.disk_slow && health.disk_error.is_none();
+    let problems = [
+        node.unresponsive.then(|| "does not report its status".to_owned()),
+        health.disk_error.as_ref().map(|error| format!("reports that its disk is full or failing: {error}")),
+        is_only_slow.then(|| format!("has a slow disk: recent writes took up to {} ms", health.disk_latency_ms)),
+        replicas(node.replicas_damaged, "with damaged data"),
+        replicas(node.replicas_stalled, "making no progress"),
+        replicas(node.replicas_catching_up, "catching up"),
+        health.object_store_error.as_ref().map(|error| format!("cannot use the object store: {error}")),
+    ];
+    problems.into_iter().flatten().collect()
+}

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::Topology;
+use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
 use pharos_model::{NodeId, PartitionId};
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, NoReplica, Placement, PlacementSnapshot, Remote, Transport,
@@ -40,7 +41,8 @@ impl PartitionLocator {
     pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
         let alive = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
-        shares(&topology, self.own, lost, |node| alive.contains(&node))
+        let has_fallen_silent = |node| self.peers().since_last_message(node) > Some(QUORUM_SILENCE_MAX);
+        shares(&topology, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
     }
 
     /// Returns the connections to the other nodes.
@@ -54,14 +56,21 @@ fn shares(
     own: NodeId,
     lost: &[NodeId],
     is_alive: impl Fn(NodeId) -> bool,
+    has_fallen_silent: impl Fn(NodeId) -> bool,
 ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
     let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
     for (partition, placed) in topology.placement.iter().enumerate() {
         // A node that is leaving keeps its replica until the placement changes. A node that is receiving a replica is
         // not queried yet.
         let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));
-        let own = candidates().find(|node| *node == own);
-        let node = own.or_else(|| candidates().find(|node| is_alive(*node))).or_else(|| candidates().next());
+        let local = candidates().find(|node| *node == own);
+        // Without a quorum, the read fails on any node. Here it fails soonest, and with an error that says why.
+        let silent = || placed.replicas.iter().filter(|node| has_fallen_silent(**node)).count();
+        let node = match local {
+            None if silent() * 2 > placed.replicas.len() && !lost.contains(&own) => Some(own),
+            None => candidates().find(|node| is_alive(*node)).or_else(|| candidates().next()),
+            local => local,
+        };
         let node = node.ok_or(NoReplica { partition })?;
         let id = PartitionId(partition as u16);
         match shares.iter_mut().find(|(known, _)| *known == node) {
@@ -137,7 +146,7 @@ mod tests {
     }
 
     fn asked(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {
-        let shares = shares(&topology(replicas), NodeId(1), lost, |node| !dead.contains(&node));
+        let shares = shares(&topology(replicas), NodeId(1), lost, |node| !dead.contains(&node), |_| false);
         let plain = |shares: Vec<(NodeId, Vec<PartitionId>)>| {
             shares.into_iter().map(|(node, of)| (node, of.into_iter().map(|id| id.0).collect())).collect()
         };
@@ -160,6 +169,16 @@ mod tests {
             Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])
         );
         assert_eq!(asked(placed, &[2, 3].map(NodeId), &[]), Err(1));
+    }
+
+    #[test]
+    fn a_partition_without_a_quorum_is_not_requested_from_silent_nodes() {
+        let placed = topology(&[&[2, 3, 4].map(NodeId), &[4, 5, 2].map(NodeId)]);
+        let is_silent = |node: NodeId| [2, 3].contains(&node.0);
+        let chosen = |lost: &[NodeId]| shares(&placed, NodeId(1), lost, |node| !is_silent(node), is_silent);
+        assert_eq!(chosen(&[]), Ok(vec![(NodeId(1), vec![PartitionId(0)]), (NodeId(4), vec![PartitionId(1)])]));
+        // The remaining replica may still be in contact with the others.
+        assert_eq!(chosen(&[NodeId(1)]), Ok(vec![(NodeId(4), vec![PartitionId(0), PartitionId(1)])]));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use pharos_model::{Exemplar, LabelSet, NodeId, PartitionId, StringList};
 use pharos_query::QueryError;
 use pharos_query::distributed::NoReplica;
+use pharos_query::source::ReadError;
 use tracing::warn;
 
 use crate::node::Node;
@@ -123,8 +124,10 @@ impl Node {
             for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
                 match answer {
                     Ok(found) => answers.extend(found),
-                    // Retrying on another node does not help with a memory error.
-                    Err(error @ QueryError::Memory(_)) => return Err(error),
+                    // Retrying on another node does not help with a memory error or a lost quorum.
+                    Err(error @ (QueryError::Memory(_) | QueryError::Read(ReadError::Stopped(_)))) => {
+                        return Err(error);
+                    }
                     Err(error) => failed = Some((*node, error)),
                 }
             }

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use futures::future::try_join_all;
 use pharos_cluster::group::Group;
 use pharos_cluster::node as cluster;
+use pharos_cluster::read_error::ReadError as ReadIndexError;
 use pharos_model::{PartitionId, TenantId};
 use pharos_query::source::{ReadError, Readers};
 use pharos_storage::datafile::FileCache;
@@ -132,6 +133,10 @@ impl Readers for LocalPartitions {
             return ids.into_iter().map(reader).collect();
         }
         let points = self.cluster.read_indexes(ids.iter().copied(), READ_INDEX_TIMEOUT).await;
+        // Unlike `Elsewhere`, this error is final. A retry on the unreachable nodes would only hide it.
+        if let Some(Err(lost)) = points.values().find(|point| matches!(point, Err(ReadIndexError::NoQuorum(_)))) {
+            return Err(ReadError::Stopped(lost.to_string()));
+        }
         let mut readers = Vec::with_capacity(ids.len());
         for id in ids {
             let index = match points.get(&id) {

@@ -49,8 +49,8 @@ impl PointerStore for MetaPointers {
     }
 }
 
-fn pointer_error(error: impl std::fmt::Display) -> PointerError {
-    PointerError(error.to_string())
+fn pointer_error(error: impl std::error::Error + 'static) -> PointerError {
+    PointerError(pharos_model::causes::with_causes(&error))
 }
 
 /// Encodes a pointer as `CHECKSUM KEY`, with the checksum in hexadecimal.

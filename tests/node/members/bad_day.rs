@@ -17,6 +17,12 @@ fn nodes_with_a_full_disk(node: &Node) -> Vec<Value> {
     status["nodes"].as_array().unwrap().iter().filter(|node| node["disk_error"].is_string()).cloned().collect()
 }
 
+fn problems(node: &Node) -> String {
+    let status = node.data("/api/v1/status/cluster");
+    let sentences = status["problems"].as_array().unwrap().iter().map(|problem| problem.as_str().unwrap());
+    sentences.collect::<Vec<_>>().join(" ")
+}
+
 #[test]
 fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
     let own = tempfile::tempdir().unwrap();
@@ -29,6 +35,7 @@ fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
     );
     let (_, status) = cluster_command(healthy, &["status"]);
     assert!(status.contains("its disk is full") && !status.contains("all well"), "{status}");
+    assert!(problems(&cluster.nodes[0]).contains("its disk is full"));
 
     // This is more than the node's WAL segment can hold.
     for number in 0..12 {
@@ -36,6 +43,7 @@ fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
         eventually("a write succeeds", || node.post("/api/v1/write", &WRITE_HEADERS, &body).0 == 204);
     }
     assert_eq!(healthy.number("count(filling)", None), Some(12_000.0));
+    std::fs::write(filler.with_extension("more"), vec![1; 1 << 20]).expect("the node has left some space");
 
     std::fs::remove_file(filler).unwrap();
     eventually("the disk recovers", || nodes_with_a_full_disk(healthy).is_empty());
@@ -70,4 +78,33 @@ fn a_second_node_cannot_stop_while_one_is_down() {
 
     cluster.nodes[2].restart();
     assert!(cluster_command(&cluster.nodes[0], &["can-stop", "--timeout=1m"]).0);
+}
+
+#[test]
+fn without_a_quorum_requests_name_the_unreachable_nodes() {
+    let own = tempfile::tempdir().unwrap();
+    let config = own.path().join("alertmanager.yml");
+    std::fs::write(&config, "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n").unwrap();
+    let flag = format!("--alertmanager.config.file={}", config.display());
+    let mut cluster = Cluster::with(own, 3, NO_SCRAPES, |_| vec![flag.clone()]);
+    eventually("there are no problems", || problems(&cluster.nodes[0]).is_empty());
+    let id = |node: &Node| node.data("/api/v1/status/cluster")["node"].as_str().unwrap().to_owned();
+    let ids: Vec<String> = cluster.nodes[1..].iter().map(id).collect();
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+
+    let node = &cluster.nodes[0];
+    let silence = br#"{"matchers": [{"name": "job", "value": "api", "isRegex": false}], "createdBy": "ann",
+        "startsAt": "2026-01-01T00:00:00Z", "endsAt": "2099-01-01T00:00:00Z", "comment": "maintenance"}"#;
+    for (status, body) in [
+        node.get("/api/v1/query?query=up"),
+        node.get("/api/v1/query_range?query=up&start=1000&end=9000&step=10"),
+        node.get("/api/v1/labels"),
+        node.write(&[(&[("__name__", "up")], &[(now_ms(), 1.0)])]),
+        node.post("/api/v2/silences", &[("content-type", "application/json")], silence),
+    ] {
+        assert!(status == 503 && body.contains("no quorum") && ids.iter().all(|id| body.contains(id)), "{body}");
+    }
+    eventually("the status shows it", || problems(node).contains("4 partitions have no quorum"));
+    let (_, status) = cluster_command(node, &["status"]);
+    assert!(status.contains("no quorum") && !status.contains("all well"), "{status}");
 }

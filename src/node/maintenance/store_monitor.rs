@@ -27,7 +27,7 @@ use crate::node::{OpenError, random_bytes};
 const OBJECTS_DIR: &str = "objects";
 /// The timeout of a check. It bounds how long an unresponsive bucket delays a restart.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
 /// The interval at which the [`DiskCounter`] advances. A younger copy of the disk may go unnoticed.
 const COUNT_INTERVAL: Duration = Duration::from_secs(60);

@@ -24,6 +24,14 @@ export interface Node {
   clock_ahead_ms: number | null;
   /** Set while the node's disk is full or cannot be written. */
   disk_error?: string | null;
+  disk_slow?: boolean;
+  /** The latency of the slowest recent write to the WAL. */
+  disk_latency_ms?: number;
+  /** The node did not respond to the request for its status. */
+  unresponsive?: boolean;
+  replicas_catching_up?: number;
+  replicas_stalled?: number;
+  replicas_damaged?: number;
   /** Set while the node cannot reach the object store. */
   object_store_error?: string | null;
   config?: Config | null;

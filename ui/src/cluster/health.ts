@@ -4,11 +4,15 @@ import { many } from "../lib/numbers";
 import type { Cluster, Node, PartitionState } from "./api";
 import type { Problem } from "./problems";
 
+/** A full disk also delays writes, but it is reported as full. */
+export const hasSlowDisk = (node: Node) => Boolean(node.disk_slow) && !node.disk_error;
+
 /** Returns one sentence per condition that affects availability, most severe first. The list is empty if the cluster is healthy. */
 export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster): Problem[] {
   if (!cluster) return [{ kind: "warning", text: "The cluster has not been bootstrapped yet." }];
   const inState = (state: PartitionState) => partitions.filter((partition) => partition.state === state).length;
   const nodesWhere = (test: (node: Node) => unknown) => nodes.filter(test).length;
+  const liveNodesWhere = (test: (node: Node) => unknown) => nodesWhere((node) => node.alive && test(node));
   const sentence = (kind: Problem["kind"], count: number, noun: string, singular: string, plural = singular): Problem[] =>
     (count ? [{ kind, text: `${many(count, noun)} ${count === 1 ? singular : plural}.` }] : []);
   return [
@@ -17,6 +21,11 @@ export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster
     ...(metadata.leader ? [] : [{ kind: "error", text: "The metadata group has no quorum." } as const]),
     ...sentence("error", nodesWhere((node) => node.disk_error), "node", "has a full or unwritable disk", "have a full or unwritable disk"),
     ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down"),
+    ...sentence("warning", liveNodesWhere((node) => node.unresponsive), "node", "does not report its status", "do not report their status"),
+    ...sentence("warning", nodesWhere(hasSlowDisk), "node", "has a slow disk", "have a slow disk"),
+    ...sentence("warning", nodesWhere((node) => node.replicas_damaged), "node", "has damaged replicas", "have damaged replicas"),
+    ...sentence("warning", liveNodesWhere((node) => node.replicas_stalled), "node", "has replicas that make no progress", "have replicas that make no progress"),
+    ...sentence("warning", liveNodesWhere((node) => node.replicas_catching_up), "node", "is catching up", "are catching up"),
     ...sentence("warning", nodesWhere((node) => node.object_store_error), "node", "cannot reach the object store"),
     ...sentence("warning", inState("degraded"), "partition", "is degraded", "are degraded"),
   ];

@@ -5,6 +5,7 @@ import { Pill } from "../parts/pill";
 import { Wide } from "../parts/wide";
 import { ownMetrics, sumOf } from "../store/own_metrics";
 import type { Cluster, Node } from "./api";
+import { hasSlowDisk } from "./health";
 import { configText } from "./problems";
 
 const OWN_EVERY_MS = 10_000;
@@ -29,10 +30,12 @@ function OwnFreeDisk() {
 }
 
 function State({ node }: { node: Node }) {
-  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error;
+  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error && !node.disk_slow && !node.replicas_stalled;
   return <div class="row">
     {node.alive ? <Pill tone={isWell ? "good" : "warn"}>{node.state}</Pill> : <Pill tone="bad">down</Pill>}
     {node.disk_error && <span title={node.disk_error}><Pill tone="bad">disk error</Pill></span>}
+    {hasSlowDisk(node) && <Pill tone="warn">slow disk</Pill>}
+    {node.alive && Boolean(node.replicas_stalled) && <Pill tone="warn">no progress</Pill>}
     {node.object_store_error && <span title={node.object_store_error}><Pill tone="warn">object store error</Pill></span>}
   </div>;
 }

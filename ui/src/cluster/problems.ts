@@ -1,6 +1,7 @@
 /** The messages at the top of the cluster page. */
+import { many } from "../lib/numbers";
 import { shortNames, type Cluster, type Config } from "./api";
-import { healthProblems } from "./health";
+import { hasSlowDisk, healthProblems } from "./health";
 
 export interface Problem {
   kind: "error" | "warning";
@@ -24,6 +25,9 @@ export function problems(status: Cluster): Problem[] {
     ...(status.cluster && !status.metadata.leader ? [error("Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.")] : []),
     ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${short(node.id)}: ${node.disk_error}`)),
     ...downNodes(status, short).map(warning),
+    ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${short(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
+    ...status.nodes.filter((node) => node.alive && node.replicas_stalled).map((node) =>
+      warning(`Node ${short(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
     ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${short(node.id)}: ${node.object_store_error}`)),
     ...differences(status, short).map(warning),
     ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${short(node.id)} is rejected: ${node.gossip?.refused}`)),

@@ -95,7 +95,8 @@ impl V2Options<'_> {
             }
             series.clear();
             self.put_labels(&parts, &labels, &symbols, &mut series)?;
-            if parts.sample_count() == 0 {
+            // Prometheus sends each exemplar in a series of its own.
+            if parts.sample_count() == 0 && parts.exemplars.is_empty() {
                 let text = "TimeSeries must contain at least one sample or histogram for series";
                 rejections.add(NO_SAMPLES, 0, || format!("{text} {}", labels::series_name(&series)));
                 // Expanding these labels took time although they are not kept, so they count towards the limit too.

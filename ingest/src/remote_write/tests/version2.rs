@@ -134,6 +134,15 @@ async fn histograms_bring_their_starts_and_are_counted_apart() {
 }
 
 #[tokio::test]
+async fn a_series_may_have_only_exemplars() {
+    let bench = Bench::new();
+    let exemplars = vec![Exemplar2 { labels_refs: vec![3, 4], value: 0.5, timestamp: 9 }];
+    let series = vec![named(&[1, 2], vec![sample(10, 1.0, 0)]), Series2 { exemplars, ..named(&[1, 2], vec![]) }];
+    assert_eq!(bench.send2(series).await.unwrap().exemplars, 1);
+    assert_eq!(bench.store.0.lock().exemplars, [r#"{__name__="a_seconds_total"} {x="1"} 0.5 @9"#]);
+}
+
+#[tokio::test]
 async fn exemplars_and_metadata_name_symbols() {
     let bench = Bench::new();
     let exemplar = Exemplar2 { labels_refs: vec![3, 4], value: 0.5, timestamp: 9 };
@@ -150,7 +159,6 @@ async fn a_series_that_cannot_be_read_is_refused_in_prometheus_words_and_the_oth
     let bench = Bench::new();
     let one = |labels: &[u32]| named(labels, vec![sample(10, 1.0, 0)]);
     let told = |help_ref, unit_ref| Some(Metadata2 { help_ref, unit_ref, ..Metadata2::default() });
-    let lost = || Exemplar2 { labels_refs: vec![3, 99], value: 0.5, timestamp: 9 };
     let cases = [
         (
             one(&[1, 99]),
@@ -169,7 +177,7 @@ async fn a_series_that_cannot_be_read_is_refused_in_prometheus_words_and_the_oth
             "parsing metadata for series [1 2]: helpRef 9 outside of symbols table (size 9)",
         ),
         (
-            Series2 { exemplars: vec![lost()], ..named(&[1, 2, 3, 4], vec![]) },
+            named(&[1, 2, 3, 4], vec![]),
             0,
             r#"TimeSeries must contain at least one sample or histogram for series {__name__="a_seconds_total", x="1"}"#,
         ),

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, header};
 use pharos_model::LabelSet;
-use pharos_promql::ast::{Expr, ExprKind};
+use pharos_promql::ast::Expr;
 use pharos_query::engine::QueryRange;
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
@@ -171,10 +171,7 @@ pub async fn exemplars(State(app): State<Arc<App>>, headers: HeaderMap, params: 
 }
 
 fn collect_selectors(expr: &Expr, out: &mut Vec<Vec<pharos_model::Matcher>>) {
-    if let ExprKind::Vector(selector) = &expr.kind {
-        out.push(selector.matchers.clone());
-    }
-    expr.children().into_iter().for_each(|child| collect_selectors(child, out));
+    expr.walk(&mut |node| out.extend(node.selector().map(|selector| selector.matchers.clone())));
 }
 
 /// Converts a label set to a JSON object.

@@ -21,6 +21,7 @@ mod histograms;
 mod lookup;
 mod memory;
 mod out_of_order;
+mod overwrite;
 pub(crate) mod refs;
 pub mod sealing;
 pub mod selection;

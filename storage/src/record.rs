@@ -58,6 +58,7 @@ const KIND_APPEND_TIMED: u8 = 7;
 const KIND_APPEND_DELTA: u8 = 8;
 const KIND_APPEND_CEILING: u8 = 9;
 const KIND_REMOVE_SERIES: u8 = 10;
+const KIND_APPEND_VERSION_7: u8 = 14;
 
 /// One decoded command.
 #[derive(Clone, Debug)]
@@ -84,12 +85,13 @@ impl Command {
         let kind = reader.u8("command kind")?;
         let tenant = decode_tenant(&mut reader)?;
         match kind {
-            KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED => {
-                AppendRecord::decode_body(kind, tenant, &mut reader).map(Self::Append)
-            }
-            KIND_APPEND_TIMED => AppendRecord::decode_timed(tenant, &mut reader).map(Self::Append),
-            KIND_APPEND_DELTA => AppendRecord::decode_delta(tenant, &mut reader).map(Self::Append),
-            KIND_APPEND_CEILING => AppendRecord::decode_with_ceiling(tenant, &mut reader).map(Self::Append),
+            KIND_APPEND
+            | KIND_APPEND_MIXED
+            | KIND_APPEND_STARTED
+            | KIND_APPEND_TIMED
+            | KIND_APPEND_DELTA
+            | KIND_APPEND_CEILING
+            | KIND_APPEND_VERSION_7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
             KIND_SEAL_FLOOR => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),
             KIND_DROP_COVERED => Ok(Self::DropCovered { tenant, until_ms: reader.signed("drop floor")? }),
             KIND_DELETE_SERIES | KIND_REMOVE_SERIES => {

@@ -99,6 +99,11 @@ pub(crate) fn memory_bucket(store: Arc<dyn ObjectStore>) -> Bucket {
     Bucket::new(store, "some/prefix", ObjectMetrics::register(&Registry::new()).unwrap())
 }
 
+fn open_partition(dir: &std::path::Path) -> Arc<Partition> {
+    let metrics = crate::partition::Metrics::register(&Registry::new()).unwrap();
+    Arc::new(Partition::open(dir, Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap().partition)
+}
+
 impl TestNode {
     pub(crate) fn new() -> Self {
         Self::over(Arc::default(), Arc::default())
@@ -116,8 +121,7 @@ impl TestNode {
 
     fn over(objects: Arc<InMemory>, pointers: Arc<MemoryPointers>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let metrics = crate::partition::Metrics::register(&Registry::new()).unwrap();
-        let opened = Partition::open(dir.path(), Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap();
+        let partition = open_partition(dir.path());
         let faults = Faults::default();
         let metrics = StorageMetrics::register(&Registry::new()).unwrap();
         let faulty = FaultyStore { inner: objects.clone(), faults: faults.clone() };
@@ -125,7 +129,7 @@ impl TestNode {
         let mut node = Self {
             dir,
             objects,
-            partition: Arc::new(opened.partition),
+            partition,
             catalog: Arc::new(Catalog::new(PARTITION, bucket.clone(), pointers.clone(), GRACE_MS)),
             cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone())),
             pointers,
@@ -148,6 +152,12 @@ impl TestNode {
             Arc::new(FaultyPointers { inner: self.pointers.clone(), faults: self.faults.clone() });
         self.catalog = Arc::new(Catalog::new(PARTITION, self.bucket.clone(), pointers, GRACE_MS));
         self.cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, self.metrics.clone()));
+    }
+
+    /// Writes a checkpoint of the partition and opens it again. Call [`Self::restart`] afterwards.
+    pub(crate) fn reopen_partition(&mut self) {
+        self.partition.checkpoint(&[]).unwrap();
+        self.partition = open_partition(self.dir.path());
     }
 
     /// Overwrites the older half of the first chunk file with zeros.

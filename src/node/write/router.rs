@@ -33,6 +33,8 @@ const FUTURE_TOLERANCE: Duration = Duration::from_secs(600);
 const TIMED_APPENDS_SINCE: u32 = 2;
 /// The first peer protocol version in which partitions accumulate delta samples.
 const DELTAS_SINCE: u32 = 6;
+/// The first peer protocol version in which partitions store samples at deleted times, and late exemplars.
+const VERSION_7_RULES_SINCE: u32 = 7;
 /// How long a sender should wait after a retryable rejection.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Maximum time for which a batch is retried, including a change of leader. Remote write senders time out after 30 s.
@@ -111,7 +113,8 @@ impl WriteRouter {
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant),
         };
-        RecordRules { limits, time: self.time_for(batch), start_timestamps: self.start_timestamps }
+        let has_version_7_rules = self.cluster.protocol() >= VERSION_7_RULES_SINCE;
+        RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
     }
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {

@@ -7,6 +7,7 @@ use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, TimestampMs};
 
+use super::exemplars::LateExemplars;
 use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
 use crate::chunk::chunk_file::ChunkPtr;
@@ -49,6 +50,7 @@ struct RecordAppender<'a, 'b> {
     bounds: Bounds,
     /// Whether the samples are deltas, which are added to the newest value of their series.
     is_delta: bool,
+    has_version_7_rules: bool,
     series_max: usize,
     /// The charge from which this head creates no more series.
     charged_bytes_max: u64,
@@ -184,7 +186,15 @@ impl Head {
         let series_max = record.limits.series_max as usize;
         let (is_delta, counts) = (record.is_delta, AppendCounts::default());
         let charged_bytes_max = record.ceiling_bytes.map_or(u64::MAX, |ceiling| ceiling.saturating_sub(others_bytes));
-        let mut round = RecordAppender { bounds, is_delta, series_max, charged_bytes_max, counts, shared };
+        let mut round = RecordAppender {
+            bounds,
+            is_delta,
+            has_version_7_rules: record.has_version_7_rules,
+            series_max,
+            charged_bytes_max,
+            counts,
+            shared,
+        };
         let mut answer = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
@@ -229,8 +239,12 @@ impl Head {
             }
             note(taken, SamplePosition::Fresh(at), &mut answer, &mut round.counts);
         }
+        let late_exemplars = match record.has_version_7_rules {
+            true => LateExemplars::From(round.bounds.out_of_order_from.unwrap_or(TimestampMs::MAX)),
+            false => LateExemplars::Rejected,
+        };
         for exemplar in &record.exemplars {
-            match self.append_exemplar(exemplar) {
+            match self.append_exemplar(exemplar, late_exemplars) {
                 true => round.counts.exemplars += 1,
                 false => round.counts.exemplars_rejected += 1,
             }
@@ -288,6 +302,7 @@ impl Head {
                 self.append_in_order(slot, sample, round.shared.files);
                 Ok(StoredAs::InOrder)
             }
+            _ if round.has_version_7_rules && self.is_deleted(slot, ts) => self.overwrite_deleted(slot, sample, round),
             AppendPath::Newest if self.newest_equals(slot, value) => Ok(StoredAs::Duplicate),
             AppendPath::Newest => Err(RejectReason::DuplicateTimestamp),
             route @ (AppendPath::OutOfOrder | AppendPath::Known) => {
@@ -303,6 +318,27 @@ impl Head {
                 }
             }
         }
+    }
+
+    /// Stores a sample at a time that was deleted, as if the deleted samples had never existed.
+    #[cold]
+    fn overwrite_deleted(
+        &mut self,
+        slot: Slot,
+        sample: NewSample<'_>,
+        round: &mut RecordAppender<'_, '_>,
+    ) -> Result<StoredAs, RejectReason> {
+        // This is checked first, so that a rejected sample cannot leave the series empty.
+        round.bounds.route(sample.ts, None)?;
+        if !self.purge_deleted(slot, round.shared.files) {
+            round.counts.damaged_chunks += 1;
+            return Err(RejectReason::DuplicateTimestamp);
+        }
+        if self.newest_ts(slot) < Some(sample.ts) {
+            self.append_in_order(slot, sample, round.shared.files);
+            return Ok(StoredAs::InOrder);
+        }
+        self.store_sample(slot, sample, round)
     }
 
     /// Adds a delta sample to the newest value of its series. If the series already has its timestamp, the sample is a
@@ -369,6 +405,21 @@ impl Head {
     #[inline]
     fn append_in_order(&mut self, slot: Slot, sample: NewSample<'_>, files: &mut ChunkFiles) {
         let NewSample { ts, value, start_ts } = sample;
+        self.push_newest(slot, ts, value, start_ts, files);
+        self.watermark.note(slot, ts);
+        self.extend_time_range(ts);
+    }
+
+    /// Adds a sample to the open chunk of its series.
+    #[inline]
+    pub(super) fn push_newest(
+        &mut self,
+        slot: Slot,
+        ts: TimestampMs,
+        value: SampleValue<'_>,
+        start_ts: TimestampMs,
+        files: &mut ChunkFiles,
+    ) {
         match value {
             SampleValue::Float(bits) => self.append_float(slot, ts, bits, files),
             SampleValue::Histogram(histogram) => self.append_histogram(slot, ts, histogram, files),
@@ -377,8 +428,6 @@ impl Head {
             let count = self.open_count(slot);
             self.start_timestamps.record(slot, usize::from(count) - 1, start_ts);
         }
-        self.watermark.note(slot, ts);
-        self.extend_time_range(ts);
     }
 
     fn append_out_of_order(&mut self, slot: Slot, sample: NewSample<'_>, files: &mut ChunkFiles) {

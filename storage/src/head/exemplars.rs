@@ -1,8 +1,9 @@
 //! A ring buffer of the newest exemplars of a tenant.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
-use pharos_model::{Exemplar, LabelSet, Matcher, TimeRange};
+use pharos_model::{Exemplar, LabelSet, Matcher, TimeRange, TimestampMs};
 use roaring::RoaringBitmap;
 
 use super::Head;
@@ -20,6 +21,14 @@ pub struct SeriesExemplars {
     pub exemplars: Vec<Exemplar>,
 }
 
+/// What happens to an exemplar that is not newer than the last one of its series.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LateExemplars {
+    Rejected,
+    /// It is stored if it has the time of the last one, or is at least as new as this time.
+    From(TimestampMs),
+}
+
 #[derive(Debug)]
 pub(crate) struct ExemplarRing {
     max: usize,
@@ -27,13 +36,15 @@ pub(crate) struct ExemplarRing {
     ring: VecDeque<(SeriesRef, Exemplar)>,
     /// Number of evicted exemplars. `ring[i]` has the sequence number `evicted + i`.
     evicted: u64,
-    /// The sequence number of the newest exemplar of each series that has one.
+    /// The sequence number of the exemplar that arrived last for each series that has one.
     newest: HashMap<SeriesRef, u64>,
+    /// The [`fingerprint`] of each exemplar, to recognize those that a sender repeats.
+    fingerprints: HashSet<u64>,
 }
 
 impl ExemplarRing {
     pub(super) fn new(max: usize) -> Self {
-        Self { max, ring: VecDeque::new(), evicted: 0, newest: HashMap::new() }
+        Self { max, ring: VecDeque::new(), evicted: 0, newest: HashMap::new(), fingerprints: HashSet::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -44,11 +55,18 @@ impl ExemplarRing {
         self.ring.iter()
     }
 
-    /// Adds an exemplar, unless its labels are too long or it is not newer than the newest exemplar of its series.
-    pub(super) fn push(&mut self, series: SeriesRef, exemplar: &Exemplar) -> bool {
+    /// Adds an exemplar, unless its labels are too long or it is late or already stored.
+    pub(super) fn push(&mut self, series: SeriesRef, exemplar: &Exemplar, late: LateExemplars) -> bool {
         let chars: usize = exemplar.labels.iter().map(|l| l.name.chars().count() + l.value.chars().count()).sum();
         let newest = self.newest.get(&series).map(|number| &self.ring[(number - self.evicted) as usize].1);
-        if self.max == 0 || chars > EXEMPLAR_LABEL_CHARS_MAX || newest.is_some_and(|newest| newest.ts >= exemplar.ts) {
+        let is_acceptable = match late {
+            LateExemplars::Rejected => newest.is_none_or(|newest| newest.ts < exemplar.ts),
+            LateExemplars::From(from_ms) => {
+                newest.is_none_or(|newest| newest.ts.min(from_ms) <= exemplar.ts)
+                    && !self.fingerprints.contains(&fingerprint(series, exemplar))
+            }
+        };
+        if self.max == 0 || chars > EXEMPLAR_LABEL_CHARS_MAX || !is_acceptable {
             return false;
         }
         self.restore(series, exemplar.clone());
@@ -64,11 +82,13 @@ impl ExemplarRing {
             self.evict();
         }
         self.newest.insert(series, self.evicted + self.ring.len() as u64);
+        self.fingerprints.insert(fingerprint(series, &exemplar));
         self.ring.push_back((series, exemplar));
     }
 
     fn evict(&mut self) {
-        if let Some((series, _)) = self.ring.pop_front() {
+        if let Some((series, exemplar)) = self.ring.pop_front() {
+            self.fingerprints.remove(&fingerprint(series, &exemplar));
             if self.newest.get(&series) == Some(&self.evicted) {
                 self.newest.remove(&series);
             }
@@ -83,6 +103,7 @@ impl ExemplarRing {
         }
         let kept: Vec<_> = self.ring.drain(..).filter(|(series, _)| is_live(*series)).collect();
         self.newest.clear();
+        self.fingerprints.clear();
         self.evicted = 0;
         for (series, exemplar) in kept {
             self.restore(series, exemplar);
@@ -90,11 +111,17 @@ impl ExemplarRing {
     }
 }
 
+fn fingerprint(series: SeriesRef, exemplar: &Exemplar) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (series, exemplar.ts, exemplar.value.to_bits(), exemplar.labels.as_bytes()).hash(&mut hasher);
+    hasher.finish()
+}
+
 impl Head {
     /// Stores an exemplar if its series is in the head. Returns whether it was stored.
-    pub(super) fn append_exemplar(&mut self, exemplar: &SeriesExemplar) -> bool {
+    pub(super) fn append_exemplar(&mut self, exemplar: &SeriesExemplar, late: LateExemplars) -> bool {
         match self.index.find(exemplar.series.as_bytes()) {
-            Some(slot) => self.exemplars.push(self.series_at(slot), &exemplar.exemplar),
+            Some(slot) => self.exemplars.push(self.series_at(slot), &exemplar.exemplar, late),
             None => false,
         }
     }
@@ -117,6 +144,7 @@ impl Head {
                 found.entry(slot).or_default().push(exemplar.clone());
             }
         }
+        found.values_mut().for_each(|exemplars| exemplars.sort_by_key(|exemplar| exemplar.ts));
         let labels = |slot| {
             let mut bytes = Vec::new();
             self.index.copy_labels(slot, &mut bytes);
@@ -131,6 +159,7 @@ impl Head {
 
 #[cfg(test)]
 mod tests {
+    use super::LateExemplars::Rejected;
     use super::*;
 
     fn exemplar(ts: i64) -> Exemplar {
@@ -154,21 +183,33 @@ mod tests {
             (2, 3, false),
             (2, 9, true),
         ] {
-            assert_eq!(ring.push(SeriesRef(series), &exemplar(ts)), kept, "{series} at {ts}");
+            assert_eq!(ring.push(SeriesRef(series), &exemplar(ts), Rejected), kept, "{series} at {ts}");
         }
         assert_eq!(times(&ring), [(1, 6), (1, 7), (2, 9)]);
         ring.retain(|series| series != SeriesRef(1));
         assert_eq!(times(&ring), [(2, 9)]);
-        assert!(ring.push(SeriesRef(1), &exemplar(1)), "a removed series starts anew");
-        assert!(!ring.push(SeriesRef(2), &exemplar(9)));
+        assert!(ring.push(SeriesRef(1), &exemplar(1), Rejected), "a removed series starts again");
+        assert!(!ring.push(SeriesRef(2), &exemplar(9), Rejected));
+    }
+
+    #[test]
+    fn late_and_simultaneous_exemplars_are_stored_once() {
+        let mut ring = ExemplarRing::new(9);
+        let mut push = |exemplar: Exemplar, from_ms| ring.push(SeriesRef(1), &exemplar, LateExemplars::From(from_ms));
+        assert!(push(exemplar(10), i64::MAX));
+        assert!(push(Exemplar { value: 2.0, ..exemplar(10) }, i64::MAX), "it has the same millisecond");
+        assert!(!push(exemplar(7), i64::MAX) && !push(exemplar(7), 8), "it is outside the window");
+        assert!(push(exemplar(7), 7));
+        assert!(!push(exemplar(10), 7) && !push(exemplar(7), 7), "a retry adds nothing");
+        assert_eq!(times(&ring), [(1, 10), (1, 10), (1, 7)]);
     }
 
     #[test]
     fn long_labels_are_refused() {
         let mut ring = ExemplarRing::new(3);
         let labels = LabelSet::from_pairs([("a", "ä".repeat(128))]);
-        assert!(!ring.push(SeriesRef(1), &Exemplar { labels, value: 1.0, ts: 1 }));
+        assert!(!ring.push(SeriesRef(1), &Exemplar { labels, value: 1.0, ts: 1 }, Rejected));
         let labels = LabelSet::from_pairs([("a", "ä".repeat(127))]);
-        assert!(ring.push(SeriesRef(1), &Exemplar { labels, value: 1.0, ts: 1 }));
+        assert!(ring.push(SeriesRef(1), &Exemplar { labels, value: 1.0, ts: 1 }, Rejected));
     }
 }

@@ -55,6 +55,13 @@ impl Head {
     }
 
     fn remove_series(&mut self, slot: Slot, shared: &mut Shared<'_>) {
+        self.clear_samples(slot);
+        shared.refs.release(self.series_at(slot));
+        self.index.remove(slot);
+    }
+
+    /// Frees the open chunk, the out-of-order samples and the tombstones of a series.
+    pub(super) fn clear_samples(&mut self, slot: Slot) {
         let series = &mut self.series[slot.0 as usize];
         self.open_chunks -= usize::from(series.chunk.count() > 0);
         series.chunk.clear(&mut self.pool);
@@ -63,8 +70,6 @@ impl Head {
         self.out_of_order_histograms.remove(&slot);
         self.start_timestamps.remove(slot);
         self.tombstones.remove(&series.series);
-        shared.refs.release(series.series);
-        self.index.remove(slot);
     }
 
     /// Deletes the existing samples of the matching series. A series that loses all its samples is removed if the

@@ -303,6 +303,11 @@ impl HeadSelection {
                 None => walk.next(&mut bytes),
             };
             let Some(header) = read.transpose()? else { break };
+            if header.prev == ChunkPtr::NONE {
+                // Any earlier chunks are from before the series was rewritten without its deleted samples.
+                (positions, walk) =
+                    (None, ChunkWalk::new(&self.segments, series.series, ChunkPtr::NONE, range.start_ms));
+            }
             let overlaps = |first: &TimestampMs| *first <= range.end_ms && header.max_ts >= range.start_ms;
             if let Some(first) = first_ts(bytes.stream()).filter(overlaps) {
                 out_of_order.floats |= header.out_of_order && header.kind == ChunkKind::Float;

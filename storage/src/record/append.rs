@@ -13,7 +13,7 @@ use super::histograms::HistogramColumn;
 use super::start_timestamps::{SampleStartTimestamps, StartColumns};
 use super::{
     KIND_APPEND, KIND_APPEND_CEILING, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED,
-    SeriesRef, begin,
+    KIND_APPEND_VERSION_7, SeriesRef, begin,
 };
 use crate::start_timestamps::StartTimestampMode;
 
@@ -84,6 +84,8 @@ pub struct AppendRecord {
     pub is_delta: bool,
     /// No series is created while the partition is charged this many bytes or more.
     pub ceiling_bytes: Option<u64>,
+    /// Whether samples are stored at deleted times, and exemplars are accepted out of order.
+    pub has_version_7_rules: bool,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,
     pub known_value_bits: Vec<u64>,
@@ -103,6 +105,7 @@ pub struct AppendRecordBuilder {
     time: RecordTime,
     is_delta: bool,
     ceiling_bytes: Option<u64>,
+    has_version_7_rules: bool,
     known: usize,
     last_ref: u32,
     refs: Vec<u8>,
@@ -128,6 +131,7 @@ impl AppendRecordBuilder {
             time: RecordTime::UNKNOWN,
             is_delta: false,
             ceiling_bytes: None,
+            has_version_7_rules: false,
             known: 0,
             last_ref: 0,
             refs: Vec::new(),
@@ -205,6 +209,12 @@ impl AppendRecordBuilder {
         self.ceiling_bytes = bytes;
     }
 
+    /// Sets [`AppendRecord::has_version_7_rules`]. Nodes that do not support version 7 of the cluster protocol cannot
+    /// decode such a record.
+    pub fn use_version_7_rules(&mut self, is_used: bool) {
+        self.has_version_7_rules = is_used;
+    }
+
     /// Sets how start timestamps are handled. They are ignored unless this is called.
     pub fn use_start_timestamps(&mut self, rule: StartTimestampMode) {
         self.start_timestamps.rule = rule;
@@ -276,8 +286,11 @@ impl AppendRecordBuilder {
             (false, 0) => KIND_APPEND,
             (false, _) => KIND_APPEND_MIXED,
         };
-        // The ceiling, delta and timed kinds are prefixes, each followed by another kind.
+        // The other kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
+        if self.has_version_7_rules {
+            kinds.push(KIND_APPEND_VERSION_7);
+        }
         if let Some(bytes) = self.ceiling_bytes.filter(|_| !self.fresh_ts.is_empty()) {
             kinds.push(KIND_APPEND_CEILING);
             put_varint(&mut kinds, bytes);

@@ -356,6 +356,9 @@ fn the_kept_commands_of_protocol_7_are_decoded() {
     let series = FreshSeries { labels: LabelSet::from_pairs([("a", "b")]), ts: 5, value_bits: 2_f64.to_bits() };
     assert_eq!((record.ceiling_bytes, record.fresh), (Some(300), vec![series]));
 
+    let kept = decode_append(include_bytes!("../../testdata/append-version-7.bin"));
+    assert_eq!((kept.has_version_7_rules, kept.ceiling_bytes, kept.fresh.len()), (true, Some(300), 1));
+
     let kept = include_bytes!("../../testdata/remove-series.bin");
     let (tenant, matchers) = (TenantId::new("t").unwrap(), [Matcher::equal("a", "b")]);
     assert_eq!(delete_and_remove_series(&tenant, &matchers, TimeRange::new(0, 5)).unwrap()[..], kept[..]);

@@ -37,6 +37,7 @@ pub(super) struct RecordRules {
     pub limits: AppendLimits,
     pub time: RecordTime,
     pub start_timestamps: StartTimestampMode,
+    pub has_version_7_rules: bool,
 }
 
 /// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
@@ -180,6 +181,7 @@ impl<'a> Splitter<'a> {
             let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
             record.set_ceiling(ceiling_bytes);
             record.use_start_timestamps(self.terms.start_timestamps);
+            record.use_version_7_rules(self.terms.has_version_7_rules);
             record.set_time(self.terms.time);
             record.set_delta(self.batch.is_delta);
             let expected = self.expected[partition];

@@ -127,6 +127,7 @@ async fn late_samples_are_refused_where_the_batch_says_so() {
 }
 
 const TERMS: RecordRules = RecordRules {
+    has_version_7_rules: false,
     limits: AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: i64::MAX, series_max: u32::MAX },
     time: RecordTime::UNKNOWN,
     start_timestamps: StartTimestampMode { stored: false, zero_samples: false },

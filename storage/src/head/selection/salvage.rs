@@ -60,6 +60,9 @@ impl HeadSelection {
             if !header.out_of_order {
                 newer_ts = first_ts(chunk.stream()).unwrap_or(newer_ts);
             }
+            if expected == ChunkPtr::NONE {
+                break;
+            }
         }
         if expected != ChunkPtr::NONE && self.segments.get(expected.segment()).is_some() {
             note(range.start_ms, newer_ts.saturating_sub(1));

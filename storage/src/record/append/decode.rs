@@ -6,7 +6,8 @@ use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
 use super::super::histograms;
 use super::super::start_timestamps::SampleStartTimestamps;
 use super::super::{
-    KIND_APPEND, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, RecordError, SeriesRef,
+    KIND_APPEND, KIND_APPEND_CEILING, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED,
+    KIND_APPEND_VERSION_7, RecordError, SeriesRef,
 };
 use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
 use crate::start_timestamps::StartTimestampMode;
@@ -17,49 +18,39 @@ const LZ4_RATIO_MAX: u64 = 255;
 const LZ4_SLACK_BYTES: u64 = 64;
 
 impl AppendRecord {
-    /// Decodes an append record with the ceiling prefix, which is followed by the inner kind.
-    pub(in crate::record) fn decode_with_ceiling(
+    /// Decodes an append record whose first kind is `kind`. Each prefix is optional, and is followed by the next kind.
+    pub(in crate::record) fn decode(
+        mut kind: u8,
         tenant: TenantId,
         reader: &mut Reader<'_>,
     ) -> Result<Self, RecordError> {
-        let ceiling_bytes = Some(reader.varint("memory ceiling")?);
-        let record = match reader.u8("kind of append")? {
-            KIND_APPEND_DELTA => Self::decode_delta(tenant, reader)?,
-            KIND_APPEND_TIMED => Self::decode_timed(tenant, reader)?,
-            kind @ (KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) => Self::decode_body(kind, tenant, reader)?,
-            _ => return Err(Malformed("kind of append").into()),
-        };
-        Ok(Self { ceiling_bytes, ..record })
-    }
-
-    /// Decodes an append record with the delta prefix, which is followed by the inner kind.
-    pub(in crate::record) fn decode_delta(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        let record = match reader.u8("kind of append")? {
-            KIND_APPEND_TIMED => Self::decode_timed(tenant, reader)?,
-            kind @ (KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) => Self::decode_body(kind, tenant, reader)?,
-            _ => return Err(Malformed("kind of append").into()),
-        };
-        Ok(Self { is_delta: true, ..record })
-    }
-
-    /// Decodes an append record with the time prefix, which is followed by the inner kind.
-    pub(in crate::record) fn decode_timed(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        let settled_ms = reader.signed("settled time")?;
-        let future_from_ms = settled_ms.wrapping_add(reader.signed("begin of the future")?);
-        let time = RecordTime { settled_ms, future_from_ms };
-        match reader.u8("kind of append")? {
-            kind @ (KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) => {
-                Ok(Self { time, ..Self::decode_body(kind, tenant, reader)? })
-            }
-            _ => Err(Malformed("kind of append").into()),
+        let has_version_7_rules = kind == KIND_APPEND_VERSION_7;
+        if has_version_7_rules {
+            kind = reader.u8("kind of append")?;
         }
+        let mut ceiling_bytes = None;
+        if kind == KIND_APPEND_CEILING {
+            ceiling_bytes = Some(reader.varint("memory ceiling")?);
+            kind = reader.u8("kind of append")?;
+        }
+        let is_delta = kind == KIND_APPEND_DELTA;
+        if is_delta {
+            kind = reader.u8("kind of append")?;
+        }
+        let mut time = RecordTime::UNKNOWN;
+        if kind == KIND_APPEND_TIMED {
+            let settled_ms = reader.signed("settled time")?;
+            let future_from_ms = settled_ms.wrapping_add(reader.signed("begin of the future")?);
+            time = RecordTime { settled_ms, future_from_ms };
+            kind = reader.u8("kind of append")?;
+        }
+        if !matches!(kind, KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) {
+            return Err(Malformed("kind of append").into());
+        }
+        Ok(Self { has_version_7_rules, ceiling_bytes, is_delta, time, ..Self::decode_body(kind, tenant, reader)? })
     }
 
-    pub(in crate::record) fn decode_body(
-        kind: u8,
-        tenant: TenantId,
-        reader: &mut Reader<'_>,
-    ) -> Result<Self, RecordError> {
+    fn decode_body(kind: u8, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let limits = AppendLimits {
             out_of_order_window_ms: reader.signed("out-of-order window")?,
             max_timestamp_ms: reader.signed("newest allowed time")?,
@@ -109,6 +100,7 @@ impl AppendRecord {
             time: RecordTime::UNKNOWN,
             is_delta: false,
             ceiling_bytes: None,
+            has_version_7_rules: false,
             known_refs,
             known_ts,
             known_value_bits,

@@ -38,6 +38,8 @@ mod start_timestamps;
 mod tenant_labels;
 
 #[cfg(test)]
+mod history_tests;
+#[cfg(test)]
 mod test_histograms;
 #[cfg(test)]
 mod test_node;

@@ -15,14 +15,14 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::select_ok;
 use parking_lot::{Mutex, RwLock};
-use pharos_model::{Clock, TimestampMs};
+use pharos_model::Clock;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
@@ -102,8 +102,6 @@ struct Shared {
     failed_notifications: Mutex<HashMap<LogKey, FailedNotification>>,
     wake: Notify,
     ends: AtomicBool,
-    /// The last time at which a quorum of members was alive.
-    quorum_at: AtomicI64,
     tasks: TaskTracker,
 }
 
@@ -149,7 +147,6 @@ impl Alertmanager {
             failed_notifications: Mutex::default(),
             wake: Notify::new(),
             ends: AtomicBool::new(false),
-            quorum_at: AtomicI64::new(ctx.as_of().quorum_at),
             tasks: TaskTracker::new(),
         })))
     }
@@ -290,7 +287,6 @@ fn context(peers: &dyn Peers, clock: &dyn Clock, ends: bool) -> Context {
         monotonic: clock.monotonic(),
         alive_peers: Arc::new(peers.alive_peers()),
         members: peers.members(),
-        quorum_at: TimestampMs::MIN,
         acquires_no_leases: ends || !peers.support_leases(),
         knows_digests: peers.know_digests(),
     }
@@ -298,10 +294,7 @@ fn context(peers: &dyn Peers, clock: &dyn Clock, ends: bool) -> Context {
 
 impl Shared {
     fn context(&self) -> Context {
-        let ctx = context(&*self.peers, &*self.clock, self.ends.load(Ordering::Relaxed));
-        let ctx = Context { quorum_at: self.quorum_at.load(Ordering::Relaxed), ..ctx };
-        self.quorum_at.store(ctx.as_of().quorum_at, Ordering::Relaxed);
-        ctx
+        context(&*self.peers, &*self.clock, self.ends.load(Ordering::Relaxed))
     }
 
     fn carry_out(self: &Arc<Self>, commands: Vec<Command>) {

@@ -57,15 +57,8 @@ pub enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AsOf {
     pub now: TimestampMs,
-    /// The last time at which a quorum of members was alive, which equals `now` while there is a quorum. Alerts do not
-    /// expire after this time, because a silent source may be on the other side of a network partition.
-    pub quorum_at: TimestampMs,
-}
-
-impl AsOf {
-    pub fn has_quorum(self) -> bool {
-        self.quorum_at >= self.now
-    }
+    /// Whether a quorum of the members is alive. Without one, a node may lack alerts that the others have.
+    pub has_quorum: bool,
 }
 
 /// The period from the last time that a source posted an alert to the end that it gave.
@@ -88,7 +81,7 @@ impl Alert {
         match self.end {
             End::Open => true,
             End::Resolved(_) => false,
-            End::ExpiresAt(at) | End::TimesOutAt(at) => as_of.quorum_at < at,
+            End::ExpiresAt(at) | End::TimesOutAt(at) => as_of.now < at,
         }
     }
 

@@ -72,8 +72,6 @@ pub struct Context {
     pub alive_peers: Arc<BTreeSet<NodeId>>,
     /// The number of cluster members, including this node.
     pub members: usize,
-    /// The last time at which a quorum of members was alive.
-    pub quorum_at: TimestampMs,
     /// Whether leases are disabled, because this node is shutting down or not all nodes support the lease protocol yet.
     pub acquires_no_leases: bool,
     /// Whether all nodes understand digests of a rule group's alerts.
@@ -129,8 +127,7 @@ pub struct Dispatcher {
 
 impl Context {
     pub fn as_of(&self) -> AsOf {
-        let has_quorum = (self.alive_peers.len() + 1) * 2 > self.members;
-        AsOf { now: self.now, quorum_at: if has_quorum { self.now } else { self.quorum_at.min(self.now - 1) } }
+        AsOf { now: self.now, has_quorum: (self.alive_peers.len() + 1) * 2 > self.members }
     }
 }
 

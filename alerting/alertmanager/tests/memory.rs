@@ -53,7 +53,6 @@ fn context(second: i64) -> Context {
         monotonic,
         alive_peers: Arc::default(),
         members: 1,
-        quorum_at: 0,
         acquires_no_leases: false,
         knows_digests: true,
     }

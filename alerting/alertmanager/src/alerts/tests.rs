@@ -13,7 +13,7 @@ const MINUTE: i64 = 60_000;
 const RESOLVE_TIMEOUT: i64 = 5;
 
 fn at(minute: i64) -> AsOf {
-    AsOf { now: minute * MINUTE, quorum_at: minute * MINUTE }
+    AsOf { now: minute * MINUTE, has_quorum: true }
 }
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -125,17 +125,12 @@ fn the_newer_report_has_the_text() {
 }
 
 #[test]
-fn what_is_not_reported_again_ends_only_where_the_majority_is_heard() {
+fn an_alert_that_is_not_reported_again_expires_with_or_without_a_quorum() {
     let alert = posted(Some(3), None).accept(accept_options(10)).unwrap();
-    assert!(alert.fires(at(14)));
-    assert!(!alert.fires(at(15)));
-    assert!(alert.fires(AsOf { quorum_at: at(14).now, ..at(60) }));
-    assert!(
-        !alert.fires(AsOf { quorum_at: at(15).now, ..at(60) }),
-        "it was over before the others were not heard any more"
-    );
-    let over = posted(Some(3), Some(9)).accept(accept_options(10)).unwrap();
-    assert!(!over.fires(AsOf { quorum_at: 0, ..at(10) }), "that is what its source said");
+    for has_quorum in [true, false] {
+        assert!(alert.fires(AsOf { has_quorum, ..at(14) }));
+        assert!(!alert.fires(AsOf { has_quorum, ..at(15) }));
+    }
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn silenced(id: &str, matchers: Vec<Matcher>, start: i64, end: i64) -> Silence {
 /// Builds a snapshot with a database page that inhibits a database warning, a silenced web alert, and a resolved alert.
 fn snapshot(matchers: &[Matcher]) -> Snapshot {
     let active_config = ActiveConfig::new(Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap(), 1);
-    let as_of = AsOf { now: NOW * 1000, quorum_at: NOW * 1000 };
+    let as_of = AsOf { now: NOW * 1000, has_quorum: true };
     let (mut alerts, mut silences) = (Store::default(), Silences::default());
     let mut inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
     for (text, end) in [

@@ -93,6 +93,11 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
         notified.extend(ended.into_iter().map(|(alert, notified)| (alert.labels.clone(), notified)));
     } else if integration.send_resolved {
         resolved.extend(ended.into_iter().map(|(alert, _)| alert));
+    } else if !flush.as_of.has_quorum {
+        // The source of an expired alert may still be renewing it on the other side of a network partition. This
+        // receiver hears nothing of the expiry, so it must not be notified of the alert again afterwards.
+        let expired = ended.into_iter().filter(|(alert, _)| !matches!(alert.end, End::Resolved(_)));
+        notified.extend(expired.map(|(alert, notified)| (alert.labels.clone(), notified)));
     }
 
     let version = last.version.next(flush.number);
@@ -154,18 +159,17 @@ impl<'a> Now<'a> {
         Self { as_of, rules_known_until, up_since, is_time_muted: group.is_time_muted, all, firing }
     }
 
-    /// Returns whether a notified alert that this node does not know can be treated as resolved. This requires a
-    /// quorum.
+    /// Returns whether a notified alert that this node does not know can be treated as resolved.
     ///
     /// An alert from a rule is resolved, because its group no longer has it, unless it came from a later evaluation
-    /// than this node has seen. A posted alert may simply not have arrived yet, so it fires for the validity that it
-    /// had when it was sent. That period restarts after all nodes were down.
+    /// than this node has seen or the node has no quorum. A posted alert may simply not have arrived yet, so it fires
+    /// for the validity that it had when it was sent. That period restarts after all nodes were down.
     fn is_resolved(&self, notified: &Alert) -> bool {
         let is_of_rule = notified.end == End::Open;
         let is_gone = || self.rules_known_until.is_some_and(|until| notified.updated_at.min(self.as_of.now) <= until);
         let has_expired =
             || !notified.fires(self.as_of) && notified.validity().is_overdue(self.up_since, self.as_of.now);
-        self.as_of.has_quorum() && if is_of_rule { is_gone() } else { has_expired() }
+        if is_of_rule { self.as_of.has_quorum && is_gone() } else { has_expired() }
     }
 
     fn since_notified(&self, notified: &BTreeMap<LabelSet, NotifiedAlert>) -> NotifiedBefore {
@@ -185,8 +189,7 @@ impl<'a> Now<'a> {
                     notified.renotify |= self.is_time_muted || it.is_muted || is_another;
                     became.goes_on.insert(labels.clone(), notified);
                 }
-                // The alert is gone from the cluster. In a network partition, only the side with a quorum may conclude
-                // that.
+                // The alert is gone from the cluster.
                 None if self.is_resolved(&notified.alert) => {
                     let ended = Alert { end: End::Resolved(self.as_of.now), ..Alert::clone(&notified.alert) };
                     became.ended.push((Arc::new(ended), notified));

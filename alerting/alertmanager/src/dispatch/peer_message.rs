@@ -128,7 +128,7 @@ impl Dispatcher {
                 answer(PeerMessage::Changes(self.changes_after(after, ctx)));
                 // Without a quorum, no rules are evaluated, so a starting node would not get their alerts. Send it
                 // those that this node has.
-                if after == nothing && !ctx.as_of().has_quorum() && self.has_settled(ctx) {
+                if after == nothing && !ctx.as_of().has_quorum && self.has_settled(ctx) {
                     let known = self.rule_groups.keys().filter_map(|name| Some((name, self.alerts.rule_group(name)?)));
                     known.for_each(|(name, of)| answer(PeerMessage::of_rules(name.clone(), of.clone(), ctx)));
                 }

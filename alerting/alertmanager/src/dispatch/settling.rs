@@ -47,7 +47,7 @@ impl Settling {
             up_since: ctx.now,
             unsettled_peers: BTreeSet::new(),
             missing_rule_groups: BTreeSet::new(),
-            had_quorum: ctx.as_of().has_quorum(),
+            had_quorum: ctx.as_of().has_quorum,
             unconfirmed: BTreeMap::new(),
             read: BTreeMap::new(),
         }
@@ -98,14 +98,15 @@ impl Dispatcher {
     /// Restarts settling if the node has stalled or has regained a quorum since its last tick, because its state is
     /// then stale. A single node that has stalled extends the ends of its posted alerts instead.
     pub(super) fn detect_stall(&mut self, ctx: &Context) {
-        let has_quorum = ctx.as_of().has_quorum();
+        let has_quorum = ctx.as_of().has_quorum;
         let rest = ctx.monotonic.saturating_sub(self.settling.last_tick_at);
         let stood_still = ctx.members > 1 && rest >= STALL_MIN;
         if ctx.members == 1 && rest >= STALL_MIN {
             self.alerts.extend_ends(rest.as_millis() as i64);
         }
         self.settling.last_tick_at = ctx.monotonic;
-        if has_quorum && (stood_still || !self.settling.had_quorum) {
+        // A node that has stalled sees no peers at first, and must not take the alerts that they renewed for expired.
+        if stood_still || has_quorum && !self.settling.had_quorum {
             // The local state dates from before the network partition or the stall.
             self.settling.has_log = false;
             self.settling.unsettled_peers.clear();

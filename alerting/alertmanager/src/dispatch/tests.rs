@@ -4,6 +4,7 @@ mod imported;
 mod json;
 mod routes;
 mod several;
+mod without_quorum;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -41,6 +42,8 @@ struct SingleNode {
     config: &'static str,
     dispatcher: Dispatcher,
     now: i64,
+    /// The number of members. All the others are down.
+    members: usize,
     disk: Vec<Record>,
     /// Produces the result of each attempt.
     send_result: fn() -> SendResult,
@@ -61,7 +64,6 @@ fn context(now: i64) -> Context {
         monotonic,
         alive_peers: Arc::default(),
         members: 1,
-        quorum_at: 0,
         acquires_no_leases: false,
         knows_digests: true,
     }
@@ -87,7 +89,7 @@ impl SingleNode {
 
     fn with(config: &'static str) -> Self {
         let dispatcher = Dispatcher::new(1, options(), active_config(config), Vec::new(), &context(0));
-        Self { config, dispatcher, now: 0, disk: Vec::new(), send_result: accepted }
+        Self { config, dispatcher, now: 0, members: 1, disk: Vec::new(), send_result: accepted }
     }
 
     fn post(&mut self, labels: &str, lasts: i64) {
@@ -98,9 +100,13 @@ impl SingleNode {
             ends_at: Some((self.now + lasts) * 1000),
             ..PostedAlert::default()
         };
-        let posted = self.dispatcher.post(vec![alert], false, &context(self.now));
+        let posted = self.dispatcher.post(vec![alert], false, &self.context());
         assert_eq!(posted.accepted.len(), 1, "{posted:?}");
         self.save();
+    }
+
+    fn context(&self) -> Context {
+        Context { members: self.members, ..context(self.now) }
     }
 
     fn save(&mut self) {
@@ -113,7 +119,7 @@ impl SingleNode {
         let mut notified = Vec::new();
         while self.now < end {
             self.now += 1;
-            let ctx = context(self.now);
+            let ctx = self.context();
             let mut commands = self.dispatcher.tick(&ctx);
             while let Some(command) = commands.pop() {
                 match command {

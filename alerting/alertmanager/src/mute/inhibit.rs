@@ -112,7 +112,7 @@ mod tests {
         InhibitRule { name: String::new(), source_matchers: matchers(source), target_matchers: matchers(target), equal }
     }
 
-    const NOW: AsOf = AsOf { now: 10, quorum_at: 10 };
+    const NOW: AsOf = AsOf { now: 10, has_quorum: true };
 
     fn alert(text: &str, end: End) -> Arc<Alert> {
         let (annotations, generator_url) = Default::default();

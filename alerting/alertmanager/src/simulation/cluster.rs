@@ -88,8 +88,6 @@ pub(super) struct Cluster {
     pub last_contact: BTreeMap<(NodeId, NodeId), Ms>,
     /// The live peers of each node, recomputed every second.
     pub alive_peers: BTreeMap<NodeId, Arc<BTreeSet<NodeId>>>,
-    /// The last time at which each node had a quorum.
-    pub quorum_at: BTreeMap<NodeId, Ms>,
     pub receiver: Receiver,
     /// If set, the next node that delivers a notification dies. Holds its downtime, and whether the alerts that it sent
     /// are resolved at that moment.
@@ -126,7 +124,6 @@ impl Cluster {
             lost: BTreeSet::new(),
             last_contact: BTreeMap::new(),
             alive_peers: BTreeMap::new(),
-            quorum_at: BTreeMap::new(),
             receiver: Receiver::Accepts(SECOND),
             dies_after_notifying: None,
             due: BTreeMap::new(),
@@ -266,7 +263,6 @@ impl Cluster {
     fn start(&mut self, node: NodeId, disk: Vec<Record>) {
         let clock = self.clock_of(node);
         let ctx = self.context(node, clock);
-        self.quorum_at.remove(&node);
         self.trace.record(self.now, || format!("node {node} starts"));
         self.nodes.insert(node, Node::new(node, clock, disk, self.active_config(), &ctx));
         *self.runs.entry(node).or_default() += 1;
@@ -309,7 +305,6 @@ impl Cluster {
             monotonic,
             alive_peers,
             members: self.plan.nodes.len(),
-            quorum_at: self.quorum_at.get(&node).map_or(Ms::MIN, |at| at + clock),
             acquires_no_leases: false,
             knows_digests: self.knows_digests(),
         }

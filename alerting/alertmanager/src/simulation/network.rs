@@ -28,7 +28,7 @@ impl Cluster {
         !self.is_paused(node) && (others + 1) * 2 > self.plan.nodes.len()
     }
 
-    /// Simulates a round of gossip, which updates each node's live peers and quorum time.
+    /// Simulates a round of gossip, which updates each node's live peers.
     pub(super) fn gossip(&mut self) {
         for node in self.plan.nodes.clone().into_iter().filter(|node| !self.is_paused(*node)).collect::<Vec<_>>() {
             for other in self.plan.nodes.clone().into_iter().filter(|other| *other != node) {
@@ -39,9 +39,6 @@ impl Cluster {
             let alive_peers = self.last_contact.range((node, 0)..=(node, NodeId::MAX));
             let alive_peers: BTreeSet<_> =
                 alive_peers.filter(|(_, at)| self.now - **at < PEER_TIMEOUT).map(|((_, other), _)| *other).collect();
-            if (alive_peers.len() + 1) * 2 > self.plan.nodes.len() {
-                self.quorum_at.insert(node, self.now);
-            }
             self.alive_peers.insert(node, Arc::new(alive_peers));
         }
     }

@@ -33,7 +33,7 @@ fn step(integration: Integration, last: Option<&Entry>, number: FlushNumber, tru
     let has = |word: &str| truth.split_whitespace().any(|it| it == word);
     let alerts = truth.split_whitespace().filter(|it| !["quiet", "alone", "lost", "refused"].contains(it));
     let alerts: Vec<_> = alerts.map(alert).collect();
-    let as_of = AsOf { now: 100, quorum_at: if has("alone") { 0 } else { 100 } };
+    let as_of = AsOf { now: 100, has_quorum: !has("alone") };
     let group = Group { alerts: &alerts, is_time_muted: has("quiet") };
     decide(
         group,
@@ -116,7 +116,7 @@ fn other_texts_alone_cause_no_notification_but_come_with_the_next() {
         repeat_flushes: 10,
         up_since: i64::MIN,
         rules_known_until: Some(i64::MAX),
-        as_of: AsOf { now: 100, quorum_at: 100 },
+        as_of: AsOf { now: 100, has_quorum: true },
     };
     let decide_on =
         |alerts: &[GroupAlert]| decide(Group { alerts, is_time_muted: false }, WEBHOOK, Some(&entry), flush);
@@ -130,7 +130,7 @@ fn after_all_nodes_were_down_a_source_has_its_time_anew() {
     let mut alert = alert("a");
     *Arc::make_mut(&mut alert.alert) = Alert { updated_at: 0, end: End::ExpiresAt(200), ..Alert::clone(&alert.alert) };
     let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, now| {
-        let as_of = AsOf { now, quorum_at: now };
+        let as_of = AsOf { now, has_quorum: true };
         let flush = Flush { number: 2, repeat_flushes: 10, rules_known_until: None, up_since: 1000, as_of };
         decide(Group { alerts, is_time_muted: false }, WEBHOOK, last, flush)
     };
@@ -146,7 +146,7 @@ fn who_knows_older_evaluations_alone_does_not_take_an_alert_for_over() {
     let mut alert = alert("a@40");
     Arc::make_mut(&mut alert.alert).updated_at = 60;
     let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, known_until| {
-        let as_of = AsOf { now: 100, quorum_at: 100 };
+        let as_of = AsOf { now: 100, has_quorum: true };
         let flush =
             Flush { number: 2, repeat_flushes: 10, up_since: i64::MIN, rules_known_until: Some(known_until), as_of };
         decide(Group { alerts, is_time_muted: false }, WEBHOOK, last, flush)

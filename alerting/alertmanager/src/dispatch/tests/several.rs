@@ -21,8 +21,6 @@ type ReportAlerts = fn(&mut Dispatcher, &Arc<str>, AsOfEvaluation, Arc<[Arc<Aler
 struct TestCluster {
     nodes: Vec<Dispatcher>,
     now: i64,
-    /// The last time at which each node had a quorum.
-    quorum_at: [i64; NODES],
     cut_off: Option<usize>,
     /// Whether the disconnected node is also stalled, so that it does not notice the disconnection.
     stands_still: bool,
@@ -33,15 +31,8 @@ struct TestCluster {
 
 impl TestCluster {
     fn new() -> Self {
-        let mut several = Self {
-            nodes: Vec::new(),
-            now: 0,
-            quorum_at: [0; NODES],
-            cut_off: None,
-            stands_still: false,
-            notified: Vec::new(),
-            rules_sent: 0,
-        };
+        let mut several =
+            Self { nodes: Vec::new(), now: 0, cut_off: None, stands_still: false, notified: Vec::new(), rules_sent: 0 };
         for me in 0..NODES {
             let ctx = several.context(me);
             several.nodes.push(Dispatcher::new(me as u64, options(), active_config(CONFIG), Vec::new(), &ctx));
@@ -52,7 +43,7 @@ impl TestCluster {
     fn context(&self, me: usize) -> Context {
         let reaches = |other: &usize| *other != me && !self.is_cut(me, *other);
         let alive_peers = Arc::new((0..NODES).filter(reaches).map(|other| other as u64).collect());
-        Context { alive_peers, members: NODES, quorum_at: self.quorum_at[me], ..context(self.now) }
+        Context { alive_peers, members: NODES, ..context(self.now) }
     }
 
     fn is_cut(&self, one: usize, other: usize) -> bool {
@@ -123,7 +114,6 @@ impl TestCluster {
                 continue;
             }
             let ctx = self.context(node);
-            self.quorum_at[node] = ctx.as_of().quorum_at;
             let commands = self.nodes[node].tick(&ctx);
             self.carry_out(node, commands);
         }

@@ -182,7 +182,7 @@ fn a_preview_has_the_firing_alerts() {
         Arc::new(Alert { labels, annotations, starts_at: 0, end, generator_url, updated_at: 0 })
     };
     let alerts = [alert("a", End::Open), alert("a", End::Resolved(5)), alert("b", End::Open)];
-    let as_of = AsOf { now: 10, quorum_at: 10 };
+    let as_of = AsOf { now: 10, has_quorum: true };
     assert_eq!(preview(&job("a"), alerts.iter(), as_of).collect::<Vec<_>>(), [&alerts[0]]);
 }
 

@@ -25,7 +25,7 @@ pub(super) fn differences(cluster: &Cluster) -> Vec<String> {
         }
     }
     let posted = |node: &Node| -> BTreeMap<_, _> {
-        let as_of = AsOf { now: cluster.plan.until, quorum_at: cluster.plan.until };
+        let as_of = AsOf { now: cluster.plan.until, has_quorum: true };
         let firing = node.dispatcher.alerts().all_posted().filter(|it| it.alert.fires(as_of));
         firing.map(|it| (it.alert.labels.clone(), it.alert.starts_at)).collect()
     };

@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use crate::node::alerting::transport;
-use crate::node::alerting::transport::RejectionCounts;
+use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
 use crate::node::maintenance::{deletion, repair};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
@@ -116,6 +116,15 @@ impl PeerApi {
         Ok(Bytes::new())
     }
 
+    async fn alerting(&self, request: AlertingRequest) -> Result<Bytes, CallError> {
+        match request {
+            AlertingRequest::Save => {
+                let alertmanager = self.alertmanager.get().ok_or_else(|| rejected("it has no alertmanager.yml"))?;
+                alertmanager.save().await.map(|()| Bytes::new()).map_err(rejected)
+            }
+        }
+    }
+
     /// Returns the rule groups that this node evaluates.
     pub(crate) fn rules(&self) -> Vec<EvaluatedGroup> {
         self.rules.get().map_or_else(Vec::new, |rules| rules.evaluated_here())
@@ -155,6 +164,7 @@ impl Service for PeerApi {
         match method {
             method::CONFIG => return self.config(),
             method::ALERTS => return self.receive(from, &body),
+            method::ALERTING => return self.alerting(decode(&body)?).await,
             method::IMPORT => return Ok(Bytes::new()),
             _ => {}
         }

@@ -5,6 +5,7 @@ mod counts;
 mod journal;
 mod notify;
 mod outbox;
+mod saving;
 mod sending;
 
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub use counts::Counts;
 use journal::Journal;
 pub use notify::AlertLabels;
 use outbox::Outbox;
+use saving::WriteFailure;
 use sending::{FailedNotification, Receiver, receivers};
 
 /// Maximum time that a request which posts alerts waits for another node to receive them.
@@ -55,12 +57,6 @@ const SETTLED_POLL: Duration = Duration::from_millis(50);
 const POST_BATCH_ALERTS: usize = 500;
 /// Maximum time that shutdown waits for notifications in flight.
 const FINISH_MAX: Duration = Duration::from_secs(10);
-/// How long writes to the journal are suspended after a failure. The next write then rewrites the whole file.
-const JOURNAL_BACKOFF: Duration = Duration::from_secs(10);
-/// How long a failed journal write is retried, unless the disk is full. Callers wait meanwhile: a node that has lost
-/// its disk may be about to exit, and there would be no record of what it has sent or received.
-const JOURNAL_RETRY_MAX: Duration = Duration::from_secs(5);
-const JOURNAL_RETRY: Duration = Duration::from_millis(500);
 /// Maximum time that the main loop sleeps. Each iteration also checks whether outdated alerts and log entries are due
 /// for removal.
 const WAKE_MAX: Duration = Duration::from_secs(1);
@@ -77,6 +73,8 @@ pub trait Peers: fmt::Debug + Send + Sync {
     fn know_digests(&self) -> bool;
     /// Sends encoded messages to a peer. On success, the peer has received them.
     async fn send(&self, to: NodeId, messages: Bytes) -> Result<(), String>;
+    /// Makes a peer call [`Alertmanager::save`]. On success, all that it has received is on its disk.
+    async fn save(&self, on: NodeId) -> Result<(), String>;
 }
 
 /// The senders of each receiver, in the order of its integrations.
@@ -95,6 +93,8 @@ struct Shared {
     clock: Arc<dyn Clock>,
     /// The task that holds this lock also writes the records of all tasks that wait for it (group commit).
     journal: tokio::sync::Mutex<Journal>,
+    /// The error of the last write to the journal, until a write succeeds.
+    write_failure: Mutex<Option<WriteFailure>>,
     outbox: Outbox,
     gc_interval: Duration,
     metrics: Metrics,
@@ -142,6 +142,7 @@ impl Alertmanager {
             peers,
             clock,
             journal: tokio::sync::Mutex::new(journal),
+            write_failure: Mutex::default(),
             gc_interval: settings.gc_interval,
             metrics: settings.metrics,
             failed_notifications: Mutex::default(),
@@ -201,7 +202,8 @@ impl Alertmanager {
     }
 
     /// Accepts alerts from a client. Before returning, it writes the accepted alerts to the local disk and, if any peer
-    /// is alive, waits briefly until one has received them.
+    /// is alive, waits briefly until one has received them. If no disk takes them, they are notified all the same, and
+    /// [`PostResult::unsaved`] says that the request must not be acknowledged.
     pub async fn post(&self, alerts: Vec<PostedAlert>, legacy_names: bool) -> PostResult {
         while !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
             sleep(SETTLED_POLL).await;
@@ -229,7 +231,11 @@ impl Alertmanager {
                 debug!("no other node has the posted alerts yet");
             }
         };
-        tokio::join!(copied, self.0.save());
+        if let ((), Err(error)) = tokio::join!(copied, self.0.save())
+            && !self.0.save_on_a_peer(&message, &ctx.alive_peers).await
+        {
+            posted.unsaved = Some(error);
+        }
         posted
     }
 
@@ -259,6 +265,7 @@ impl Alertmanager {
                 (dispatcher.tick(&ctx), dispatcher.wake_after(&ctx))
             };
             self.0.carry_out(commands);
+            self.0.retry_failed_write();
             let _ = timeout(wait.min(WAKE_MAX), self.0.wake.notified()).await;
         }
     }
@@ -273,7 +280,8 @@ impl Alertmanager {
         if timeout(FINISH_MAX, self.0.tasks.wait()).await.is_err() {
             warn!("shutting down with notifications still in flight");
         }
-        self.0.save().await;
+        // A failure has been logged.
+        let _ = self.0.save().await;
     }
 
     fn context(&self) -> Context {
@@ -317,34 +325,9 @@ impl Shared {
         received
     }
 
-    /// Writes all unsaved records to disk. A full disk does not block notifications, because other nodes have the
-    /// notification log too.
-    async fn save(&self) {
-        let mut journal = self.journal.lock().await;
-        let begun = self.clock.monotonic();
-        if journal.backoff_until > begun && !self.ends.load(Ordering::Relaxed) {
-            return;
-        }
-        loop {
-            let (records, all) = {
-                let mut dispatcher = self.dispatcher.lock();
-                let records = dispatcher.unsaved();
-                let all = journal.is_outgrown().then(|| dispatcher.records());
-                (records, all)
-            };
-            let Err(error) = journal.write(records, all).await else { return };
-            let now = self.clock.monotonic();
-            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-            if is_full || now >= begun + JOURNAL_RETRY_MAX {
-                journal.backoff_until = now + JOURNAL_BACKOFF;
-                return warn!(%error, "the notification log cannot be written");
-            }
-            sleep(JOURNAL_RETRY).await;
-        }
-    }
-
     async fn save_for(self: Arc<Self>, key: LogKey) {
-        self.save().await;
+        // A full disk does not hold back notifications. At worst, one is repeated after a restart.
+        let _ = self.save().await;
         let commands = self.dispatcher.lock().saved(&key, &self.context());
         self.carry_out(commands);
     }

@@ -122,6 +122,10 @@ pub async fn post(
     if let Some(full) = posted.limited.iter().find(|limit| matches!(limit, LimitReached::Total { .. })) {
         return Err(ApiError::temporary(full.to_string()).into());
     }
+    if let Some(error) = posted.unsaved {
+        let text = format!("the alerts will be notified, but no node could write them to its disk: {error}");
+        return Err(ApiError::temporary(text).into());
+    }
     if posted.invalid.is_empty() {
         return Ok(StatusCode::OK);
     }

@@ -11,16 +11,19 @@ use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
 use pharos_cluster::node as cluster;
 use pharos_model::NodeId;
 use pharos_rpc::peers::{ByteStream, CallError};
+use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use crate::node::Node;
-use crate::node::peers::client::{ANSWER_MAX, method, rejected};
+use crate::node::peers::client::{ANSWER_MAX, encode, method, rejected};
 use crate::node::peers::partition_locator::PartitionLocator;
 
 /// The first protocol version in which nodes support notification leases.
 const PROTOCOL: u32 = 4;
 /// The first protocol version in which nodes understand digests of a rule group's alerts.
 const DIGESTS_PROTOCOL: u32 = 5;
+/// The first protocol version in which nodes serve an [`AlertingRequest`].
+pub(crate) const REQUESTS_PROTOCOL: u32 = 7;
 /// Maximum size of messages that are sent as one call. Larger ones are uploaded in pieces.
 const CALL_BYTES_MAX: usize = 1 << 20;
 const PIECE_BYTES: usize = 128 << 10;
@@ -30,6 +33,14 @@ const MESSAGES_BYTES_MAX: usize = 256 << 20;
 /// Number of consecutive rejections, about a minute's worth, after which the operator is warned. A starting node
 /// rejects messages only briefly.
 const REJECTIONS_MAX: u32 = 12;
+
+/// The body of a call of [`method::ALERTING`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AlertingRequest {
+    /// Write the posted alerts to disk. The response is empty.
+    Save,
+}
 
 /// The number of consecutive rejections by each node.
 #[derive(Debug, Default)]
@@ -113,6 +124,15 @@ impl Peers for ClusterPeers {
             Err(_) => {}
         }
         sent.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn save(&self, on: u64) -> Result<(), String> {
+        if self.cluster.protocol() < REQUESTS_PROTOCOL {
+            return Err("not all nodes have been upgraded".to_owned());
+        }
+        let request = encode(&AlertingRequest::Save);
+        let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, ANSWER_MAX).await;
+        saved.map(drop).map_err(|error| error.to_string())
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) mod method {
     pub(crate) const RULES: Method = Method(0x106);
     /// A call, or an upload if the body is too large for one: messages for the node's Alertmanager.
     pub(crate) const ALERTS: Method = Method(0x107);
+    /// A call: a request about the health of alerting, or to save posted alerts.
+    pub(crate) const ALERTING: Method = Method(0x114);
     /// A download: lists the node's queries, or cancels one.
     pub(crate) const ACTIVE_QUERIES: Method = Method(0x108);
     /// An upload: sends a part of a block to the leader of its partition. A call without a body probes whether the node

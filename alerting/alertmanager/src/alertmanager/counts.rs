@@ -12,6 +12,8 @@ pub struct Counts {
     pub silences: BTreeMap<&'static str, usize>,
     pub groups: usize,
     pub log_entries: usize,
+    /// Whether the last write of the notification log failed.
+    pub is_log_unwritable: bool,
     pub receivers: usize,
     pub integrations: usize,
     pub inhibition_rules: usize,
@@ -22,6 +24,7 @@ pub struct Counts {
 
 impl Alertmanager {
     pub fn counts(&self) -> Counts {
+        let is_log_unwritable = self.0.write_failure.lock().is_some();
         self.inspect(|view| {
             let (dispatcher, as_of) = (view.dispatcher, view.ctx.as_of());
             let mut alerts = BTreeMap::from([("active", 0), ("suppressed", 0), ("unprocessed", 0)]);
@@ -44,6 +47,7 @@ impl Alertmanager {
                 silences,
                 groups: dispatcher.groups(),
                 log_entries: dispatcher.log().entries(),
+                is_log_unwritable,
                 receivers: config.receivers.len(),
                 integrations: config.receivers.iter().map(|receiver| receiver.integrations.len()).sum(),
                 inhibition_rules: config.inhibit_rules.len(),

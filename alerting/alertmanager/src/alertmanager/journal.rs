@@ -4,7 +4,6 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;
@@ -37,8 +36,6 @@ pub(super) struct Journal {
     first_bytes: u64,
     /// The write in progress. It stays here if its caller is cancelled, so that the next write can wait for it.
     in_flight: Option<JoinHandle<io::Result<Written>>>,
-    /// The time on the monotonic clock until which writes are suspended after a failure.
-    pub(super) backoff_until: Duration,
 }
 
 #[derive(Debug)]
@@ -72,15 +69,7 @@ impl Journal {
             fs::copy(&path, &copy_path)?;
             warn!(path = %path.display(), at, rows = lost, copy_path = %copy_path.display(), "the notification log has corrupt rows; the notifications that they recorded may be sent again");
         }
-        let journal = Self {
-            dir: dir.to_owned(),
-            file: None,
-            bytes: 0,
-            alerts: 0,
-            first_bytes: 0,
-            in_flight: None,
-            backoff_until: Duration::ZERO,
-        };
+        let journal = Self { dir: dir.to_owned(), file: None, bytes: 0, alerts: 0, first_bytes: 0, in_flight: None };
         Ok((journal, records))
     }
 
@@ -112,7 +101,9 @@ impl Journal {
                 Ok(Written { file, bytes, is_rewrite: false })
             }
             (_, all) => {
-                let (file, bytes) = replace(&dir, &all.unwrap_or(fresh))?;
+                // An unfinished draft would take up the space that the next attempt needs.
+                let remove_draft = |_: &io::Error| _ = fs::remove_file(dir.join(DRAFT));
+                let (file, bytes) = replace(&dir, &all.unwrap_or(fresh)).inspect_err(remove_draft)?;
                 Ok(Written { file, bytes, is_rewrite: true })
             }
         };

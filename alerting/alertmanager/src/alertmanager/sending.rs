@@ -50,7 +50,8 @@ impl Shared {
         let (commands, attempt) = self.dispatcher.lock().begin(&key, &self.context());
         self.carry_out(commands);
         let Some(attempt) = attempt else { return };
-        self.save().await;
+        // A full disk does not hold back notifications.
+        let _ = self.save().await;
         self.count_begun(&key, &attempt);
         let send_result = match receiver {
             Some(receiver) => send(&*receiver.sender, &attempt).await,

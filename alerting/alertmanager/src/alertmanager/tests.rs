@@ -71,6 +71,11 @@ impl Peers for PeersOf {
         let node = self.2.0.lock().get(&to).and_then(Weak::upgrade).ok_or("gone")?;
         Alertmanager(node).receive(self.0, &messages).map_err(|error| error.to_string())
     }
+
+    async fn save(&self, on: NodeId) -> Result<(), String> {
+        let node = self.2.0.lock().get(&on).and_then(Weak::upgrade).ok_or("gone")?;
+        node.save().await
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -219,4 +224,49 @@ async fn a_disk_that_stays_away_holds_back_no_notification() {
     assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
     sleep(Duration::from_secs(40)).await;
     assert_eq!(inbox.0.lock().len(), 1);
+}
+
+/// Makes writes of the journal in `dir` fail as on a full disk.
+fn fill_disk(dir: &Path) {
+    std::os::unix::fs::symlink("/dev/full", dir.join("notification-log.fresh")).unwrap();
+}
+
+fn alerts_on_disk(dir: &Path) -> usize {
+    let (_, records) = super::Journal::open(dir).unwrap();
+    records.iter().filter(|record| matches!(record, crate::dispatch::Record::Alert(_))).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_that_a_full_disk_cannot_save_are_not_acknowledged_but_are_notified_and_saved_later() {
+    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let node = start(1, 1, dir.path(), &network, &inbox);
+    fill_disk(dir.path());
+    // The second request changes nothing in memory, and the third arrives while writes are suspended.
+    for name in ["A", "A", "B"] {
+        let error = node.post(vec![posted(name)], false).await.unsaved.unwrap();
+        assert!(error.contains("No space left"), "{error}");
+    }
+    assert!(node.counts().is_log_unwritable);
+    // The failed write has removed the link, so there is room again.
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!((alerts_on_disk(dir.path()), node.counts().is_log_unwritable), (2, false));
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!(inbox.0.lock().len(), 2);
+    assert_eq!(node.post(vec![posted("C")], false).await.unsaved, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_full_disk_acknowledges_alerts_only_if_a_peer_has_saved_them() {
+    for is_peer_full in [false, true] {
+        let (network, inbox) = (Arc::default(), Inbox::default());
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 2, dir.path(), &network, &inbox)).collect();
+        sleep(Duration::from_secs(10)).await;
+        dirs[..=usize::from(is_peer_full)].iter().for_each(|dir| fill_disk(dir.path()));
+        assert_eq!(nodes[0].post(vec![posted("A")], false).await.unsaved.is_some(), is_peer_full);
+        assert_eq!(alerts_on_disk(dirs[1].path()), usize::from(!is_peer_full));
+        for node in nodes {
+            node.finish().await;
+        }
+    }
 }

@@ -16,6 +16,8 @@ pub struct PostResult {
     pub accepted: Vec<VersionedAlert>,
     pub invalid: Vec<InvalidAlert>,
     pub limited: Vec<LimitReached>,
+    /// The error of the local disk, if the accepted alerts could not be written to the disk of any node.
+    pub unsaved: Option<String>,
 }
 
 impl PostResult {

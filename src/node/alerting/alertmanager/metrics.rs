@@ -84,6 +84,11 @@ impl Now {
                     "Entries of the notification log on this node: one per alert group and integration. Nodes that can reach each other have the same entries.",
                     |it| it.log_entries,
                 )?,
+                plain(
+                    "pharos_notification_log_unwritable",
+                    "Whether the last write of the notification log and the posted alerts to this node's disk failed.",
+                    |it| usize::from(it.is_log_unwritable),
+                )?,
                 plain("alertmanager_receivers", "Number of configured receivers.", |it| it.receivers)?,
                 plain("alertmanager_integrations", "Number of configured integrations.", |it| it.integrations)?,
                 plain("alertmanager_inhibition_rules", "Number of configured inhibition rules.", |it| {

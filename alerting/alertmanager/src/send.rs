@@ -62,6 +62,8 @@ pub enum SendResult {
     /// The receiver accepted the notification. `receiver_data` is stored in the notification log for the integration's
     /// next notification.
     Accepted { receiver_data: BTreeMap<String, String> },
+    /// Some recipients got the notification, and a retry may reach the others. `receiver_data` is passed to the retry.
+    Partial { receiver_data: BTreeMap<String, String>, failure: Failure },
     /// The receiver certainly did not accept the notification, but a retry may succeed. The retry must wait for
     /// `retry_after`, if given.
     Later { retry_after: Option<Duration>, failure: Failure },
@@ -138,7 +140,10 @@ impl SendResult {
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Accepted { .. } => None,
-            Self::Later { failure, .. } | Self::Rejected(failure) | Self::Unknown(failure) => Some(failure),
+            Self::Partial { failure, .. }
+            | Self::Later { failure, .. }
+            | Self::Rejected(failure)
+            | Self::Unknown(failure) => Some(failure),
         }
     }
 }

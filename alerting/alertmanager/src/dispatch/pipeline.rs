@@ -128,6 +128,11 @@ impl Dispatcher {
             SendResult::Accepted { receiver_data } => {
                 (Outcome::Notified, Some(Entry { receiver_data, ..notification.notified.clone() }))
             }
+            // Some recipients believe the alerts to be firing, as after an unknown outcome.
+            SendResult::Partial { receiver_data, .. } => {
+                let version = notification.notified.version;
+                (retry(None), Some(Entry { version, receiver_data, ..notification.begun.clone() }))
+            }
             SendResult::Later { retry_after, .. } => {
                 (retry(retry_after), Some(notification.withdrawn(last.as_deref())))
             }

@@ -200,6 +200,22 @@ fn what_fails_is_tried_again_and_what_is_refused_waits_for_the_next_flush() {
 }
 
 #[test]
+fn a_partial_delivery_is_retried_with_its_state_and_is_followed_by_the_resolution() {
+    let mut node = SingleNode::new();
+    node.send_result = || SendResult::Partial {
+        receiver_data: [("done".to_owned(), "a".to_owned())].into(),
+        failure: Failure { reason: FailureReason::Other, message: String::new() },
+    };
+    node.post("alertname=Down job=b", 30);
+    assert!(node.notified_until(20).len() > 2);
+    assert!(node.dispatcher.log().since(0).all(|(_, entry)| entry.receiver_data["done"] == "a"));
+    node.notified_until(30);
+    node.send_result = accepted;
+    let notified = node.notified_until(200);
+    assert!(notified.len() == 2 && notified.iter().all(|it| it.contains("b resolved")), "{notified:?}");
+}
+
+#[test]
 fn a_restart_repeats_no_notification_and_omits_none() {
     let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);

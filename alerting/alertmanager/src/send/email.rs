@@ -2,6 +2,7 @@
 
 mod address;
 mod mime;
+mod progress;
 #[cfg(test)]
 mod tests;
 
@@ -14,9 +15,10 @@ use tracing::warn;
 use super::attempt::LIMIT;
 use super::context::{SenderContext, written};
 use super::renderer::Renderer;
-use super::smtp::{self, Credentials, Delivered, Envelope, Security, Server, SmtpError};
-use super::{FailureReason, Message, SendResult, Sender};
+use super::smtp::{self, Credentials, Delivered, Envelope, Reply, Security, Server, SmtpError};
+use super::{Failure, FailureReason, Message, SendResult, Sender};
 use crate::config::Email;
+use progress::Progress;
 
 /// The port on which implicit TLS is used, unless `force_implicit_tls` is set.
 const IMPLICIT_TLS_PORT: u16 = 465;
@@ -46,37 +48,52 @@ impl Sender for Mail {
 impl Mail {
     async fn attempt(&self, renderer: &Renderer<'_>) -> Result<SendResult, SendResult> {
         let until = Instant::now() + LIMIT;
-        let envelope = written(renderer.message, || mime::write(&self.config, renderer))?;
+        let progress = Progress::of(renderer.message);
+        let mut envelope = written(renderer.message, || mime::write(&self.config, renderer))?;
+        envelope.to.retain(|recipient| !progress.done.contains(recipient));
+        if envelope.to.is_empty() {
+            // The deferred recipients have been removed from the configuration.
+            return Ok(SendResult::accepted());
+        }
         let server = self.server(renderer)?;
-        match self.deliver(renderer, &server, &envelope, until).await {
+        let outcome = match deliver(&server, &envelope, until).await {
             Err((Some(error), _)) if error.is_about_size() => {
                 warn!(receiver = &*renderer.message.receiver, %error, "mail is too long, sending a short one");
-                let envelope = mime::write_short(&self.config, renderer)?;
-                self.deliver(renderer, &server, &envelope, until).await
+                envelope.text = mime::write_short(&self.config, renderer)?.text;
+                deliver(&server, &envelope, until).await
             }
             outcome => outcome,
-        }
-        .map_or_else(|(error, in_doubt)| Err(failure(error, in_doubt)), |()| Ok(SendResult::accepted()))
+        };
+        let rejected = match outcome {
+            Ok(Delivered { rejected }) => rejected,
+            // The server took none of the remaining recipients, but an earlier attempt has reached others.
+            Err((Some(SmtpError::Rejected("RCPT", reply)), _)) if !progress.done.is_empty() => {
+                envelope.to.iter().map(|recipient| (recipient.clone(), reply.clone())).collect()
+            }
+            Err((error, in_doubt)) => return Err(failure(error, in_doubt)),
+        };
+        Ok(self.conclude(renderer.message, progress, envelope.to, rejected))
     }
 
-    /// Delivers one email. The error holds the SMTP error, or `None` on a timeout, and whether the server may have
-    /// accepted the email.
-    async fn deliver(
+    /// Returns the result of an email to `recipients`, of which the server has not accepted `rejected`.
+    fn conclude(
         &self,
-        renderer: &Renderer<'_>,
-        server: &Server,
-        envelope: &Envelope,
-        until: Instant,
-    ) -> Result<(), (Option<SmtpError>, bool)> {
-        let mut in_doubt = false;
-        let sent = timeout_at(until, Box::pin(smtp::send(server, envelope, &mut in_doubt))).await;
-        let Delivered { rejected } =
-            sent.map_err(|_| None).and_then(|sent| sent.map_err(Some)).map_err(|e| (e, in_doubt))?;
-        self.context.metrics.recipients_rejected(rejected.len());
-        for (recipient, reply) in rejected {
-            warn!(receiver = &*renderer.message.receiver, recipient, %reply, "mail server refused a recipient");
+        message: &Message,
+        mut progress: Progress,
+        recipients: Vec<String>,
+        rejected: Vec<(String, Reply)>,
+    ) -> SendResult {
+        let (deferred, refused): (Vec<_>, Vec<_>) =
+            rejected.into_iter().partition(|(_, reply)| reply.is_transient() && progress.may_retry(message.now));
+        self.context.metrics.recipients_rejected(refused.len());
+        for (recipient, reply) in refused {
+            warn!(receiver = &*message.receiver, recipient, %reply, "mail server refused a recipient");
         }
-        Ok(())
+        let Some((first, reply)) = deferred.first() else { return SendResult::accepted() };
+        progress.done.extend(recipients.into_iter().filter(|it| deferred.iter().all(|(other, _)| other != it)));
+        let failure =
+            Failure { reason: FailureReason::Other, message: format!("mail server deferred {first}: {reply}") };
+        SendResult::Partial { receiver_data: progress.receiver_data(), failure }
     }
 
     fn server(&self, renderer: &Renderer<'_>) -> Result<Server, SendResult> {
@@ -105,6 +122,14 @@ impl Mail {
             credentials,
         })
     }
+}
+
+/// Delivers one email. The error holds the SMTP error, or `None` on a timeout, and whether the server may have accepted
+/// the email.
+async fn deliver(server: &Server, envelope: &Envelope, until: Instant) -> Result<Delivered, (Option<SmtpError>, bool)> {
+    let mut in_doubt = false;
+    let sent = timeout_at(until, Box::pin(smtp::send(server, envelope, &mut in_doubt))).await;
+    sent.map_err(|_| None).and_then(|sent| sent.map_err(Some)).map_err(|error| (error, in_doubt))
 }
 
 /// Chooses how the connection is secured. If `require_tls` is false, TLS is not used even if the server offers it,

@@ -10,14 +10,19 @@ use super::Message;
 /// because one may be resolved between two attempts, and the receiver must not discard the second attempt as a
 /// duplicate.
 pub(super) fn key(message: &Message) -> String {
+    let flush: String = message.idempotency_key.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
+    format!("{flush}-{}", alerts_digest(message))
+}
+
+/// Returns a hash of the alerts in a message and of their states.
+pub(super) fn alerts_digest(message: &Message) -> String {
     let mut sent = String::new();
     for (state, alerts) in [("firing", &message.firing), ("resolved", &message.resolved)] {
         for alert in alerts {
             let _ = writeln!(sent, "{state} {} {}", alert.starts_at, alert.labels);
         }
     }
-    let flush: String = message.idempotency_key.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
-    format!("{flush}-{:016x}", XxHash3_64::oneshot(sent.as_bytes()))
+    format!("{:016x}", XxHash3_64::oneshot(sent.as_bytes()))
 }
 
 #[cfg(test)]

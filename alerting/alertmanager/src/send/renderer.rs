@@ -157,8 +157,10 @@ impl<'a> Renderer<'a> {
         let mut hidden: Vec<_> = hidden.iter().map(Secret::expose).collect();
         // Mask longer secrets first, because they may contain shorter ones.
         hidden.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        if let SendResult::Later { failure, .. } | SendResult::Rejected(failure) | SendResult::Unknown(failure) =
-            &mut send_result
+        if let SendResult::Partial { failure, .. }
+        | SendResult::Later { failure, .. }
+        | SendResult::Rejected(failure)
+        | SendResult::Unknown(failure) = &mut send_result
         {
             let Failure { message, .. } = failure;
             *message = hidden.iter().fold(std::mem::take(message), |text, secret| text.replace(secret, MASK));

@@ -114,6 +114,37 @@ async fn a_rejected_recipient_keeps_the_mail_from_nobody_else() {
     assert_eq!(send_result, SendResult::later(FailureReason::Other, "mail server refused RCPT: 451 greylisted"));
 }
 
+/// Sends `message` to three recipients through a server that gives `reply` for the second. Returns the recipients that
+/// were tried, the result, and how many were given up.
+async fn with_reply(reply: &'static str, message: &Message) -> (String, SendResult, u64) {
+    let server = MailServer::start(Manners { responses: vec![("RCPT TO:<b@", reply)], ..Manners::default() }).await;
+    let (test_context, mail) = mail(&server, "require_tls: false, to: 'a@example.org, b@example.org, c@example.org'");
+    let send_result = mail.send(message).await;
+    let tried = server.received().iter().filter_map(|line| line.strip_prefix("RCPT TO:<")?.chars().next()).collect();
+    (tried, send_result, test_context.options.metrics.recipients_rejected.get())
+}
+
+#[tokio::test]
+async fn a_deferred_recipient_is_retried_alone() {
+    for reply in ["450 greylisted", "451 lookup failed", "452 too many recipients"] {
+        let (tried, send_result, given_up) = with_reply(reply, &message(1)).await;
+        let SendResult::Partial { receiver_data, failure } = send_result else { panic!("{send_result:?}") };
+        assert_eq!((&*tried, given_up), ("abc", 0));
+        assert_eq!(failure.message, format!("mail server deferred b@example.org: {reply}"));
+
+        let retry = Message { receiver_data: receiver_data.clone(), ..message(1) };
+        let (tried, send_result, _) = with_reply(reply, &retry).await;
+        assert!(tried == "b" && matches!(send_result, SendResult::Partial { .. }), "{tried}: {send_result:?}");
+        assert_eq!(with_reply("250 fine", &retry).await, ("b".to_owned(), SendResult::accepted(), 0));
+        assert_eq!(with_reply("550 no such user", &retry).await, ("b".to_owned(), SendResult::accepted(), 1));
+
+        let an_hour_later = Message { now: retry.now + 3_600_000, ..retry };
+        assert_eq!(with_reply(reply, &an_hour_later).await, ("b".to_owned(), SendResult::accepted(), 1));
+        let other_alerts = Message { receiver_data, ..message(2) };
+        assert_eq!(with_reply("250 fine", &other_alerts).await.0, "abc");
+    }
+}
+
 /// Many servers accept at most 10 MB, which an email about a few thousand alerts exceeds.
 #[tokio::test]
 async fn a_mail_that_is_too_long_comes_short() {

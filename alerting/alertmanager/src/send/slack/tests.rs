@@ -53,6 +53,7 @@ async fn answers_may_say_no_though_their_status_is_200() {
             SendResult::Rejected(failure) => format!("refused: {failure}"),
             SendResult::Later { failure, .. } => format!("later: {failure}"),
             SendResult::Unknown(failure) => format!("unknown: {failure}"),
+            SendResult::Partial { failure, .. } => format!("partial: {failure}"),
         };
         assert_eq!(send_result, expected);
     }

@@ -37,6 +37,11 @@ impl Reply {
         (200..400).contains(&self.code)
     }
 
+    /// Returns whether the same command may succeed later, as after greylisting.
+    pub(in crate::send) fn is_transient(&self) -> bool {
+        (400..500).contains(&self.code)
+    }
+
     /// Masks the last word of `command` in the reply. Some servers echo input that they do not understand, which may be
     /// a secret.
     pub(super) fn without(mut self, command: &str) -> Self {

@@ -102,7 +102,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
         }
         if rejected.len() == envelope.to.len() {
-            let (_, reply) = rejected.swap_remove(0);
+            // Report a transient failure if there is one, because it is the reason for a retry.
+            let transient = rejected.iter().position(|(_, reply)| reply.is_transient());
+            let (_, reply) = rejected.swap_remove(transient.unwrap_or(0));
             return Err(SmtpError::Rejected("RCPT", reply));
         }
         accepted("DATA", self.ask("DATA").await?)?;

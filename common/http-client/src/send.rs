@@ -1,6 +1,7 @@
 //! Sends a request with any method and follows its redirects.
 
 use bytes::Bytes;
+use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, Method, StatusCode};
 use reqwest::{Response, Url};
 
@@ -17,13 +18,52 @@ impl HttpClient {
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Response, RequestError> {
+        self.exchange(method, url, headers, body, |_| false).await
+    }
+
+    /// Like [`HttpClient::send`], but also follows a 302 that points to the result of the request, with a GET.
+    pub async fn submit(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: &HeaderMap,
+        body: Bytes,
+    ) -> Result<Response, RequestError> {
+        let has_result =
+            |response: &Response| response.status() == StatusCode::FOUND && Self::points_to_result(response);
+        self.exchange(method, url, headers, body, has_result).await
+    }
+
+    /// Returns whether a redirect leads to another resource. One that only changes the scheme, the host or a trailing
+    /// slash means that the address has moved, and that the request was not carried out.
+    pub fn points_to_result(response: &Response) -> bool {
+        let from = response.url();
+        let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
+        location.and_then(|location| from.join(location).ok()).is_some_and(|to| {
+            let is_same_address = to.origin() == from.origin() && to.path() == from.path();
+            is_same_address || to.path().trim_end_matches('/') != from.path().trim_end_matches('/')
+        })
+    }
+
+    async fn exchange(
+        &self,
+        mut method: Method,
+        url: &Url,
+        headers: &HeaderMap,
+        mut body: Bytes,
+        continues_with_get: fn(&Response) -> bool,
+    ) -> Result<Response, RequestError> {
         let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
-        let mut course = RedirectChain::new(url);
+        let (mut course, mut headers) = (RedirectChain::new(url), headers.clone());
         for _ in 0..=REDIRECTS_MAX {
-            let headers = self.headers(&course, headers).await.map_err(|error| RequestError::client(url, error))?;
+            let sent = self.headers(&course, &headers).await.map_err(|error| RequestError::client(url, error))?;
             let request =
-                connections.client.request(method.clone(), course.at.clone()).headers(headers).body(body.clone());
+                connections.client.request(method.clone(), course.at.clone()).headers(sent).body(body.clone());
             let response = connections.send(request).await.map_err(|error| RequestError::transport(url, &error))?;
+            if continues_with_get(&response) {
+                (method, body) = (Method::GET, Bytes::new());
+                headers.remove(CONTENT_TYPE);
+            }
             let is_kept = method == Method::GET
                 || matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
             if !is_kept || !self.follow(&mut course, &response) {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::{HeaderName, HeaderValue, Method};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 use pharos_config::HttpClientConfig;
 use pharos_http_client::HttpClient;
 use tokio::time::{Instant, timeout_at};
@@ -90,7 +90,7 @@ impl HttpSender {
             let key = if step.is_empty() { key.clone() } else { format!("{key}-{step}") };
             headers.extend(HeaderValue::try_from(key).ok().map(|key| (IDEMPOTENCY_KEY, key)));
         }
-        let response = timeout_at(until, self.client.send(method, &url, &headers, body.into())).await;
+        let response = timeout_at(until, self.client.submit(method, &url, &headers, body.into())).await;
         let mut response = match response {
             Err(_) => {
                 let text = format!("no response within {:?}", self.limit);
@@ -115,8 +115,10 @@ impl HttpSender {
         let _ = timeout_at(until, read).await;
         body.truncate(RESPONSE_BYTES_MAX);
         let content_type = response.headers().get(http::header::CONTENT_TYPE);
+        // 303 points to the result of a request that was carried out.
+        let is_done = response.status() == StatusCode::SEE_OTHER && HttpClient::points_to_result(&response);
         Ok(Response {
-            status: response.status().as_u16(),
+            status: if is_done { StatusCode::OK } else { response.status() }.as_u16(),
             retry_after: retry_after(response.headers(), self.context.clock.now_ms()),
             is_json: content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json")),
             body: String::from_utf8_lossy(&body).into_owned(),

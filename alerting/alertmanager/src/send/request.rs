@@ -115,7 +115,7 @@ impl Response {
         };
         let mut message = format!("unexpected status code {}", self.status);
         if matches!(self.status, 301..=303) {
-            // Following these redirects would turn the request into a GET, which sends no notification.
+            // The redirect does not point to a result. Following it with a GET would send no notification.
             message += ": the URL has moved, and following this redirect would drop the request body";
         } else if !details.is_empty() {
             message = format!("{message}: {}", truncate_bytes(details, DETAILS_BYTES_MAX));

@@ -38,23 +38,36 @@ async fn services_know_the_alertmanager_and_the_flush() {
 }
 
 #[tokio::test]
-async fn only_redirects_that_keep_the_message_are_followed() {
-    let server = TestServer::start(|request| {
-        let status = request.uri.path()[1..].parse().unwrap_or(200);
-        let mut response = if status == 200 { respond(200, "text/plain", "") } else { redirect("/end") };
-        *response.status_mut() = http::StatusCode::from_u16(status).unwrap();
-        response
-    })
-    .await;
-    for (status, followed) in [(301, false), (302, false), (303, false), (307, true), (308, true)] {
-        let before = server.requests().len();
-        let send_result = attempt(&test_context(), &format!("url: '{}'", server.url(&format!("/{status}")))).await;
-        assert_eq!(send_result == SendResult::accepted(), followed, "{status}");
-        assert!(followed || matches!(send_result, SendResult::Rejected(_)), "{status}");
-        let requests = server.requests().split_off(before);
-        assert!(requests.iter().all(|request| request.method == Method::POST), "{status}");
+async fn a_redirect_counts_as_success_only_if_it_keeps_the_message_or_points_to_its_result() {
+    for (status, location, requests, is_accepted) in [
+        (301, "/end", "POST /hook", false),
+        (302, "/end", "POST /hook, GET /end", true),
+        (302, "/missing", "POST /hook, GET /missing", false),
+        (302, "/hook?done", "POST /hook, GET /hook?done", true),
+        (302, "/hook/", "POST /hook", false),
+        (302, "https://HOST/hook", "POST /hook", false),
+        (303, "/end", "POST /hook", true),
+        (303, "/hook/", "POST /hook", false),
+        (307, "/end", "POST /hook, POST /end", true),
+        (308, "/end", "POST /hook, POST /end", true),
+    ] {
+        let server = TestServer::start(move |request| match request.uri.path() {
+            "/hook" if request.method == Method::POST => {
+                let mut response = redirect(&location.replace("HOST", request.headers["host"].to_str().unwrap()));
+                *response.status_mut() = StatusCode::from_u16(status).unwrap();
+                response
+            }
+            "/missing" => respond(404, "text/plain", ""),
+            _ => respond(200, "text/plain", ""),
+        })
+        .await;
+        let send_result = attempt(&test_context(), &format!("url: '{}'", server.url("/hook"))).await;
+        assert_eq!(send_result == SendResult::accepted(), is_accepted, "{status} {location}");
+        assert!(is_accepted || matches!(send_result, SendResult::Rejected(_)), "{status} {location}");
+        let received: Vec<_> = server.requests().iter().map(|it| format!("{} {}", it.method, it.uri)).collect();
+        assert_eq!(received.join(", "), requests, "{status} {location}");
+        assert!(server.requests().iter().all(|request| request.headers.get(LOCATION).is_none()));
     }
-    assert!(server.requests().iter().all(|request| request.headers.get(LOCATION).is_none()));
 }
 
 #[tokio::test]

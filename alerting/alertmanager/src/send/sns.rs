@@ -19,8 +19,12 @@ use crate::config::Sns;
 use keys::{Credentials, Identity};
 use sign::signed;
 
+/// The limit covers the names, types and values of the attributes too.
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
+/// The size that the values of all attributes may take, so that there is room for the text.
+const ATTRIBUTE_VALUES_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
+const DATA_TYPE: &str = "String";
 const SMS_CHARS_MAX: usize = 1600;
 /// SNS requires a subject of fewer than 100 characters.
 const SUBJECT_CHARS_MAX: usize = 99;
@@ -52,26 +56,33 @@ impl Publisher {
                 form.append_pair(key, &to);
             }
         }
-        let text = renderer.text(message, &default.message);
-        let cut = if phone_number.is_empty() {
-            truncate_bytes(&text, MESSAGE_BYTES_MAX)
-        } else {
-            truncate_chars(&text, SMS_CHARS_MAX)
-        };
-        form.append_pair("Message", &cut);
         let subject = renderer.text(subject, &default.subject).replace(char::is_control, " ");
-        if !subject.is_empty() {
-            form.append_pair("Subject", &truncate_chars(&subject, SUBJECT_CHARS_MAX));
-        }
-        let mut attributes: BTreeMap<_, _> =
-            attributes.iter().map(|(name, value)| (renderer.name(name, name), renderer.text(value, ""))).collect();
-        if cut != text {
+        let subject = truncate_chars(&subject, SUBJECT_CHARS_MAX);
+        let value_bytes_max = ATTRIBUTE_VALUES_BYTES_MAX / attributes.len().max(1);
+        let attribute = |(name, value): (&String, &String)| {
+            (renderer.name(name, name), truncate_bytes(&renderer.text(value, ""), value_bytes_max))
+        };
+        let mut attributes: BTreeMap<_, _> = attributes.iter().map(attribute).collect();
+        let mut text = renderer.text(message, &default.message);
+        let fit = |text: &str, attributes: &BTreeMap<String, String>| {
+            if !phone_number.is_empty() {
+                return truncate_chars(text, SMS_CHARS_MAX);
+            }
+            let taken: usize = attributes.iter().map(|(name, value)| name.len() + DATA_TYPE.len() + value.len()).sum();
+            truncate_bytes(text, MESSAGE_BYTES_MAX.saturating_sub(taken + subject.len()))
+        };
+        if fit(&text, &attributes) != text {
             attributes.insert("truncated".to_owned(), "true".to_owned());
+            text = fit(&text, &attributes);
+        }
+        form.append_pair("Message", &text);
+        if !subject.is_empty() {
+            form.append_pair("Subject", &subject);
         }
         for (number, (name, value)) in (1..).zip(&attributes) {
             let key = |part: &str| format!("MessageAttributes.entry.{number}.{part}");
             form.append_pair(&key("Name"), name);
-            form.append_pair(&key("Value.DataType"), "String").append_pair(&key("Value.StringValue"), value);
+            form.append_pair(&key("Value.DataType"), DATA_TYPE).append_pair(&key("Value.StringValue"), value);
         }
         Ok(form.finish())
     }

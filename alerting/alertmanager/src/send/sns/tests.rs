@@ -75,12 +75,26 @@ async fn a_topic_gets_a_signed_message() {
 
 #[tokio::test]
 async fn what_is_too_long_is_cut_and_says_so() {
-    for (to, message_chars) in [("phone_number: '+491'", 1600), ("target_arn: a", 262_144 - 2)] {
+    for (to, message_chars) in [("phone_number: '+491'", 1600), ("target_arn: a", 262_144 - 101 - 19 - 2)] {
         let long = "x".repeat(300_000);
         let receiver = format!("sns_configs: [{{{KEYS}}}, {to}, subject: {}, message: {long}}}]", &long[..200]);
         let form = form(&test_context().send_to(&receiver, &message(1), &[ACCEPTED]).await, 0);
         assert_eq!((form["Subject"].chars().count(), form["Message"].chars().count()), (99, message_chars));
         assert_eq!(form["MessageAttributes.entry.1.Name"], "truncated");
+    }
+}
+
+#[tokio::test]
+async fn attributes_count_towards_the_size_limit() {
+    for (text_bytes, value_bytes) in [(300_000, 1), (262_140, 10), (200_000, 100_000), (200_000, 300_000)] {
+        let (text, value) = ("x".repeat(text_bytes), "y".repeat(value_bytes));
+        let receiver = format!(
+            "sns_configs: [{{{KEYS}}}, target_arn: a, subject: S, message: {text}, attributes: {{a: {value}}}}}]"
+        );
+        let form = form(&test_context().send_to(&receiver, &message(1), &[ACCEPTED]).await, 0);
+        let counted = form.iter().filter(|(key, _)| key.starts_with("Message") || *key == "Subject");
+        assert_eq!(counted.map(|(_, value)| value.len()).sum::<usize>(), 262_144, "{text_bytes} {value_bytes}");
+        assert_eq!(form["MessageAttributes.entry.2.Name"], "truncated");
     }
 }
 

@@ -28,6 +28,11 @@ pub(super) struct AggregationGroup {
     group_ids: Arc<[GroupId]>,
     /// The alerts that may need a notification or have been notified.
     pub alerts: BTreeSet<LabelSet>,
+    /// The alerts that have been muted at every flush so far, of which no receiver knows.
+    pub(super) always_muted: BTreeSet<LabelSet>,
+    /// Those of them that were resolved and no longer muted at the last flush. As in the Alertmanager, a notification
+    /// of that flush lists them as resolved. They cause none, because the log could not prevent a duplicate.
+    pub(super) resolved_unmuted: Vec<Arc<Alert>>,
     /// The flush schedule, or `None` while the group is empty.
     pub schedule: Option<Schedule>,
     pub pipelines: Vec<LogKey>,
@@ -137,6 +142,8 @@ impl Dispatcher {
             routed_by: None,
             group_ids: Arc::default(),
             alerts: BTreeSet::new(),
+            always_muted: BTreeSet::new(),
+            resolved_unmuted: Vec::new(),
             schedule: None,
             pipelines: Vec::new(),
         })
@@ -215,6 +222,7 @@ impl Dispatcher {
 
     /// Flushes a group whose flush time has been reached.
     pub(super) fn flush(&mut self, id: &GroupId, ctx: &Context, commands: &mut Vec<Command>) {
+        self.track_muted(id, ctx.as_of());
         self.forget_unnotified(id, ctx.as_of());
         let Some(group) = self.groups.get(id) else { return };
         let (keys, timing, Some(mut schedule)) = (group.pipelines.clone(), group.route_options.timing, group.schedule)
@@ -236,6 +244,23 @@ impl Dispatcher {
             self.groups.remove(id);
             keys.iter().for_each(|key| _ = self.pipelines.remove(key));
         }
+    }
+
+    /// Updates the group's `always_muted` and `resolved_unmuted` at a flush.
+    fn track_muted(&mut self, id: &GroupId, as_of: AsOf) {
+        let Some(group) = self.groups.get(id) else { return };
+        let entries: Vec<_> = group.pipelines.iter().filter_map(|key| self.log.get(key)).collect();
+        let is_unnotified = |labels: &&LabelSet| entries.iter().all(|entry| !entry.notified.contains_key(*labels));
+        let (mut always_muted, mut resolved_unmuted) = (BTreeSet::new(), Vec::new());
+        for alert in group.alerts.iter().filter(is_unnotified).filter_map(|labels| self.alerts.get(labels, as_of)) {
+            match (alert.fires(as_of), self.mutes(&alert.labels, as_of)) {
+                (true, true) => _ = always_muted.insert(alert.labels.clone()),
+                (false, false) if group.always_muted.contains(&alert.labels) => resolved_unmuted.push(alert.clone()),
+                _ => {}
+            }
+        }
+        let group = self.groups.get_mut(id).expect("it was just there");
+        (group.always_muted, group.resolved_unmuted) = (always_muted, resolved_unmuted);
     }
 
     /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.

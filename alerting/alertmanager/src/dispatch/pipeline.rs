@@ -7,6 +7,7 @@ use std::time::Duration;
 use twox_hash::XxHash3_128;
 
 use super::{Command, Context, Dispatcher, GroupId, IntegrationRef, PeerMessage};
+use crate::alerts::Alert;
 use crate::deliver::claim::{Claim, LeaseMessage};
 use crate::deliver::decide::{Decision, Notification};
 use crate::deliver::lease::{self, Event, Lease, Outcome};
@@ -192,11 +193,14 @@ impl Dispatcher {
     ) -> Message {
         let pipeline = &self.pipelines[key];
         let group = &self.groups[&pipeline.group];
+        let is_absent = |alert: &&Arc<Alert>| !notification.begun.notified.contains_key(&alert.labels);
+        let sends_resolved = pipeline.integration_ref.integration.send_resolved;
+        let never_sent = group.resolved_unmuted.iter().filter(|alert| sends_resolved && is_absent(alert));
         Message {
             receiver: pipeline.group.receiver.clone(),
             reason: notification.reason,
             firing: notification.firing.clone(),
-            resolved: notification.resolved.clone(),
+            resolved: notification.resolved.iter().chain(never_sent).cloned().collect(),
             group_key: pipeline.group.group_key().into(),
             group_labels: pipeline.group.labels.clone(),
             route_labels: group.route_options.route_labels.clone(),

@@ -298,6 +298,18 @@ fn silenced_and_inhibited_alerts_are_not_sent() {
     );
 }
 
+#[test]
+fn an_alert_that_was_always_inhibited_is_listed_when_it_is_resolved_together_with_its_source() {
+    for (target_lasts, resolved) in [(100, "x+x"), (30, "x")] {
+        let mut node = SingleNode::new();
+        node.post("alertname=A job=x severity=page", 100);
+        node.post("alertname=A job=x severity=info", target_lasts);
+        assert_eq!(node.notified_until(20)[1], "10 all/webhook: x firing,  resolved (first notification)");
+        let expected = |kind| format!("130 all/{kind}:  firing, {resolved} resolved (all alerts resolved)");
+        assert_eq!(node.notified_until(400), ["pagerduty", "webhook"].map(expected));
+    }
+}
+
 /// Builds an alert of a rule group that was evaluated at `second`.
 fn of_rule(second: i64) -> Arc<Alert> {
     Arc::new(Alert {

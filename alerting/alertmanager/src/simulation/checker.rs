@@ -59,7 +59,12 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
             if goes_on && !is_of_earlier && holds_throughout(firing, notification.at - LAG, notification.at) {
                 violations.push(format!("{alert} fires, but was told to be over: {notification:?}"));
             }
-            if !view.may_know_of(*alert, notification.begun_at) && !view.is_in_doubt(*alert, 0..notification.at) {
+            // An alert that was muted until it ended may be listed in a notification about other alerts.
+            let was_muted = overlaps(&view.muted[alert], *started, notification.begun_at)
+                && notification.firing.len() + notification.resolved.len() > 1;
+            let may_know =
+                view.may_know_of(*alert, notification.begun_at) || view.is_in_doubt(*alert, 0..notification.at);
+            if !may_know && !was_muted {
                 violations
                     .push(format!("{alert} was told to be over, but nobody had said that it fires: {notification:?}"));
             }

@@ -202,7 +202,7 @@ impl Dispatcher {
     }
 
     /// Applies a new configuration. Attempts in flight finish with the old one, and groups that remain keep their flush
-    /// schedules.
+    /// schedules unless they have a change to send.
     pub fn apply(&mut self, active_config: Arc<ActiveConfig>, ctx: &Context) {
         self.inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
         self.active_config = active_config;
@@ -217,6 +217,7 @@ impl Dispatcher {
             self.track_notified(&key, &entry, ctx);
         }
         self.schedule_all();
+        self.flush_pending_changes(ctx);
     }
 
     /// Removes the pipelines of integrations that are no longer configured, except those with an attempt in flight.

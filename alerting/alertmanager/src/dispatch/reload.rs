@@ -1,11 +1,33 @@
-//! Warnings about configuration changes that affect integrations which have been notified of firing alerts.
+//! The effects of a configuration change on groups that have already been notified.
 
 use std::collections::BTreeMap;
 
-use super::{ActiveConfig, Dispatcher, LogKeyParts};
+use super::{ActiveConfig, Context, Dispatcher, LogKeyParts};
 use crate::config::Integration;
+use crate::deliver::decide::Decision;
+use crate::deliver::schedule::Schedule;
 
 impl Dispatcher {
+    /// Flushes the groups that have a change to send without waiting for their interval, as the Alertmanager does after
+    /// a reload. The other groups keep their schedules: repeats are counted in flushes, and would otherwise come early.
+    pub(super) fn flush_pending_changes(&mut self, ctx: &Context) {
+        if !self.has_settled(ctx) {
+            return;
+        }
+        let mut due = Vec::new();
+        for (id, group) in &self.groups {
+            let Some(schedule) = group.schedule.filter(|schedule| !schedule.is_opening) else { continue };
+            let last_flush = schedule.next.saturating_sub(1);
+            let is_idle = group.pipelines.iter().filter_map(|key| self.pipelines.get(key)).all(|it| it.lease.is_idle());
+            let has_change = |key| matches!(self.decide(key, last_flush, ctx.as_of()), Decision::Send(_));
+            if is_idle && group.pipelines.iter().any(has_change) {
+                let since = schedule.since.min(ctx.now.saturating_sub(group.route_options.timing.group_interval_ms));
+                due.push((id.clone(), Schedule { since, ..schedule }));
+            }
+        }
+        due.into_iter().for_each(|(id, schedule)| self.set_schedule(&id, Some(schedule)));
+    }
+
     /// Returns the warnings that an operator should see before `next` replaces the current configuration.
     pub fn warnings_for(&self, next: &ActiveConfig) -> Vec<String> {
         let mut notified: BTreeMap<(String, String, usize), usize> = BTreeMap::new();

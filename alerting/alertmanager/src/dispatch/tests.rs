@@ -246,7 +246,28 @@ fn a_receiver_that_lost_its_route_still_gets_the_end() {
         [
             "130 all/pagerduty:  firing, b resolved (all alerts resolved)",
             "130 all/webhook:  firing, b resolved (all alerts resolved)",
-            "70 db/webhook: b firing,  resolved (first notification)",
+            "21 db/webhook: b firing,  resolved (first notification)",
+        ]
+    );
+}
+
+#[test]
+fn a_reload_sends_pending_changes_at_once_and_brings_no_repeat_forward() {
+    let config = CONFIG.replace("group_interval: 1m", "group_interval: 1m\n  repeat_interval: 5m").leak();
+    let mut node = SingleNode::with(config);
+    node.post("alertname=Down job=a team=db", 1000);
+    assert_eq!(node.notified_until(20).len(), 1);
+    node.post("alertname=Down job=b team=db", 1000);
+    let mut notified = Vec::new();
+    while node.now < 340 {
+        node.dispatcher.apply(active_config(node.config), &node.context());
+        notified.extend(node.notified_until(node.now + 7));
+    }
+    assert_eq!(
+        notified,
+        [
+            "21 db/webhook: a+b firing,  resolved (new alerts added)",
+            "320 db/webhook: a+b firing,  resolved (repeat interval elapsed)",
         ]
     );
 }

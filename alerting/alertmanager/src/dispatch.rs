@@ -47,6 +47,7 @@ use pipeline::Pipeline;
 pub use record::Record;
 use settling::Settling;
 use unevaluated::RuleGroupHealth;
+pub use unevaluated::StaleRules;
 
 /// How often a node announces its newest sequence numbers to its peers.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(5);
@@ -119,6 +120,7 @@ pub struct Dispatcher {
     rule_groups: BTreeMap<Arc<str>, RuleGroupHealth>,
     /// Alerts about rule groups that are not being evaluated, by group name.
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
+    stale_rules: StaleRules,
     last_now: TimestampMs,
     gossiped_at: Option<Duration>,
     settling: Settling,
@@ -153,6 +155,7 @@ impl Dispatcher {
             pipelines: HashMap::new(),
             rule_groups: BTreeMap::new(),
             unevaluated: BTreeMap::new(),
+            stale_rules: StaleRules::default(),
             routed: HashMap::new(),
             flushes: BTreeSet::new(),
             timers: BTreeSet::new(),

@@ -10,9 +10,10 @@ use pharos_config::{self as prometheus, NameValidation};
 use pharos_model::LabelSet;
 
 use super::Alertmanager;
+use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::AsOfEvaluation;
 use crate::alerts::{Alert, End};
-use crate::dispatch::Dispatcher;
+use crate::dispatch::{Dispatcher, StaleRules};
 
 /// The settings of `prometheus.yml` that change the labels of alerts: external labels and relabeling.
 #[derive(Clone, Debug)]
@@ -58,6 +59,26 @@ impl AlertLabels {
 impl Alertmanager {
     pub fn set_alert_labels(&self, alert_labels: AlertLabels) {
         *self.0.alert_labels.write() = alert_labels;
+    }
+
+    pub fn set_stale_rules(&self, stale_rules: StaleRules) {
+        self.0.dispatcher.lock().set_stale_rules(stale_rules);
+    }
+
+    /// Raises alerts that this node has detected without a rule. They are posted, so each fires until its `ends_at`
+    /// unless some node raises it again, and nodes that disagree do not resolve each other's alerts.
+    pub async fn raise(&self, batch: &AlertBatch) {
+        let alerts = self.0.alert_labels.read().alerts(batch);
+        let posted = |alert: &Arc<Alert>| PostedAlert {
+            labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
+            annotations: alert.annotations.to_map(),
+            ends_at: alert.end.at(),
+            generator_url: alert.generator_url.to_string(),
+            ..PostedAlert::default()
+        };
+        let alerts = alerts.iter().map(posted).collect();
+        // Alerts that no disk has taken are notified all the same, and are raised again after a restart.
+        self.post(alerts, false).await;
     }
 }
 

@@ -197,6 +197,12 @@ impl Store {
         }
     }
 
+    /// Returns the rule groups that report an alert as firing.
+    pub fn firing_rule_groups(&self, labels: &LabelSet, as_of: AsOf) -> impl Iterator<Item = &Arc<str>> {
+        let sources = self.alerts.get(labels.get_or_empty(ALERT_NAME)).and_then(|named| named.get(labels));
+        sources.into_iter().flat_map(|it| &it.of_rules).filter(move |it| it.alert.fires(as_of)).map(|it| &it.group)
+    }
+
     pub fn rule_group(&self, group: &str) -> Option<&RuleGroupAlerts> {
         self.rule_groups.get(group)
     }

@@ -24,6 +24,9 @@ pub struct GroupAlert {
     pub alert: Arc<Alert>,
     /// Whether the alert is silenced or inhibited, or is no longer routed to this group.
     pub is_muted: bool,
+    /// Whether the alert only keeps its last state, because its rule cannot be evaluated. It is neither resolved nor
+    /// repeated, so a dead man's switch that depends on it trips.
+    pub is_stale: bool,
 }
 
 /// The properties of an integration that affect the decision.
@@ -102,7 +105,9 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
 
     let version = last.version.next(flush.number);
     let entry = |version, notified| Entry { version, notified, written_at: flush.as_of.now, ..last.clone() };
-    let repeats = || flush.number.saturating_sub(last.sent_flush) >= flush.repeat_flushes;
+    let is_confirmed = |alert: &&Arc<Alert>| !now.all[&alert.labels].is_stale;
+    let repeats =
+        || flush.number.saturating_sub(last.sent_flush) >= flush.repeat_flushes && now.firing.iter().any(is_confirmed);
     let reason = match (now.firing.is_empty(), resolved.is_empty()) {
         _ if !changes.is_empty() && last.notified.is_empty() => Reason::First,
         _ if !changes.is_empty() => Reason::NewAlerts,
@@ -116,7 +121,8 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
     let begun = entry(version, with(last.notified.clone(), &changes, true));
     let notified = entry(version.next(flush.number), with(notified, &now.firing, false));
     let notified = Entry { sent_flush: flush.number, ..notified };
-    let firing = now.firing.into_iter().cloned().collect();
+    let firing = now.firing.iter().filter(|alert| reason != Reason::Repeat || is_confirmed(alert));
+    let firing = firing.map(|alert| Arc::clone(alert)).collect();
     Decision::Send(Box::new(Notification { reason, firing, resolved, begun, notified }))
 }
 

@@ -4,6 +4,7 @@ mod imported;
 mod json;
 mod routes;
 mod several;
+mod stale;
 mod without_quorum;
 
 use std::collections::BTreeMap;

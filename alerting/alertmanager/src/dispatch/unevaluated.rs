@@ -1,7 +1,7 @@
 //! Alerts about rule groups that are not being evaluated, because their partition has no leader or the leader is stuck.
-//! No rule can detect this, so each node raises the alert itself.
+//! No rule can detect this, so each node raises the alert itself. This module also decides which alerts are stale.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +9,22 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::{Context, Dispatcher};
 use crate::alerts::store::{AsOfEvaluation, RuleGroupAlerts};
-use crate::alerts::{Alert, End};
+use crate::alerts::{Alert, AsOf, End};
 
 const ALERT_NAME: &str = "RuleGroupNotEvaluated";
 /// The pseudo rule group under which these alerts are stored.
 pub(super) const GROUP: &str = "pharos;unevaluated";
 /// A group is overdue if no evaluation has arrived for two of its intervals plus this time.
 const EVALUATION_GRACE: Duration = Duration::from_secs(60);
+
+/// The rules whose alerts keep their last state, although their groups still report them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StaleRules {
+    /// Whether this applies to all rules, because the cluster cannot store samples.
+    pub all: bool,
+    /// The names of the alerting rules that keep failing, by group.
+    pub by_group: BTreeMap<String, BTreeSet<String>>,
+}
 
 /// Tracks when a configured rule group was last evaluated.
 #[derive(Clone, Copy, Debug)]
@@ -44,12 +53,29 @@ impl RuleGroupHealth {
         self.slot
     }
 
-    fn timeout(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         2 * self.interval + EVALUATION_GRACE
     }
 }
 
 impl Dispatcher {
+    pub fn set_stale_rules(&mut self, stale_rules: StaleRules) {
+        self.stale_rules = stale_rules;
+    }
+
+    /// Returns whether an alert fires only because rules that cannot be evaluated have last reported it.
+    pub(super) fn is_stale(&self, labels: &LabelSet, as_of: AsOf) -> bool {
+        let StaleRules { all, by_group } = &self.stale_rules;
+        let is_stale = |group: &Arc<str>| {
+            let is_overdue = self.unevaluated.get(group).is_some_and(|alert| alert.end == End::Open);
+            let fails = by_group.get(&**group).is_some_and(|rules| rules.contains(labels.get_or_empty("alertname")));
+            **group != *GROUP && (*all || is_overdue || fails)
+        };
+        let is_posted = || self.alerts.versioned(labels).is_some_and(|posted| posted.alert.fires(as_of));
+        let mut groups = self.alerts.firing_rule_groups(labels, as_of).peekable();
+        groups.peek().is_some() && groups.all(is_stale) && !is_posted()
+    }
+
     /// Raises an alert for each overdue rule group, and resolves it once the group is evaluated again.
     pub(super) fn check_unevaluated(&mut self, ctx: &Context) {
         let is_overdue = |it: &RuleGroupHealth| ctx.monotonic > it.last_contact + it.timeout();
@@ -86,12 +112,13 @@ impl Dispatcher {
         let summary = format!(
             "Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state."
         );
+        let runbook_url = format!("{}/runbooks#{}", self.options.external_url, ALERT_NAME.to_lowercase());
         // All nodes must use the same start time, so that they treat this as the same alert.
         let from_slot = || Some(group.slot? + group.timeout().as_millis() as i64);
         let starts_at = self.notified_start(&labels).or_else(from_slot).unwrap_or(ctx.now);
         Alert {
             labels,
-            annotations: (&BTreeMap::from([("summary", summary)])).into(),
+            annotations: (&BTreeMap::from([("summary", summary), ("runbook_url", runbook_url)])).into(),
             starts_at,
             end: End::Open,
             generator_url: Arc::default(),

@@ -54,6 +54,7 @@ fn alert(text: &str) -> GroupAlert {
     GroupAlert {
         alert: Arc::new(Alert { labels, annotations, starts_at, end, generator_url, updated_at: 0 }),
         is_muted,
+        is_stale: false,
     }
 }
 

@@ -1,0 +1,70 @@
+//! Tests of alerts whose rules cannot be evaluated.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{SingleNode, at_slot, of_rule};
+use crate::dispatch::StaleRules;
+
+const CONFIG: &str = "
+route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 10s, repeat_interval: 30s}
+receivers: [{name: all, webhook_configs: [{url: 'http://a'}]}]
+";
+const GROUP: &str = "rules.yml;g";
+
+fn node() -> SingleNode {
+    let mut node = SingleNode::with(CONFIG);
+    node.dispatcher.set_rule_groups(&[(GROUP.into(), Duration::from_secs(10))].into(), &node.context());
+    node
+}
+
+/// Reports the alert of the rule every ten seconds until `end`. Returns the notifications that name it.
+fn report_until(node: &mut SingleNode, end: i64) -> Vec<String> {
+    let mut notified = Vec::new();
+    while node.now < end {
+        let ctx = node.context();
+        node.dispatcher.evaluated(&Arc::from(GROUP), at_slot(ctx.now), [of_rule(node.now)].into(), &ctx);
+        notified.extend(node.notified_until(node.now + 10));
+    }
+    notified.retain(|it| it.contains(": r") || it.contains("r resolved"));
+    notified
+}
+
+#[test]
+fn the_alerts_of_a_group_that_is_not_evaluated_are_neither_repeated_nor_resolved() {
+    let mut node = node();
+    assert_eq!(report_until(&mut node, 100).len(), 4);
+    node.members = 3;
+    node.notified_until(180);
+    let notified = node.notified_until(600);
+    // Only `RuleGroupNotEvaluated`, which has no job, is repeated.
+    assert!(notified.len() > 10, "{notified:?}");
+    assert!(notified.iter().all(|it| it.ends_with(":  firing,  resolved (repeat interval elapsed)")), "{notified:?}");
+    node.members = 1;
+    let notified = report_until(&mut node, 620);
+    assert!(
+        notified.len() == 1 && notified[0].ends_with("r firing,  resolved (repeat interval elapsed)"),
+        "{notified:?}"
+    );
+}
+
+#[test]
+fn the_alerts_of_stale_rules_are_sent_once_but_not_repeated() {
+    let failing = |name: &str| StaleRules { all: false, by_group: [(GROUP.into(), [name.into()].into())].into() };
+    for (stale_rules, count) in
+        [(StaleRules { all: true, ..StaleRules::default() }, 1), (failing("R"), 1), (failing("Other"), 10)]
+    {
+        let mut node = node();
+        node.dispatcher.set_stale_rules(stale_rules.clone());
+        assert_eq!(report_until(&mut node, 290).len(), count, "{stale_rules:?}");
+    }
+}
+
+#[test]
+fn a_repeat_for_another_alert_leaves_the_stale_one_out_and_does_not_resolve_it() {
+    let mut node = node();
+    node.post("alertname=R job=posted", 1000);
+    report_until(&mut node, 20);
+    node.dispatcher.set_stale_rules(StaleRules { all: true, ..StaleRules::default() });
+    assert_eq!(node.notified_until(40), ["30 all/webhook: posted firing,  resolved (repeat interval elapsed)"]);
+}

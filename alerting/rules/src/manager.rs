@@ -2,7 +2,7 @@
 
 mod group_runner;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,6 +219,16 @@ impl RuleManager {
     pub fn evaluated_here(&self) -> Vec<EvaluatedGroup> {
         let evaluated_group = |running: &Arc<Running>| running.runner.evaluated_group();
         self.running.lock().values().filter_map(evaluated_group).collect()
+    }
+
+    /// Returns the names of the alerting rules that this node has long been unable to evaluate, by
+    /// [`ConfiguredGroup::key`].
+    pub fn stale_rules(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let stale = |running: &Arc<Running>| {
+            let rules = running.runner.stale_rules();
+            (!rules.is_empty()).then(|| (running.runner.configured.key().to_string(), rules))
+        };
+        self.running.lock().values().filter_map(stale).collect()
     }
 
     /// Returns all configured groups, whether or not this node evaluates them.

@@ -15,6 +15,7 @@ use super::group::Rule;
 use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
 use super::restore::{OutageOptions, RESUME_INTERVALS, after_outage, pause_max};
 use super::state::{GroupState, RuleState};
+use super::state_log::SLOT_WRITTEN_EACH_MS;
 
 /// A slot that is further in the future than this was evaluated before the clock was set back. The group does not wait
 /// for it.
@@ -67,6 +68,14 @@ pub(crate) fn resume(
         }
         // The missed slots are too old to be evaluated.
         (state.slot, state.lacks_alerts) = (None, !is_tolerable);
+    } else if now - slot > SLOT_WRITTEN_EACH_MS + 2 * configured.interval_ms {
+        // This is longer than a failover. Short ranges are empty until the targets have been scraped again.
+        for rule in &mut state.rules {
+            let firing = rule.alerts.iter().filter(|(_, alert)| alert.state == AlertState::Firing);
+            let held =
+                firing.map(|(labels, alert)| (labels.clone(), RestoredAlert { active_at: alert.active_at, until }));
+            rule.restored_alerts.extend(held);
+        }
     }
     Some(state)
 }

@@ -39,6 +39,12 @@ pub trait Store: fmt::Debug + Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns whether recent samples may be missing, because they cannot be stored or could not until a moment ago. A
+    /// query that does not return a firing alert then proves nothing.
+    fn lacks_recent_samples(&self) -> bool {
+        false
+    }
+
     /// Marks series as stale at `ts`. A series that has newer samples is not affected.
     async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
         self.write(markers(series, ts)).await.map(drop)

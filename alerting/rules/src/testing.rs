@@ -24,6 +24,7 @@ pub(crate) struct Metrics {
     /// The latency of queries, and the error with which they then fail, if any.
     answers: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
+    pub(crate) lacks_recent_samples: AtomicBool,
 }
 
 impl Metrics {
@@ -80,11 +81,15 @@ impl Store for Metrics {
         Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
     }
 
+    fn lacks_recent_samples(&self) -> bool {
+        self.lacks_recent_samples.load(Ordering::SeqCst)
+    }
+
     /// Returns a snapshot of the current series.
     fn together(&self) -> Option<Box<dyn Store>> {
         let series = Mutex::new(self.series.lock().unwrap().clone());
         let answers = Mutex::new(*self.answers.lock().unwrap());
-        Some(Box::new(Self { series, answers, writes: AtomicUsize::new(0) }))
+        Some(Box::new(Self { series, answers, ..Self::default() }))
     }
 
     async fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<Vec<NewSample>, String> {

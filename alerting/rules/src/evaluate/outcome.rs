@@ -86,6 +86,9 @@ impl EvaluationContext<'_> {
                 let mut alerts = (*state.alerts).clone();
                 next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
                 apply_restored(&state.restored_alerts, &mut alerts, &mut active_alerts, slot);
+                if self.store.lacks_recent_samples() {
+                    alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
+                }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
                 next.template_error = texts.template_error;
                 alert::series(&next.alerts)
@@ -109,11 +112,12 @@ pub(super) fn accept(
         let state = &mut state.rules[at];
         match outcome {
             Ok(outcome) => {
-                *state = outcome.state;
+                *state = RuleState { failing_since: None, ..outcome.state };
                 series.insert(at, outcome.series);
             }
             Err(error) => {
                 state.fail(group, &group.rules[at], &error);
+                state.failing_since.get_or_insert(begun_at);
                 iteration.failures += 1;
             }
         }
@@ -135,12 +139,17 @@ fn apply_restored(
             None if active_alerts.contains_key(labels) => {
                 drop(alerts.insert(labels.clone(), Alert::pending_since(*active_at)))
             }
-            Some(alert) if *until > slot && alert.state == AlertState::Firing && alert.keep_firing_since.is_none() => {
-                let as_before = || ActiveAlert { annotations: alert.annotations.clone(), value: alert.value };
-                active_alerts.entry(labels.clone()).or_insert_with(as_before);
-            }
+            Some(alert) if *until > slot => keep_firing(labels, alert, active_alerts),
             _ => {}
         }
+    }
+}
+
+/// Treats a firing alert as returned by the evaluation, unless an earlier evaluation has found that it is over.
+fn keep_firing(labels: &LabelSet, alert: &Alert, active_alerts: &mut BTreeMap<LabelSet, ActiveAlert>) {
+    if alert.state == AlertState::Firing && alert.keep_firing_since.is_none() {
+        let as_before = || ActiveAlert { annotations: alert.annotations.clone(), value: alert.value };
+        active_alerts.entry(labels.clone()).or_insert_with(as_before);
     }
 }
 

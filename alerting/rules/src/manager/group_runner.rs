@@ -1,5 +1,6 @@
 //! The task of one rule group, which evaluates it at each slot while this node is its leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,9 @@ const RESTORE_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum sleep before the clock is read again, because the clock may be adjusted.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
 
+/// A rule is stale if it has not been evaluated successfully for two intervals plus this time.
+const STALE_GRACE_MS: i64 = 60_000;
+
 /// Runs one group. Clones share their state, so a task that is restarted after a panic continues where the previous one
 /// stopped.
 #[derive(Clone, Debug)]
@@ -52,6 +56,8 @@ struct KnownState {
     /// Whether the state is complete enough to evaluate the group. Before that, its alerts are already shown and sent,
     /// but series and slots may be missing.
     is_complete: bool,
+    /// When the state was restored or last evaluated.
+    at: TimestampMs,
 }
 
 /// The state whose alerts were last sent to the notifiers.
@@ -76,7 +82,7 @@ impl GroupRunner {
         settings: Arc<Settings>,
         state: Option<GroupState>,
     ) -> Self {
-        let known = state.map(|state| KnownState { state, is_complete: true });
+        let known = state.map(|state| KnownState { state, is_complete: true, at: ports.clock.now_ms() });
         let store = ports.store.of_group(&configured.file, &configured.group).unwrap_or(ports.store);
         let ports = Ports { store, ..ports };
         let (slots, known) = (configured.slots(), Arc::new(Mutex::new(known)));
@@ -110,12 +116,26 @@ impl GroupRunner {
     }
 
     fn remember(&self, state: &GroupState, is_complete: bool) {
-        *self.known.lock() = Some(KnownState { state: state.clone(), is_complete });
+        *self.known.lock() = Some(KnownState { state: state.clone(), is_complete, at: self.now() });
     }
 
     pub(super) fn evaluated_group(&self) -> Option<EvaluatedGroup> {
         let status = GroupStatus::new(&self.configured, &self.state()?);
         Some(EvaluatedGroup { file_key: self.configured.file_key.clone(), status })
+    }
+
+    /// Returns the names of the alerting rules that keep failing, or all of them if the evaluation is stuck.
+    pub(super) fn stale_rules(&self) -> BTreeSet<String> {
+        let known = self.known.lock();
+        let Some(KnownState { state, at, .. }) = &*known else { return BTreeSet::new() };
+        let stale_before = self.now() - 2 * self.configured.interval_ms - STALE_GRACE_MS;
+        let rules = self.configured.group.rules.iter().zip(&state.rules);
+        rules
+            .filter(|(rule, state)| {
+                matches!(rule, Rule::Alerting(_)) && state.failing_since.unwrap_or(*at) < stale_before
+            })
+            .map(|(rule, _)| rule.name().to_owned())
+            .collect()
     }
 
     pub(super) async fn run(self) {

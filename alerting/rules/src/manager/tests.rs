@@ -1,4 +1,5 @@
 mod log;
+mod stalls;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 

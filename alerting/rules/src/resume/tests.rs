@@ -69,6 +69,15 @@ fn after_an_outage_alerts_go_on_unless_it_was_too_long() {
 }
 
 #[test]
+fn after_a_short_outage_firing_alerts_wait_for_new_samples() {
+    let configured = configured("{alert: A, expr: x, for: 45m}");
+    let state = resume(&replicated(&configured), &configured, 4 * MINUTE, OUTAGE).unwrap();
+    let held: Vec<_> =
+        state.rules[0].restored_alerts.iter().map(|(labels, it)| (labels.get("state"), it.until)).collect();
+    assert_eq!((held, state.rules[0].alerts.len()), (vec![(Some("firing"), 7 * MINUTE)], 3));
+}
+
+#[test]
 fn a_second_outage_adds_to_the_first() {
     let configured = configured("{alert: A, expr: x, for: 45m}");
     let mut replicated = replicated(&configured);

@@ -31,6 +31,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_template::local_zone;
 
 use crate::build_info;
 
@@ -42,6 +43,7 @@ pub const EXIT_WRONG_MODE: u8 = 3;
 /// Parses the arguments and runs the selected command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
+    set_time_zone();
     if called(&args) == Some("amtool") {
         return amtool::run(args, amtool::AMTOOL);
     }
@@ -70,6 +72,12 @@ fn report_usage(error: &clap::Error, program: &str, usage_code: u8) -> ExitCode 
         None => error.print(),
     };
     if error.use_stderr() { ExitCode::from(usage_code) } else { ExitCode::SUCCESS }
+}
+
+/// Sets the local time zone from the environment. As in Go, an unknown zone means UTC.
+fn set_time_zone() {
+    let variable = std::env::var("TZ").ok();
+    local_zone::find(variable.as_deref()).into_iter().for_each(local_zone::set);
 }
 
 fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

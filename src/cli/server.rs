@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::ArgMatches;
+use pharos_template::local_zone;
 use tracing::{error, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
@@ -39,6 +40,9 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
     }
     for option in &flags.unknown_features {
         warn!(option, "Unknown option for --enable-feature");
+    }
+    if let Some(value) = std::env::var("TZ").ok().filter(|value| local_zone::find(Some(value)).is_none()) {
+        warn!(value, "TZ names no known time zone, so local times are in UTC");
     }
     install_crypto();
     let runtime = tokio::runtime::Builder::new_multi_thread()

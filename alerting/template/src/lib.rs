@@ -14,6 +14,7 @@ mod tree;
 mod library;
 mod run;
 
+pub mod local_zone;
 pub mod time;
 pub mod value;
 

@@ -84,16 +84,15 @@ pub(crate) fn date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 pub(crate) fn tz(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let zone = match text(&arguments[0]) {
-        // Nodes have no local time zone and use UTC.
-        "" | "Local" => "UTC",
-        name => name,
+        "" => Zone::Named(chrono_tz::UTC),
+        "Local" => Zone::Local,
+        name => Zone::Named(name.parse().map_err(|_| Stop::failed(format!("unknown time zone {name}")))?),
     };
-    let zone = zone.parse().map_err(|_| Stop::failed(format!("unknown time zone {zone}")))?;
-    Ok(Value::Time(Time { at: time(&arguments[1]).at, zone: Zone::Named(zone) }))
+    Ok(Value::Time(Time { at: time(&arguments[1]).at, zone }))
 }
 
 pub(crate) fn now(environment: &Environment<'_>, _: &[Value]) -> Outcome {
-    Ok(Value::Time(Time::from_milliseconds(environment.now_ms)))
+    Ok(Value::Time(Time { zone: Zone::Local, ..Time::from_milliseconds(environment.now_ms) }))
 }
 
 pub(crate) fn since(environment: &Environment<'_>, arguments: &[Value]) -> Outcome {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Datelike, FixedOffset, Offset, SecondsFormat, TimeDelta, Utc};
 use chrono_tz::{OffsetName, Tz};
 
+use super::local_zone;
 use super::time_layout::{self, WallTime};
 
 #[derive(Clone, Debug)]
@@ -16,6 +17,8 @@ pub struct Time {
 #[derive(Clone, Debug)]
 pub enum Zone {
     Named(Tz),
+    /// The time zone of the process.
+    Local,
     /// A fixed offset from a parsed time, with the zone's name if the input had one.
     Offset {
         seconds: i32,
@@ -44,6 +47,7 @@ impl Time {
 
     pub(crate) fn wall_time(&self) -> WallTime {
         match &self.zone {
+            Zone::Local => Self { at: self.at, zone: Zone::Named(local_zone::get()) }.wall_time(),
             Zone::Named(zone) => {
                 let there = self.at.with_timezone(zone);
                 let ahead_seconds = there.offset().fix().local_minus_utc();

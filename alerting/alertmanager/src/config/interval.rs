@@ -243,7 +243,11 @@ impl Decode for Location {
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
-        let zone = if text.is_empty() { Ok(Tz::UTC) } else { text.parse() };
+        let zone = match &*text {
+            "" => Ok(Tz::UTC),
+            "Local" => Ok(pharos_template::local_zone::get()),
+            name => name.parse(),
+        };
         let reject = |_| Abort::at(node, format!("unknown time zone {text}"));
         zone.map(|zone| Some(Self(zone))).map_err(reject)
     }

@@ -3,7 +3,7 @@
 use chrono::{Datelike, Days, Months, TimeDelta, Timelike};
 
 use super::Value;
-use crate::time::{Time, has_text};
+use crate::time::{Time, Zone, has_text};
 use crate::time_layout::{self, SECOND_NS};
 
 impl Time {
@@ -18,8 +18,8 @@ impl Time {
             ("UnixMilli", []) => Value::Int(self.at.timestamp_millis()),
             ("UnixMicro", []) => Value::Int(self.at.timestamp_micros()),
             ("UnixNano", []) => Value::Int(self.at.timestamp_nanos_opt().unwrap_or(0)),
-            // Nodes have no local time zone and use UTC.
-            ("UTC" | "Local", []) => Value::Time(Self::utc(self.at)),
+            ("UTC", []) => Value::Time(Self::utc(self.at)),
+            ("Local", []) => Value::Time(Self { at: self.at, zone: Zone::Local }),
             ("Year", []) => Value::Int(i64::from(wall_time.year())),
             ("Month", []) => Value::Month(wall_time.month()),
             ("Day", []) => number(wall_time.day()),

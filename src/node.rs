@@ -114,6 +114,7 @@ pub struct Node {
     worker: Worker,
     memory: MemoryBudget,
     locator: PartitionLocator,
+    stall: parking_lot::Mutex<alerting::health::Stall>,
     tasks: Tasks,
     supervisor: Supervisor,
     clock: Arc<dyn Clock>,
@@ -254,6 +255,7 @@ pub struct App {
     /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,
     pub alertmanager: Arc<OwnAlertmanager>,
+    _alerting_health: tokio_util::task::AbortOnDropHandle<()>,
     /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,
     /// The senders that forward ingested samples to remote write endpoints.

@@ -33,7 +33,7 @@ pub struct Alert {
     pub annotations: BTreeMap<String, String>,
     /// When the alert started firing.
     pub starts_at: TimestampMs,
-    /// When the alert was resolved, or `None` while it is firing.
+    /// When the alert was resolved, or `None` while it is firing. With a time in the future, it fires until then.
     pub ends_at: Option<TimestampMs>,
     /// The URL of the web UI page that shows the alert's expression.
     pub generator_url: Arc<str>,

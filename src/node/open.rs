@@ -150,6 +150,7 @@ impl Node {
             store_monitor,
             downsampling: config.downsampling,
             seal_interval: config.seal_interval,
+            stall: Mutex::default(),
             snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
             cluster,
             member,

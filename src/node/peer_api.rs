@@ -48,6 +48,8 @@ pub(crate) struct PeerApi {
     rejections: RejectionCounts,
     /// The encoded report of this node's configuration, which is opaque here.
     config: RwLock<Option<Bytes>>,
+    /// The encoded report on the health of ingestion and rules.
+    alerting_health: RwLock<Option<Bytes>>,
 }
 
 /// The state that the handlers need.
@@ -116,8 +118,13 @@ impl PeerApi {
         Ok(Bytes::new())
     }
 
+    pub(crate) fn report_alerting(&self, report: &impl Serialize) {
+        *self.alerting_health.write() = Some(encode(report));
+    }
+
     async fn alerting(&self, request: AlertingRequest) -> Result<Bytes, CallError> {
         match request {
+            AlertingRequest::Health => self.alerting_health.read().clone().ok_or_else(|| rejected("it is starting")),
             AlertingRequest::Save => {
                 let alertmanager = self.alertmanager.get().ok_or_else(|| rejected("it has no alertmanager.yml"))?;
                 alertmanager.save().await.map(|()| Bytes::new()).map_err(rejected)

@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::flags::ServerFlags;
 use crate::log;
 use crate::node::alerting::alertmanager::OwnAlertmanager;
+use crate::node::alerting::health::HealthMonitor;
 use crate::node::alerting::rules;
 use crate::node::alerting::rules::{ClusterStore, RuleFiles, Rules};
 use crate::node::applied_version::AppliedVersion;
@@ -183,8 +184,17 @@ pub async fn open(
     );
     remote_write.apply(&loaded.config)?;
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
-    let rules = Rules::new(store, led, notifiers, &flags, external_url, &registry)?;
+    let rules = Rules::new(store, led, notifiers, &flags, external_url.clone(), &registry)?;
     rules.apply(rule_files, loaded).await;
+    let health_monitor = HealthMonitor {
+        node: node.clone(),
+        rules: rules.manager().clone(),
+        alertmanager: alertmanager.clone(),
+        external_alertmanagers: alertmanagers.notifier(),
+        external_url,
+        has_rules: !flags.node.is_only_alertmanager,
+    };
+    let alerting_health = health_monitor.start(&registry)?;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     config_metrics.show(&config);
     config::publish(&config, &node);
@@ -204,6 +214,7 @@ pub async fn open(
         rules,
         alertmanagers,
         alertmanager,
+        _alerting_health: alerting_health,
         remote_read_clients,
         remote_write,
         scraping: tokio::sync::Mutex::new(Some(scraping)),

@@ -109,3 +109,32 @@ fn an_alert_begins_to_fire_while_the_disk_is_full() {
     assert_eq!(node.post("/-/reload", &[], b"").0, 200);
     eventually("the alert fires", || node.data("/api/v1/alerts")["alerts"][0]["state"] == "firing");
 }
+
+#[test]
+fn no_alert_is_resolved_while_the_disk_is_full() {
+    let folder = tempfile::tempdir().unwrap();
+    let write_rules = |expression: &str| {
+        let rules = format!("groups: [{{name: g, interval: 1s, rules: [{{alert: A, expr: '{expression}'}}]}}]");
+        std::fs::write(folder.path().join("my.rules"), rules).unwrap();
+    };
+    write_rules("vector(1)");
+    let (config, flags) = ("rule_files: [my.rules]\n", ["--web.enable-lifecycle"]);
+    let Some((_disk, filler, node)) = start(folder.path(), config, &flags) else { return };
+    let rule = || node.data("/api/v1/rules")["groups"][0]["rules"][0].take();
+    eventually("the alert fires", || rule()["state"] == "firing");
+    fill(&node, 1000);
+    eventually("the stall is noticed", || node.get("/metrics").1.contains("\npharos_rule_alerts_held 1\n"));
+
+    // The expression returns nothing from now on, as when its samples have left the lookback.
+    write_rules("missing");
+    assert_eq!(node.post("/-/reload", &[], b"").0, 200);
+    for _ in 0..2 {
+        let before = rule()["lastEvaluation"].take();
+        eventually("the rule is evaluated again", || rule()["lastEvaluation"] != before);
+    }
+    assert_eq!(rule()["state"], "firing");
+
+    std::fs::remove_file(&filler).unwrap();
+    eventually("writes resume", || node.post("/api/v1/write", &WRITE_HEADERS, &large_request(0, 1000)).0 == 204);
+    eventually("the alert is resolved", || rule()["state"] == "inactive");
+}

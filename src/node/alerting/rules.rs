@@ -108,7 +108,7 @@ impl Rules {
         Ok(Self { manager, external_url, outage: flags.rules_outage })
     }
 
-    pub fn manager(&self) -> &RuleManager {
+    pub fn manager(&self) -> &Arc<RuleManager> {
         &self.manager
     }
 

@@ -40,6 +40,8 @@ const REJECTIONS_MAX: u32 = 12;
 pub(crate) enum AlertingRequest {
     /// Write the posted alerts to disk. The response is empty.
     Save,
+    /// Return the report on the health of ingestion and rules.
+    Health,
 }
 
 /// The number of consecutive rejections by each node.

@@ -23,6 +23,7 @@ use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef
 
 use crate::node::replicas::stores::Stores;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
+use crate::node::write::append_health::AppendHealth;
 pub use limits::SeriesLimits;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
@@ -54,6 +55,7 @@ pub struct WriteRouter {
     cluster: Arc<cluster::RaftNode>,
     stores: Arc<Stores>,
     clock: Arc<dyn Clock>,
+    health: AppendHealth,
     out_of_order_window_ms: AtomicI64,
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
@@ -85,6 +87,7 @@ impl WriteRouter {
             cluster,
             stores,
             clock,
+            health: AppendHealth::default(),
             out_of_order_window_ms: AtomicI64::new(0),
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
@@ -100,6 +103,10 @@ impl WriteRouter {
     /// Sets the series limits for subsequent appends.
     pub fn set_series_limits(&self, limits: SeriesLimits) {
         self.limits.store(Arc::new(limits));
+    }
+
+    pub fn health(&self) -> &AppendHealth {
+        &self.health
     }
 
     pub fn out_of_order_window_ms(&self) -> i64 {
@@ -138,9 +145,9 @@ impl WriteRouter {
         let selection = Arc::new(selection);
         let partitions = self.split(batch, &selection).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
-        if partitions.iter().any(|parts| self.is_full(parts.partition) && self.leads(parts.partition)) {
+        if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
             let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
-            return Err(AppendError::DiskFull { reason, retry_after: RETRY_AFTER });
+            return Err(self.failed(full.partition, AppendError::DiskFull { reason, retry_after: RETRY_AFTER }));
         }
         let mut delayed = Vec::new();
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
@@ -183,6 +190,11 @@ impl WriteRouter {
         self.stores.get(PartitionId(partition as u16)).is_some_and(|store| store.check_writable().is_err())
     }
 
+    fn failed(&self, partition: usize, error: AppendError) -> AppendError {
+        self.health.failed(partition, &error, self.clock.monotonic());
+        error
+    }
+
     fn leads(&self, partition: usize) -> bool {
         self.cluster.replica(PartitionId(partition as u16)).is_some_and(|group| group.status().is_leader)
     }
@@ -198,7 +210,8 @@ impl WriteRouter {
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
             let proposed = self.cluster.propose(PartitionId(partition as u16), command, sending).await;
-            let answer = proposed.map_err(|error| append_error(partition, error))?;
+            let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
+            self.health.succeeded(partition);
             Ok(PartResponse { partition, positions, answer })
         };
         stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect().await

@@ -116,3 +116,34 @@ fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
     let twice = usize::from(has_told == Some(1.0));
     assert!(webhook.count("firing Down") <= 1 + twice, "{:?}", webhook.notes.lock().unwrap());
 }
+
+#[test]
+fn without_a_quorum_the_watchdog_stops_and_an_alert_names_the_missing_nodes() {
+    let webhook = Webhook::start();
+    let own = tempfile::tempdir().unwrap();
+    std::fs::write(own.path().join("my.rules"), RULES.replace("Down", "Watchdog")).unwrap();
+    let config = format!(
+        "route: {{receiver: team, group_by: [alertname], group_wait: 0s, group_interval: 1s, repeat_interval: 1s}}\n\
+         receivers: [{{name: team, webhook_configs: [{{url: 'http://{}'}}]}}]\n",
+        webhook.address
+    );
+    let file = own.path().join("alertmanager.yml");
+    std::fs::write(&file, config).unwrap();
+    let flags = [format!("--alertmanager.config.file={}", file.display())];
+    let mut cluster = Cluster::with(own, 3, "rule_files: [../my.rules]\n", |_| flags.to_vec());
+    eventually("the watchdog is repeated", || webhook.count("firing Watchdog") > 2);
+
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    let missing = || webhook.count("firing PharosNodeMissing+PharosNodeMissing");
+    eventually("both nodes are reported", || missing() > 1);
+    let (heartbeats, reports) = (webhook.count("firing Watchdog"), missing());
+    eventually("the report is repeated", || missing() > reports + 2);
+    assert_eq!((webhook.count("firing Watchdog"), webhook.count("resolved Watchdog")), (heartbeats, 0));
+    let alerts = cluster.nodes[0].get("/api/v2/alerts").1;
+    for port in &cluster.peers[1..] {
+        assert!(alerts.contains(&format!(r#""address":"127.0.0.1:{port}""#)), "{alerts}");
+    }
+
+    cluster.nodes[1].restart();
+    eventually("the watchdog resumes", || webhook.count("firing Watchdog") > heartbeats);
+}

@@ -7,7 +7,7 @@ use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alerting::remote_alertmanagers::labelled;
 use pharos_config::relabel::{self, RelabelConfig};
 use pharos_config::{self as prometheus, NameValidation};
-use pharos_model::LabelSet;
+use pharos_model::{LabelSet, TimestampMs};
 
 use super::Alertmanager;
 use crate::alerts::merge::PostedAlert;
@@ -38,7 +38,7 @@ impl AlertLabels {
         }
     }
 
-    fn alerts(&self, batch: &AlertBatch) -> Arc<[Arc<Alert>]> {
+    fn alerts(&self, batch: &AlertBatch, now: TimestampMs) -> Arc<[Arc<Alert>]> {
         let relabel = |labels: &mut _| relabel::process(labels, &self.relabel, self.validation);
         let labelled = labelled::for_all(batch, &self.external_labels, relabel);
         let alert = |(labels, alert): (LabelSet, &pharos_alerting::notifier::Alert)| {
@@ -46,8 +46,10 @@ impl AlertLabels {
                 labels,
                 annotations: (&alert.annotations).into(),
                 starts_at: alert.starts_at,
-                // The alert never expires. Only its rule can resolve it.
-                end: alert.ends_at.map_or(End::Open, End::Resolved),
+                // An alert without an end never expires. Only its rule can resolve it.
+                end: alert
+                    .ends_at
+                    .map_or(End::Open, |at| if at > now { End::ExpiresAt(at) } else { End::Resolved(at) }),
                 generator_url: alert.generator_url.clone(),
                 updated_at: batch.slot,
             })
@@ -68,7 +70,7 @@ impl Alertmanager {
     /// Raises alerts that this node has detected without a rule. They are posted, so each fires until its `ends_at`
     /// unless some node raises it again, and nodes that disagree do not resolve each other's alerts.
     pub async fn raise(&self, batch: &AlertBatch) {
-        let alerts = self.0.alert_labels.read().alerts(batch);
+        let alerts = self.0.alert_labels.read().alerts(batch, batch.slot);
         let posted = |alert: &Arc<Alert>| PostedAlert {
             labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
             annotations: alert.annotations.to_map(),
@@ -84,8 +86,8 @@ impl Alertmanager {
 
 impl Notifier for Alertmanager {
     fn notify(&self, batch: Arc<AlertBatch>) {
-        let alerts = self.0.alert_labels.read().alerts(&batch);
         let ctx = self.0.context();
+        let alerts = self.0.alert_labels.read().alerts(&batch, ctx.now.max(batch.slot));
         let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
         let commands = {
             let mut dispatcher = self.0.dispatcher.lock();

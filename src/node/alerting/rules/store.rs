@@ -83,6 +83,10 @@ impl Store for ClusterStore {
         Ok(found.into_iter().map(sample).collect())
     }
 
+    fn lacks_recent_samples(&self) -> bool {
+        self.node.lacks_recent_samples()
+    }
+
     async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
         self.append(markers(series, ts), true).await.map(drop)
     }

@@ -105,3 +105,21 @@ fn rules_of_a_group_read_equal_series_once_and_see_what_those_before_them_wrote(
     let hits = metrics.lines().find_map(|line| line.strip_prefix(shared));
     assert!(hits.is_some_and(|hits| hits != "0"), "{hits:?}");
 }
+
+#[test]
+fn the_labels_of_absent_follow_the_order_in_which_the_matchers_were_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let rules = r#"
+groups:
+  - name: g
+    interval: 1s
+    rules:
+      - {record: dropped, expr: 'absent(m{task="mailer",task!~".*_old"})'}
+      - {record: kept, expr: 'absent_over_time(m{task=~"m.*",task="mailer"}[1m])'}
+"#;
+    std::fs::write(folder.path().join("absent.yml"), rules).unwrap();
+    let node = Node::start_in(folder.path(), "rule_files: [absent.yml]\n", &[]);
+    eventually("both rules have been evaluated", || node.number("count(kept)", None).is_some());
+    assert_eq!(node.number(r#"count(dropped{task=""})"#, None), Some(1.0));
+    assert_eq!(node.number(r#"count(kept{task="mailer"})"#, None), Some(1.0));
+}

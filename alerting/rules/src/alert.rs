@@ -218,6 +218,7 @@ mod tests {
         AlertingRule {
             name: "A".to_owned(),
             query: "x".to_owned(),
+            source: "x".to_owned(),
             hold_ms: hold * MINUTE,
             keep_firing_ms: keep * MINUTE,
             labels: BTreeMap::new(),

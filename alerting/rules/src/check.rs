@@ -106,7 +106,7 @@ impl Checker<'_> {
 fn recording(group: &file::Group, rule: &file::Rule, query: String) -> RecordingRule {
     let mut labels = group.labels.clone();
     labels.extend(rule.labels.clone());
-    RecordingRule { name: rule.record.value.clone(), query, labels }
+    RecordingRule { name: rule.record.value.clone(), query, source: rule.expr.value.clone(), labels }
 }
 
 type Templates = BTreeMap<String, Template>;
@@ -115,6 +115,7 @@ fn alerting(rule: &file::Rule, query: String, labels: Templates, annotations: Te
     AlertingRule {
         name: rule.alert.value.clone(),
         query,
+        source: rule.expr.value.clone(),
         hold_ms: rule.hold.0,
         keep_firing_ms: rule.keep_firing_for.0,
         labels,

@@ -29,6 +29,9 @@ pub struct RecordingRule {
     pub name: String,
     /// The expression in the parser's canonical form, which is used wherever it is displayed.
     pub query: String,
+    /// The expression as it was written, which is evaluated. The canonical form sorts matchers, and their order
+    /// determines the labels of `absent`.
+    pub source: String,
     /// The labels to set, including the group's. An empty value removes a label.
     pub labels: BTreeMap<String, String>,
 }
@@ -37,6 +40,7 @@ pub struct RecordingRule {
 pub struct AlertingRule {
     pub name: String,
     pub query: String,
+    pub source: String,
     /// How long an alert is pending before it fires (`for`).
     pub hold_ms: i64,
     /// How long an alert keeps firing after its condition has cleared (`keep_firing_for`).
@@ -65,6 +69,14 @@ impl Rule {
         match self {
             Self::Recording(rule) => &rule.query,
             Self::Alerting(rule) => &rule.query,
+        }
+    }
+
+    /// Returns the expression to evaluate.
+    pub fn source(&self) -> &str {
+        match self {
+            Self::Recording(rule) => &rule.source,
+            Self::Alerting(rule) => &rule.source,
         }
     }
 

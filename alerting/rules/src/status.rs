@@ -109,7 +109,7 @@ impl RuleStatus {
     fn new(rule: &Rule, state: &RuleState) -> Self {
         let evaluated = Evaluated::new(state);
         match rule {
-            Rule::Recording(RecordingRule { name, query, labels }) => Self::Recording(RecordingStatus {
+            Rule::Recording(RecordingRule { name, query, labels, .. }) => Self::Recording(RecordingStatus {
                 name: name.clone(),
                 query: query.clone(),
                 labels: labels.clone(),

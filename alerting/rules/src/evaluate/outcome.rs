@@ -76,7 +76,7 @@ impl EvaluationContext<'_> {
         store: &dyn Store,
     ) -> Result<Outcome, RuleError> {
         let EvaluationSlot { group, slot } = now;
-        let result = store.query(rule.query(), now.samples()).await.map_err(RuleError::Store)?;
+        let result = store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
         let mut next = state.clone();
         let elements = match rule {
             Rule::Recording(rule) => recorded(rule, result, group.limit)?,

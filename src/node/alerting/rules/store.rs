@@ -30,9 +30,9 @@ pub struct ClusterStore {
     pub shared_scans: Option<Arc<SharedScans>>,
     /// The rule group that issues the queries.
     pub origin: Option<Arc<QueryOrigin>>,
-    /// The parsed expressions of the group's rules. They are cached because each is evaluated repeatedly and compiling
-    /// regular expressions is slow.
-    pub parsed: Arc<HashMap<String, Expr>>,
+    /// The expressions of the group's rules by their source, in canonical form and parsed. They are cached because each
+    /// is evaluated repeatedly and compiling regular expressions is slow.
+    pub parsed: Arc<HashMap<String, (String, Expr)>>,
 }
 
 #[async_trait]
@@ -41,7 +41,7 @@ impl Store for ClusterStore {
         let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
         let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
         let outcome = match self.parsed.get(expression) {
-            Some(tree) => self.engine.instant_parsed(&self.tenant, expression, tree, at, options).await,
+            Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
             None => self.engine.instant(&self.tenant, expression, at, options).await,
         };
         elements(outcome.map_err(|error| error.to_string())?.value)
@@ -55,11 +55,10 @@ impl Store for ClusterStore {
         let origin = QueryOrigin::RuleGroup { file: file.to_owned(), name: group.name.clone() };
         let parser = &self.engine.options().parser;
         // An expression that does not parse reports its error when it is evaluated.
-        let parsed = group
-            .rules
-            .iter()
-            .map(Rule::query)
-            .filter_map(|text| Some((text.to_owned(), parse_expr(text, parser).ok()?)));
+        let parse = |rule: &Rule| {
+            Some((rule.source().to_owned(), (rule.query().to_owned(), parse_expr(rule.source(), parser).ok()?)))
+        };
+        let parsed = group.rules.iter().filter_map(parse);
         Some(Arc::new(Self { origin: Some(Arc::new(origin)), parsed: Arc::new(parsed.collect()), ..self.clone() }))
     }
 

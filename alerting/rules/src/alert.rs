@@ -134,9 +134,20 @@ impl Alert {
     pub fn ended(&self, at: TimestampMs) -> Option<Self> {
         match self.state {
             AlertState::Pending => None,
-            AlertState::Firing => Some(Self { state: AlertState::Inactive, resolved_at: Some(at), ..self.clone() }),
+            AlertState::Firing => Some(Self {
+                state: AlertState::Inactive,
+                keep_firing_since: Some(at),
+                resolved_at: Some(at),
+                ..self.clone()
+            }),
             AlertState::Inactive => Some(self.clone()),
         }
+    }
+
+    /// Returns when [`Self::ended`] resolved the alert. An evaluation never resolves an alert at the same time at which
+    /// it starts to keep it firing.
+    pub(crate) fn removed_while_firing_at(&self) -> Option<TimestampMs> {
+        self.resolved_at.filter(|at| self.keep_firing_since == Some(*at))
     }
 
     /// Returns whether the alert was resolved so long ago that it need not be sent any more.

@@ -28,6 +28,7 @@ pub mod state_log;
 pub mod configured_group;
 pub mod manager;
 pub mod metrics;
+mod moved;
 pub mod notify;
 mod order;
 pub mod restore;

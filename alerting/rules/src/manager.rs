@@ -21,6 +21,7 @@ use super::configured_group::ConfiguredGroup;
 use super::evaluate::EvaluationContext;
 use super::group::Group;
 use super::metrics::RuleMetrics;
+use super::moved::AlertingRules;
 use super::notify::{self, BatchTime};
 use super::record::RuleIdentity;
 use super::restore::OutageOptions;
@@ -96,11 +97,19 @@ impl Ports {
     }
 
     /// Sends a group's alerts, as of a slot, to all notifiers.
-    fn notify(&self, configured: &ConfiguredGroup, state: &GroupState, at: BatchTime, settings: &Settings) {
+    fn notify(
+        &self,
+        configured: &ConfiguredGroup,
+        state: &GroupState,
+        at: BatchTime,
+        settings: &Settings,
+        all_rules: &AlertingRules,
+    ) {
         if self.notifiers.is_empty() {
             return;
         }
-        let batch = Arc::new(notify::batch(configured, state, at, &settings.external_url));
+        let batch =
+            Arc::new(notify::batch(configured, state, at, self.clock.now_ms(), &settings.external_url, all_rules));
         self.notifiers.iter().for_each(|notifier| notifier.notify(Arc::clone(&batch)));
     }
 }
@@ -120,6 +129,7 @@ type Key = (String, String);
 pub struct RuleManager {
     ports: Ports,
     running: Arc<Mutex<BTreeMap<Key, Arc<Running>>>>,
+    all_rules: AlertingRules,
     /// Cancelled at shutdown. This also stops the tasks that wait to mark the series of removed groups as stale.
     stop: CancellationToken,
 }
@@ -133,12 +143,13 @@ struct Running {
 impl RuleManager {
     /// Creates a manager without groups.
     pub fn new(ports: Ports) -> Self {
-        Self { ports, running: Arc::default(), stop: CancellationToken::new() }
+        Self { ports, running: Arc::default(), all_rules: AlertingRules::default(), stop: CancellationToken::new() }
     }
 
     /// Replaces the configured groups. Calls must not overlap. Unchanged groups keep running. A changed group finishes
     /// its current evaluation, and its rules keep their state if their names and labels are unchanged.
     pub async fn apply(&self, groups: Vec<ConfiguredGroup>, settings: &Settings) {
+        self.all_rules.set(&groups);
         let mut old = self.running.lock().clone();
         let (mut new, mut changed) = (BTreeMap::new(), Vec::new());
         for configured in groups {
@@ -173,21 +184,28 @@ impl RuleManager {
     }
 
     fn start(&self, configured: ConfiguredGroup, settings: Arc<Settings>, state: Option<GroupState>) -> Running {
-        let runner = GroupRunner::new(self.ports.clone(), configured, settings, state);
+        let runner = GroupRunner::new(self.ports.clone(), configured, settings, self.all_rules.clone(), state);
         let of_task = runner.clone();
         let run = self.ports.supervisor.run("rule-group", Need::Optional, move || of_task.clone().run());
         Running { runner, task: Mutex::new(Some(AbortOnDropHandle::new(tokio::spawn(run)))) }
     }
 
-    /// Resolves the alerts of a removed group immediately. Its series are marked stale after a delay, so that another
-    /// group can continue them.
+    /// Resolves the alerts of a removed group immediately, unless their rules have moved. Its series are marked stale
+    /// after a delay, so that another group can continue them.
     fn end(&self, gone: &GroupRunner, now: TimestampMs) {
         let Some(state) = gone.state() else { return };
         let ConfiguredGroup { group, interval_ms, .. } = &*gone.configured;
         let configured =
             ConfiguredGroup { group: Group { rules: Vec::new(), ..group.clone() }, ..(*gone.configured).clone() };
-        let state = state.carried_over(&RuleIdentity::of(group), &configured.group, now);
-        self.ports.notify(&configured, &state, BatchTime { slot: now, is_newest: false }, &gone.settings);
+        let mut state = state.carried_over(&RuleIdentity::of(group), &configured.group, now);
+        self.all_rules.release_series(&configured.key(), &mut state);
+        self.ports.notify(
+            &configured,
+            &state,
+            BatchTime { slot: now, is_newest: false },
+            &gone.settings,
+            &self.all_rules,
+        );
         let wait = Duration::from_millis((GONE_INTERVALS * interval_ms).unsigned_abs());
         let (ports, stop, running) = (self.ports.clone(), self.stop.clone(), Arc::clone(&self.running));
         tokio::spawn(async move {

@@ -54,6 +54,32 @@ pub async fn restore(
     Ok(restorer.state(recorded, of_alerts))
 }
 
+/// Looks up the alerts that the rules which were added to a group had in other groups. Each is resumed if its rule
+/// returns it again.
+pub(crate) async fn restore_added_rules(
+    configured: &ConfiguredGroup,
+    store: &dyn Store,
+    now: TimestampMs,
+    outage: OutageOptions,
+    state: &mut GroupState,
+) -> Result<(), String> {
+    let is_added = |at: &usize| std::mem::take(&mut state.rules[*at].is_added);
+    let added: Vec<usize> = (0..configured.group.rules.len()).filter(is_added).collect();
+    let rules = added.iter().map(|at| configured.group.rules[*at].clone()).collect();
+    let configured = &ConfiguredGroup { group: Group { rules, ..configured.group.clone() }, ..configured.clone() };
+    let restorer = Restorer { configured, slots: configured.slots(), now, outage };
+    let samples = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
+    for (at, restored) in added.into_iter().zip(restorer.state(Vec::new(), samples).rules) {
+        let until = now + RESUME_INTERVALS * configured.interval_ms;
+        let active = restored
+            .alerts
+            .iter()
+            .map(|(labels, it)| (labels.clone(), RestoredAlert { active_at: it.active_at, until }));
+        state.rules[at].restored_alerts.extend(active.chain(restored.restored_alerts));
+    }
+    Ok(())
+}
+
 struct Restorer<'a> {
     configured: &'a ConfiguredGroup,
     slots: Slots,
@@ -132,7 +158,10 @@ impl Restorer<'_> {
         let mut alerts = vec![Alerts::new(); group.rules.len()];
         for sample in samples.iter().filter(|sample| sample.labels.metric_name() == Some(ALERTS_FOR_STATE)) {
             let (Some((labels, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
-            let (active_at, goes_on) = (self.active_at(*since), self.goes_on(sample));
+            let (down_at, goes_on) = (self.slot_of(sample), self.goes_on(sample));
+            // Another group, from which the rule has moved, has other slots.
+            let active_at =
+                if self.slots.newest(down_at) == down_at { self.active_at(*since) } else { *since as i64 * 1000 };
             let writers: Vec<usize> = writers(group, &sample.labels).collect();
             for &at in &writers {
                 let Rule::Alerting(rule) = &group.rules[at] else { continue };
@@ -140,8 +169,7 @@ impl Restorer<'_> {
                     alerts[at].insert(labels.clone(), self.alert(rule, active_at, firing.contains(&labels)));
                     continue;
                 }
-                let down_at = self.slot_of(sample);
-                let active_at = if goes_on {
+                let active_at = if self.now - down_at <= self.pause_max() {
                     Some(active_at)
                 } else {
                     after_outage(rule, active_at, down_at, self.now, self.outage)

@@ -46,6 +46,8 @@ pub struct RuleState {
     pub took: Duration,
     /// Alerts from before an outage, which may still be resumed.
     pub(crate) restored_alerts: BTreeMap<LabelSet, RestoredAlert>,
+    /// Whether the rule is new to its group, and its earlier alerts have not been looked up yet.
+    pub(crate) is_added: bool,
     /// Series that the rule has written and not marked stale.
     pub(crate) written: Arc<BTreeSet<LabelSet>>,
 }
@@ -62,7 +64,8 @@ impl GroupState {
         let mut of_old: Vec<Option<RuleState>> = std::mem::take(&mut self.rules).into_iter().map(Some).collect();
         let from = RuleIdentity::pair_up(old, &RuleIdentity::of(new));
         let carried = from.into_iter().map(|from| of_old.get_mut(from?)?.take());
-        self.rules = carried.map(Option::unwrap_or_default).collect();
+        let added = || RuleState { is_added: true, ..RuleState::default() };
+        self.rules = carried.map(|state| state.unwrap_or_else(added)).collect();
         for (rule, state) in old.iter().zip(of_old) {
             let Some(state) = state else { continue };
             self.stale_series.extend(state.written.iter().cloned());

@@ -366,7 +366,16 @@ impl Sources {
         let rank = |alert: &Alert| {
             if alert.fires(as_of) { (false, alert.starts_at) } else { (true, -alert.end.at().unwrap_or_default()) }
         };
-        self.alerts().min_by_key(|alert| rank(alert)).expect("an alert is removed with its last report")
+        // A group that has lost the rule reports the alert with an expiry, which counts only until another group
+        // reports the same firing period.
+        let is_handed_over = |alert: &Alert| matches!(alert.end, End::ExpiresAt(_));
+        let is_taken_over = |old: &Alert| {
+            let is_current = |new: &Alert| !is_handed_over(new) && new.end.at().is_none_or(|end| end > old.starts_at);
+            is_handed_over(old) && self.of_rules.iter().any(|new| is_current(&new.alert))
+        };
+        let of_rules = self.of_rules.iter().map(|it| &it.alert).filter(|alert| !is_taken_over(alert));
+        let reports = self.versioned().map(|posted| &posted.alert).into_iter().chain(of_rules);
+        reports.min_by_key(|alert| rank(alert)).expect("an alert is removed with its last report")
     }
 }
 

@@ -10,8 +10,8 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::peer_message::Read;
 use super::{Command, Context, Dispatcher, GOSSIP_INTERVAL, PeerMessage, RuleGroupHealth};
-use crate::alerts::Validity;
-use crate::alerts::store::{RESOLVED_RETENTION_MS, RESOLVED_RETENTION_NODE_DOWN_MS};
+use crate::alerts::store::{AsOfEvaluation, RESOLVED_RETENTION_MS, RESOLVED_RETENTION_NODE_DOWN_MS, RuleGroupAlerts};
+use crate::alerts::{Alert, End, Validity};
 use crate::deliver::NodeId;
 
 /// A node that has not ticked for this long has stalled. Its peers considered it dead, and messages to it were lost.
@@ -68,13 +68,11 @@ impl Settling {
 }
 
 impl Dispatcher {
-    /// Sets the configured rule groups, named `FILE;NAME`, and their intervals. Drops the alerts of groups that were
-    /// removed.
+    /// Sets the configured rule groups, named `FILE;NAME`, and their intervals.
     pub fn set_rule_groups(&mut self, groups: &BTreeMap<Arc<str>, Duration>, ctx: &Context) {
         let gone: Vec<_> = self.rule_groups.keys().filter(|name| !groups.contains_key(*name)).cloned().collect();
         for gone in &gone {
-            let had = self.alerts.remove_rule_group(gone);
-            self.forget_inhibitors(had.iter().map(|alert| &alert.labels), ctx);
+            self.expire_rule_group(gone, ctx);
             self.settling.missing_rule_groups.remove(gone);
         }
         if self.rule_groups.is_empty() {
@@ -86,6 +84,22 @@ impl Dispatcher {
             (name.clone(), known.get(name).map_or(fresh, |known| known.with(*interval)))
         };
         self.rule_groups = groups.iter().map(group).collect();
+    }
+
+    /// Lets the alerts of a removed group expire. They are not dropped at once, because their rules may have moved to a
+    /// group that has not been evaluated yet. The group's leader resolves the others.
+    fn expire_rule_group(&mut self, group: &Arc<str>, ctx: &Context) {
+        let end = End::ExpiresAt(ctx.now.saturating_add(self.rule_groups[group].timeout().as_millis() as i64));
+        let expiring = |alert: &Arc<Alert>| match alert.end {
+            End::Open => Arc::new(Alert { end, ..Alert::clone(alert) }),
+            _ => alert.clone(),
+        };
+        let alerts: Arc<[_]> = self.alerts.remove_rule_group(group).iter().map(expiring).collect();
+        // Their rules may be gone for good, so they must not keep other alerts from being notified.
+        self.forget_inhibitors(alerts.iter().map(|alert| &alert.labels), ctx);
+        // Any report of the group replaces this one.
+        let as_of = AsOfEvaluation { record: 0, slot: TimestampMs::MIN };
+        self.alerts.replace_rule_group(group, &RuleGroupAlerts { as_of, digest: None, alerts });
     }
 
     /// Returns the time up to which the evaluations of all rule groups have arrived, or `None` while some groups are

@@ -409,6 +409,26 @@ fn a_node_that_started_resolves_no_alert_of_a_rule_that_has_not_come_yet() {
 }
 
 #[test]
+fn an_alert_of_a_removed_group_fires_until_another_group_reports_it_or_it_expires() {
+    let (old, new): (Arc<str>, Arc<str>) = ("old.yml;g".into(), "new.yml;g".into());
+    let resolved = Arc::new(Alert { end: End::Resolved(90_000), ..Alert::clone(&of_rule(90)) });
+    for (reported, resolved_at) in [(vec![of_rule(90)], None), (vec![resolved], Some(130)), (vec![], Some(190))] {
+        let mut node = SingleNode::with(CONFIG.replace(", send_resolved: false", "").leak());
+        let groups =
+            |names: &[&Arc<str>]| names.iter().map(|name| ((*name).clone(), Duration::from_secs(30))).collect();
+        node.dispatcher.set_rule_groups(&groups(&[&old, &new]), &context(0));
+        node.dispatcher.evaluated(&old, at_slot(0), [of_rule(0)].into(), &context(0));
+        node.dispatcher.evaluated(&new, at_slot(0), [].into(), &context(0));
+        assert_eq!(node.notified_until(50).len(), 1);
+        node.dispatcher.set_rule_groups(&groups(&[&new]), &context(50));
+        assert_eq!(node.notified_until(90), Vec::<String>::new());
+        node.dispatcher.evaluated(&new, at_slot(90_000), reported.into(), &context(90));
+        let expected = resolved_at.map(|at| format!("{at} db/webhook:  firing, r resolved (all alerts resolved)"));
+        assert_eq!(node.notified_until(200), Vec::from_iter(expected));
+    }
+}
+
+#[test]
 fn nodes_of_version_4_are_sent_what_they_know() {
     let mut node = SingleNode::new();
     let ctx = Context { alive_peers: Arc::new([2].into()), members: 2, knows_digests: false, ..context(1) };

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
-use super::super::group::{Group, Rule};
+use super::super::group::{AlertingRule, Group, Rule};
 use super::super::recording::recorded;
 use super::super::state::{GroupState, RuleState};
 use super::super::store::Store;
@@ -85,7 +85,7 @@ impl EvaluationContext<'_> {
                 let mut active_alerts = texts.active_alerts(rule, result).await?;
                 let mut alerts = (*state.alerts).clone();
                 next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
-                apply_restored(&state.restored_alerts, &mut alerts, &mut active_alerts, slot);
+                apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
                 if self.store.lacks_recent_samples() {
                     alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
                 }
@@ -129,6 +129,7 @@ pub(super) fn accept(
 /// Applies the restored alerts. After an outage, targets must be scraped again before queries return the alerts. Until
 /// then, alerts that were firing keep firing, and alerts that were pending resume if they are returned.
 fn apply_restored(
+    rule: &AlertingRule,
     restored_alerts: &BTreeMap<LabelSet, RestoredAlert>,
     alerts: &mut Alerts,
     active_alerts: &mut BTreeMap<LabelSet, ActiveAlert>,
@@ -137,7 +138,10 @@ fn apply_restored(
     for (labels, RestoredAlert { active_at, until }) in restored_alerts {
         match alerts.get(labels) {
             None if active_alerts.contains_key(labels) => {
-                drop(alerts.insert(labels.clone(), Alert::pending_since(*active_at)))
+                // A later start would make receivers take an alert that was already firing for a new one.
+                let fired_at = Some(active_at + rule.hold_ms).filter(|at| *at <= slot);
+                let state = if fired_at.is_some() { AlertState::Firing } else { AlertState::Pending };
+                alerts.insert(labels.clone(), Alert { state, fired_at, ..Alert::pending_since(*active_at) });
             }
             Some(alert) if *until > slot => keep_firing(labels, alert, active_alerts),
             _ => {}

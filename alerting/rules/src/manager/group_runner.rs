@@ -14,10 +14,11 @@ use super::super::configured_group::ConfiguredGroup;
 use super::super::evaluate::Iteration;
 use super::super::group::Rule;
 use super::super::metrics::GroupMetrics;
+use super::super::moved::AlertingRules;
 use super::super::notify::BatchTime;
 use super::super::order::{Batches, concurrent, sequential};
 use super::super::record::ReplicatedGroup;
-use super::super::restore::restore;
+use super::super::restore::{restore, restore_added_rules};
 use super::super::resume::{AHEAD_MAX_MS, resume};
 use super::super::slot::{Due, Slots};
 use super::super::state::GroupState;
@@ -42,6 +43,7 @@ pub(super) struct GroupRunner {
     pub(super) configured: Arc<ConfiguredGroup>,
     pub(super) settings: Arc<Settings>,
     ports: Ports,
+    all_rules: AlertingRules,
     slots: Slots,
     batches: Arc<Batches>,
     /// The group's state, or `None` while another node evaluates the group.
@@ -80,6 +82,7 @@ impl GroupRunner {
         ports: Ports,
         configured: ConfiguredGroup,
         settings: Arc<Settings>,
+        all_rules: AlertingRules,
         state: Option<GroupState>,
     ) -> Self {
         let known = state.map(|state| KnownState { state, is_complete: true, at: ports.clock.now_ms() });
@@ -93,6 +96,7 @@ impl GroupRunner {
             configured: Arc::new(configured),
             settings,
             ports,
+            all_rules,
             slots,
             batches,
             known,
@@ -171,6 +175,7 @@ impl GroupRunner {
                 state
             }
         };
+        self.take_over_moved_rules(&mut state).await;
         // If the group has never been evaluated, its first evaluation is at the next slot.
         let mut last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
         let mut warned_of_clock = false;
@@ -239,6 +244,19 @@ impl GroupRunner {
             state.add_series(self.while_notifying(&Mutex::new(before), self.series(changes)).await?);
         }
         Some(state)
+    }
+
+    /// Leaves the series of rules that have moved away to their new groups, and resumes the alerts of rules that may
+    /// have moved here.
+    async fn take_over_moved_rules(&self, state: &mut GroupState) {
+        self.all_rules.release_series(&self.configured.key(), state);
+        let before = Mutex::new(NotifiedState::of(state));
+        let restoring =
+            restore_added_rules(&self.configured, &*self.ports.store, self.now(), self.settings.outage, state);
+        // This is not retried, because it must not hold up the other rules.
+        if let Err(error) = self.while_notifying(&before, restoring).await {
+            warn!(group = self.configured.group.name, err = error, "Earlier alerts of added rules cannot be restored");
+        }
     }
 
     /// Restores the group's state from its own series, retrying on errors.
@@ -345,7 +363,7 @@ impl GroupRunner {
         let is_evaluated = notified.slot.is_some();
         if (is_evaluated || !notified.state.lacks_alerts) && self.is_leader() {
             let at = BatchTime { slot: self.slots.notified(notified.slot, self.now()), is_newest };
-            self.ports.notify(&self.configured, &notified.state, at, &self.settings);
+            self.ports.notify(&self.configured, &notified.state, at, &self.settings, &self.all_rules);
         }
     }
 

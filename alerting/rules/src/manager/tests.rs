@@ -1,4 +1,5 @@
 mod log;
+mod moves;
 mod stalls;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

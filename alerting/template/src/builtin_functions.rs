@@ -16,7 +16,7 @@ pub(crate) fn not(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 pub(crate) fn len(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let length = match &arguments[0] {
-        Value::Text(text) => text.len(),
+        Value::Text(text) | Value::Bytes(text) => text.len(),
         Value::Labels(labels) => labels.len(),
         Value::Samples(samples) => samples.len(),
         Value::Map(map) => map.entries.len(),
@@ -174,6 +174,8 @@ fn equal(one: &Value, other: &Value) -> Result<bool, Stop> {
         (Value::Missing, Value::Missing) => Ok(true),
         (Value::Missing, _) | (_, Value::Missing) => Ok(false),
         (Value::Bool(one), Value::Bool(other)) => Ok(one == other),
+        (Value::Time(one), Value::Time(other)) => Ok(one == other),
+        (Value::Location(one), Value::Location(other)) => Ok(one == other),
         // NaN equals nothing and is unordered.
         (Value::Float(one), Value::Float(other)) => Ok(one == other),
         _ => Ok(order(one, other)? == Some(Ordering::Equal)),
@@ -182,12 +184,14 @@ fn equal(one: &Value, other: &Value) -> Result<bool, Stop> {
 
 /// Compares two values. Returns `None` if either is NaN.
 fn order(one: &Value, other: &Value) -> Result<Option<Ordering>, Stop> {
+    if let (Some(one), Some(other)) = (one.as_integer(), other.as_integer()) {
+        return Ok(Some(one.cmp(&other)));
+    }
     match (one, other) {
-        (Value::Int(one), Value::Int(other)) | (Value::Duration(one), Value::Duration(other)) => {
+        (Value::Float(one), Value::Float(other)) => Ok(one.partial_cmp(other)),
+        (Value::Text(one) | Value::Safe(_, one), Value::Text(other) | Value::Safe(_, other)) => {
             Ok(Some(one.cmp(other)))
         }
-        (Value::Float(one), Value::Float(other)) => Ok(one.partial_cmp(other)),
-        (Value::Text(one), Value::Text(other)) => Ok(Some(one.cmp(other))),
         (one, other) if is_basic(one) && is_basic(other) && one.type_name() != other.type_name() => {
             let (one, other) = (one.type_name(), other.type_name());
             Err(Stop::failed(format!("incompatible types for comparison: {one} and {other}")))
@@ -197,7 +201,7 @@ fn order(one: &Value, other: &Value) -> Result<Option<Ordering>, Stop> {
 }
 
 fn is_basic(value: &Value) -> bool {
-    matches!(value, Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Text(_))
+    value.as_integer().is_some() || matches!(value, Value::Bool(_) | Value::Float(_) | Value::Text(_) | Value::Safe(..))
 }
 
 fn compare(arguments: &[Value], holds: fn(Option<Ordering>) -> bool) -> Outcome {

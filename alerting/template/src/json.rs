@@ -1,5 +1,7 @@
 //! JSON encoding of template values, matching Go's `encoding/json`.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
 use super::value::Value;
@@ -14,6 +16,8 @@ pub fn of(value: &Value) -> Result<Json, String> {
         Value::Float(value) if value.is_finite() => Json::from(*value),
         Value::Float(_) => return Err(format!("json: unsupported value: {value}")),
         Value::Text(text) | Value::Safe(_, text) => Json::from(&**text),
+        Value::Bytes(text) => Json::from(STANDARD.encode(text.as_bytes())),
+        Value::Location(_) => Json::Object(Map::new()),
         Value::Time(time) => Json::from(time.rfc3339()),
         Value::Set(set) => set.iter().map(|(name, value)| (name.clone(), Json::from(&**value))).collect(),
         Value::List(list) => list.items.iter().map(of).collect::<Result<_, _>>()?,

@@ -43,6 +43,8 @@ impl fmt::Display for Value {
             Self::Month(month) => f.write_str(MONTHS[*month as usize - 1]),
             Self::Weekday(weekday) => f.write_str(WEEKDAYS[*weekday as usize]),
             Self::Duration(nanoseconds) => f.write_str(&time_layout::duration(*nanoseconds)),
+            Self::Location(zone) => f.write_str(zone.name()),
+            Self::Bytes(text) => write_list(f, "[", &byte_values(text), "]"),
             Self::Alert(data) => {
                 let (labels, external) =
                     (Self::Labels(data.labels.clone()), Self::Labels(data.external_labels.clone()));
@@ -50,6 +52,10 @@ impl fmt::Display for Value {
             }
         }
     }
+}
+
+fn byte_values(text: &str) -> Vec<Value> {
+    text.bytes().map(|byte| Value::Int(i64::from(byte))).collect()
 }
 
 /// Formats a value inside a collection, where a missing value prints as `<nil>`.
@@ -205,18 +211,39 @@ impl Verb {
 
     fn print(self, value: &Value) -> String {
         let inner = |values: &[Value]| values.iter().map(|value| self.print(value)).collect::<Vec<_>>().join(" ");
+        let (is_text, is_go_syntax) = ("svqxX".contains(self.letter), self.sharp && self.letter == 'v');
         match value {
+            _ if self.letter == 'T' => {}
+            Value::Time(time) if is_go_syntax => return self.pad(time.go_string(), false),
             // These types have a `String` method in Go.
-            Value::Set(_) | Value::Month(_) | Value::Weekday(_) if matches!(self.letter, 's' | 'v' | 'q') => {
+            Value::Time(_) | Value::Duration(_) | Value::Month(_) | Value::Weekday(_) | Value::Location(_)
+                if is_text && !is_go_syntax =>
+            {
+                return self.print(&Value::text(value.to_string()));
+            }
+            Value::Duration(_) | Value::Month(_) | Value::Weekday(_) => {
+                let number = value.as_integer().expect("they are integers");
+                if "vdbocU".contains(self.letter) {
+                    return self.print(&Value::Int(number));
+                }
+                return format!(
+                    "%!{}({}={})",
+                    self.letter,
+                    value.type_name(),
+                    Self { letter: 'v', ..self }.print(&Value::Int(number))
+                );
+            }
+            Value::Bytes(text) if is_text && self.letter != 'v' => return self.print(&Value::Text(text.clone())),
+            Value::Bytes(text) => return format!("[{}]", inner(&byte_values(text))),
+            Value::Set(_) if matches!(self.letter, 's' | 'v' | 'q') => {
                 return self.print(&Value::text(value.to_string()));
             }
             Value::List(list) if list.kind == ListKind::Pairs && matches!(self.letter, 's' | 'v' | 'q') => {
                 return self.print(&Value::text(value.to_string()));
             }
-            Value::Month(number) | Value::Weekday(number) => return self.print(&Value::Int(i64::from(*number))),
-            Value::Safe(_, text) if self.letter != 'T' => return self.print(&Value::Text(text.clone())),
-            Value::List(list) if self.letter != 'T' => return format!("[{}]", inner(&list.items)),
-            Value::Struct(value) if self.letter != 'T' => {
+            Value::Safe(_, text) => return self.print(&Value::Text(text.clone())),
+            Value::List(list) => return format!("[{}]", inner(&list.items)),
+            Value::Struct(value) => {
                 return format!("{{{}{}}}", inner(&value.values), value.shape.hidden);
             }
             _ => {}
@@ -224,8 +251,7 @@ impl Verb {
         let text = match (self.letter, value) {
             ('T', _) => value.type_name().to_owned(),
             ('v' | 'g' | 'G' | 'e' | 'E' | 'f' | 'F', Value::Float(number)) => self.signed(self.float(*number)),
-            ('v' | 'd', Value::Int(number)) => self.signed(number.to_string()),
-            ('d', Value::Duration(number)) => self.signed(number.to_string()),
+            ('v' | 'd', Value::Int(number)) => self.signed(self.in_base(*number, |n| n.to_string(), "")),
             ('x', Value::Int(number)) => self.signed(self.in_base(*number, |n| format!("{n:x}"), "0x")),
             ('X', Value::Int(number)) => self.signed(self.in_base(*number, |n| format!("{n:X}"), "0X")),
             ('o', Value::Int(number)) => self.signed(self.in_base(*number, |n| format!("{n:o}"), "0")),
@@ -241,14 +267,12 @@ impl Verb {
             ('X', Value::Text(text)) => self.bytes(text),
             ('v', Value::Missing) => "<nil>".to_owned(),
             ('v', value) => value.to_string(),
-            // These types have a `String` method in Go.
-            ('s', Value::Time(_) | Value::Duration(_) | Value::Histogram(_)) => value.to_string(),
-            ('s', Value::Labels(_)) => value.to_string(),
+            ('s', Value::Histogram(_) | Value::Labels(_)) => value.to_string(),
             (letter, value) => format!("%!{letter}({})", typed(value)),
         };
         let has_digits = match value {
             Value::Float(number) => number.is_finite(),
-            value => matches!(value, Value::Int(_)),
+            value => matches!(value, Value::Int(_)) && self.precision.is_none(),
         };
         self.pad(text, has_digits)
     }
@@ -268,7 +292,8 @@ impl Verb {
 
     fn in_base(self, number: i64, digits: impl Fn(u64) -> String, prefix: &str) -> String {
         let sign = if number < 0 { "-" } else { "" };
-        format!("{sign}{}{}", if self.sharp { prefix } else { "" }, digits(number.unsigned_abs()))
+        let (prefix, digits) = (if self.sharp { prefix } else { "" }, digits(number.unsigned_abs()));
+        format!("{sign}{prefix}{digits:0>width$}", width = self.precision.unwrap_or(0))
     }
 
     fn signed(self, text: String) -> String {

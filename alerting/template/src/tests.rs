@@ -264,3 +264,23 @@ fn functions_of_notifications_are_the_alertmanagers() {
     assert_eq!(error("\n{{ query `up` }}"), r#"template: a.tmpl:2: function "query" not defined"#);
     assert_eq!(error("{{ $labels.a }}"), r#"template: a.tmpl:1: undefined variable "$labels""#);
 }
+
+#[test]
+fn times_and_durations_behave_as_in_go() {
+    let mut lines = include_str!("../testdata/go-time-values.txt").lines().skip(1).filter(|line| !line.is_empty());
+    let variables = lines.next().unwrap();
+    let route_label = |_: &str, _| Err(Stop::failed("no routes"));
+    let options = notification::RenderOptions { is_html: false, now_ms: 0, route_label: &route_label, nesting: 0 };
+    let cases: Vec<_> = std::iter::from_fn(|| lines.next().zip(lines.next())).collect();
+    let differs = |(template, expected): &(&str, &str)| {
+        let text = format!("{variables}{template}");
+        let printed = match notification::TemplateSet::default().render(&text, &Value::Missing, options) {
+            Ok(printed) => printed,
+            Err(Stop::Failed(error)) => format!("error: {}", error.split_once(">: ").unwrap().1),
+            Err(other) => panic!("{other:?}"),
+        };
+        (printed != *expected).then(|| format!("{template}\n  Go: {expected}\n  we: {printed}\n"))
+    };
+    let differences: String = cases.iter().filter_map(differs).collect();
+    assert!(cases.len() > 20 && differences.is_empty(), "{differences}");
+}

@@ -8,13 +8,13 @@ use chrono_tz::{OffsetName, Tz};
 use super::local_zone;
 use super::time_layout::{self, WallTime};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Time {
     pub at: DateTime<Utc>,
     pub zone: Zone,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Zone {
     Named(Tz),
     /// The time zone of the process.
@@ -24,6 +24,17 @@ pub enum Zone {
         seconds: i32,
         name: Option<Arc<str>>,
     },
+}
+
+impl Zone {
+    /// Returns the name that Go's `time.Location` has.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Named(zone) => zone.name(),
+            Self::Local => "Local",
+            Self::Offset { name, .. } => name.as_deref().unwrap_or_default(),
+        }
+    }
 }
 
 impl Time {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet};
 
-use super::time::Time;
+use super::time::{Time, Zone};
+use super::time_layout::SECOND_NS;
 use collection::{Extent, List, ListKind, Map, Set, Struct};
 
 /// The amount of copying that counts as one execution step.
@@ -43,6 +44,10 @@ pub enum Value {
     Weekday(u32),
     /// A duration in nanoseconds.
     Duration(i64),
+    /// A time zone.
+    Location(Zone),
+    /// A byte slice that holds text, as the marshaling methods of times return it.
+    Bytes(Arc<str>),
     /// The initial dot of a rule template.
     Alert(Arc<AlertData>),
 }
@@ -94,6 +99,8 @@ impl Value {
             Self::Month(_) => "time.Month",
             Self::Weekday(_) => "time.Weekday",
             Self::Duration(_) => "time.Duration",
+            Self::Location(_) => "*time.Location",
+            Self::Bytes(_) => "[]uint8",
             Self::Alert(_) => {
                 "struct { Labels map[string]string; ExternalLabels map[string]string; ExternalURL string; Value interface {} }"
             }
@@ -107,14 +114,19 @@ impl Value {
             Self::Bool(value) => *value,
             Self::Int(value) | Self::Duration(value) => *value != 0,
             Self::Float(value) => *value != 0.0,
-            Self::Text(text) | Self::Safe(_, text) => !text.is_empty(),
+            Self::Text(text) | Self::Safe(_, text) | Self::Bytes(text) => !text.is_empty(),
             Self::Month(number) | Self::Weekday(number) => *number != 0,
             Self::Labels(labels) => !labels.is_empty(),
             Self::Samples(samples) => !samples.is_empty(),
             Self::Map(map) => !map.entries.is_empty(),
             Self::Set(set) => !set.is_empty(),
             Self::List(list) => !list.items.is_empty(),
-            Self::Histogram(_) | Self::Sample(_) | Self::Struct(_) | Self::Time(_) | Self::Alert(_) => true,
+            Self::Histogram(_)
+            | Self::Sample(_)
+            | Self::Struct(_)
+            | Self::Time(_)
+            | Self::Location(_)
+            | Self::Alert(_) => true,
         }
     }
 
@@ -137,6 +149,15 @@ impl Value {
             Self::List(list) if list.kind == ListKind::Any => list.items.len() / ITEMS_A_STEP,
             Self::Map(map) => map.entries.len() / ITEMS_A_STEP,
             _ => 0,
+        }
+    }
+
+    /// Returns the value of any integer type. Go compares and formats durations, months and weekdays as integers.
+    pub(crate) fn as_integer(&self) -> Option<i64> {
+        match self {
+            Self::Int(number) | Self::Duration(number) => Some(*number),
+            Self::Month(number) | Self::Weekday(number) => Some(i64::from(*number)),
+            _ => None,
         }
     }
 
@@ -196,9 +217,9 @@ impl Value {
         let result = match (self, name, arguments) {
             (Self::Time(time), _, _) => return time.method(name, arguments),
             (Self::List(_) | Self::Set(_), _, _) => return collection::method(self, name, arguments),
-            (Self::Duration(nanoseconds), "Seconds", []) => Self::Float(*nanoseconds as f64 / 1e9),
-            (Self::Duration(nanoseconds), "Minutes", []) => Self::Float(*nanoseconds as f64 / 60e9),
-            (Self::Duration(nanoseconds), "Hours", []) => Self::Float(*nanoseconds as f64 / 3600e9),
+            (Self::Duration(nanoseconds), "Seconds", []) => Self::Float(in_units(*nanoseconds, SECOND_NS)),
+            (Self::Duration(nanoseconds), "Minutes", []) => Self::Float(in_units(*nanoseconds, 60 * SECOND_NS)),
+            (Self::Duration(nanoseconds), "Hours", []) => Self::Float(in_units(*nanoseconds, 3600 * SECOND_NS)),
             (Self::Duration(nanoseconds), "Milliseconds", []) => Self::Int(*nanoseconds / 1_000_000),
             (Self::Duration(nanoseconds), "Microseconds", []) => Self::Int(*nanoseconds / 1_000),
             (Self::Duration(nanoseconds), "Nanoseconds", []) => Self::Int(*nanoseconds),
@@ -209,9 +230,11 @@ impl Value {
             (Self::Duration(nanoseconds), "Round", [to]) if to.as_duration().is_some() => {
                 Self::Duration(rounded(*nanoseconds, to.as_duration()?))
             }
-            (Self::Duration(_) | Self::Histogram(_) | Self::Month(_) | Self::Weekday(_), "String", []) => {
-                Self::text(self.to_string())
-            }
+            (
+                Self::Duration(_) | Self::Histogram(_) | Self::Month(_) | Self::Weekday(_) | Self::Location(_),
+                "String",
+                [],
+            ) => Self::text(self.to_string()),
             (Self::Duration(_), "Seconds" | "Minutes" | "Hours" | "String" | "Truncate" | "Round", _) => {
                 return Some(Err(format!("wrong arguments for {name}")));
             }
@@ -219,6 +242,11 @@ impl Value {
         };
         Some(Ok(result))
     }
+}
+
+/// Divides the whole units and the remainder separately, which rounds as Go does.
+fn in_units(nanoseconds: i64, unit: i64) -> f64 {
+    (nanoseconds / unit) as f64 + (nanoseconds % unit) as f64 / unit as f64
 }
 
 /// Rounds to the nearest multiple of `to`, with halves rounded away from zero.

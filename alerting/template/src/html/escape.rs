@@ -221,7 +221,9 @@ fn css_text(text: &str) -> String {
 fn script_value(value: &Value, text: &str) -> String {
     // Types that have a `String` method in Go are encoded as that string.
     let json = match value {
-        Value::Set(_) | Value::Duration(_) | Value::Month(_) | Value::Weekday(_) => Ok(text.into()),
+        Value::Set(_) | Value::Duration(_) | Value::Month(_) | Value::Weekday(_) | Value::Location(_) => {
+            Ok(text.into())
+        }
         Value::List(list) if list.kind == ListKind::Pairs => Ok(text.into()),
         value => json::of(value),
     };

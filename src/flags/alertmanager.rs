@@ -26,6 +26,8 @@ pub struct AlertmanagerFlags {
     pub silences_logged: bool,
     /// How long a starting node waits for its peers before it sends notifications on its own.
     pub settle_timeout: Duration,
+    /// How long a starting node holds back notifications. Only `pharos alertmanager` has a flag for it.
+    pub start_delay: Duration,
 }
 
 pub(super) const CONFIG_FILE: &str = "alertmanager.config.file";
@@ -59,6 +61,7 @@ impl AlertmanagerFlags {
             },
             silences_logged: read.bool(SILENCES_LOGGED),
             settle_timeout: Duration::from_millis(read.milliseconds(SETTLE_TIMEOUT)?),
+            start_delay: Duration::ZERO,
         })
     }
 }
@@ -93,6 +96,7 @@ mod tests {
             silences: SilenceLimits::default(),
             silences_logged: false,
             settle_timeout: Duration::from_secs(60),
+            start_delay: Duration::ZERO,
         };
         assert_eq!(read(&[]), Ok(expected));
     }

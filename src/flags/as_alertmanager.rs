@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use clap::{ArgMatches, Command};
 use pharos_model::{duration, go_duration};
@@ -17,7 +18,6 @@ use super::alertmanager::{
 use super::peers::{self, OwnAddress};
 use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
 use super::{FlagError, ServerFlags, args_of, text_in_force, warning};
-use crate::flags::node_config::NodeConfig;
 
 /// The path of an empty Prometheus configuration.
 const NOTHING: &str = "/dev/null";
@@ -25,6 +25,7 @@ const NOTHING: &str = "/dev/null";
 const RENAMED: [(&str, &str); 2] = [("config.file", CONFIG_FILE), ("data.retention", RETENTION)];
 /// The flags that take Go durations such as `1.5h`.
 const DURATIONS: [&str; 3] = ["data.retention", ALERTS_GC_INTERVAL, SETTLE_TIMEOUT];
+const START_DELAY: &str = "dispatch.start-delay";
 const PEERS: &str = "cluster.peer";
 const LISTEN: &str = "cluster.listen-address";
 const TLS_CERT: &str = "cluster.tls-cert-file";
@@ -43,6 +44,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     text(ALERTS_TOTAL_SIZE, "BYTES", "128MB", "Maximum size of all posted alerts on a node; 0 is no limit."),
     text(SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
+    text(START_DELAY, "DURATION", "0s", "How long a starting node waits before it sends notifications."),
     switch(SILENCES_LOGGED, "Log each change of a silence."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
@@ -112,11 +114,6 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     text(TLS_CONFIG, "FILE", "", "Not supported. Use --cluster.tls-cert-file and the related flags instead."),
     ignored("data.maintenance-interval", "15m", AT_ONCE),
     ignored("dispatch.maintenance-interval", "30s", "an alert group is removed together with its last alert"),
-    ignored(
-        "dispatch.start-delay",
-        "0s",
-        "alerts are persisted, so a starting node need not wait for them to be resent",
-    ),
     ignored("web.get-concurrency", "0", "concurrent requests are queued"),
     ignored("web.timeout", "0", "each request has its own limit"),
     ignored_switch("web.systemd-socket", "false", "the server always listens on --web.listen-address"),
@@ -184,8 +181,11 @@ impl ServerFlags {
         // The nodes have no data files to share, so each uses a local store.
         texts.insert("object-store".to_owned(), own_store(&texts["storage.path"]));
         let warnings = ALERTMANAGER.iter().filter_map(|flag| warning(matches, flag)).collect();
-        let flags = Self::from_texts(texts, warnings)?;
-        Ok(Self { node: NodeConfig { is_only_alertmanager: true, ..flags.node }, ..flags })
+        let mut flags = Self::from_texts(texts, warnings)?;
+        let start_delay_ms = duration::parse_ms(&span(START_DELAY, &given[START_DELAY])?).unwrap_or(0);
+        flags.alertmanager.start_delay = Duration::from_millis(start_delay_ms.try_into().unwrap_or(0));
+        flags.node.is_only_alertmanager = true;
+        Ok(flags)
     }
 }
 
@@ -211,7 +211,6 @@ fn span(flag: &'static str, text: &str) -> Result<String, FlagError> {
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
-    use std::time::Duration;
 
     use super::*;
 
@@ -260,6 +259,8 @@ mod tests {
         assert_eq!(flags.alertmanager.silences.retention_ms, 90 * 60 * 1000);
         assert_eq!(flags.alertmanager.settle_timeout, Duration::from_secs(60));
         assert_eq!(flags.warnings, ["--web.timeout has no effect: each request has its own limit"]);
+        let flags = parse(&["--dispatch.start-delay=1.5m"]).unwrap();
+        assert_eq!((flags.alertmanager.start_delay, flags.warnings), (Duration::from_secs(90), vec![]));
         assert!(parse(&["--data.retention=5"]).unwrap_err().starts_with("--data.retention=5: "));
     }
 

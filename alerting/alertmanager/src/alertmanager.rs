@@ -97,6 +97,8 @@ struct Shared {
     write_failure: Mutex<Option<WriteFailure>>,
     outbox: Outbox,
     gc_interval: Duration,
+    /// The time on the monotonic clock from which this node may send notifications.
+    notifies_from: Duration,
     metrics: Metrics,
     /// The most recent failure for each log key. A successful notification removes it.
     failed_notifications: Mutex<HashMap<LogKey, FailedNotification>>,
@@ -118,6 +120,8 @@ pub struct Settings {
     pub metrics: Metrics,
     /// The value of `--alerts.gc-interval`.
     pub gc_interval: Duration,
+    /// How long after its start this node sends no notifications (`--dispatch.start-delay`).
+    pub start_delay: Duration,
 }
 
 impl Alertmanager {
@@ -144,6 +148,7 @@ impl Alertmanager {
             journal: tokio::sync::Mutex::new(journal),
             write_failure: Mutex::default(),
             gc_interval: settings.gc_interval,
+            notifies_from: ctx.monotonic.saturating_add(settings.start_delay),
             metrics: settings.metrics,
             failed_notifications: Mutex::default(),
             wake: Notify::new(),
@@ -289,20 +294,21 @@ impl Alertmanager {
     }
 }
 
-fn context(peers: &dyn Peers, clock: &dyn Clock, ends: bool) -> Context {
+fn context(peers: &dyn Peers, clock: &dyn Clock, is_passive: bool) -> Context {
     Context {
         now: clock.now_ms(),
         monotonic: clock.monotonic(),
         alive_peers: Arc::new(peers.alive_peers()),
         members: peers.members(),
-        acquires_no_leases: ends || !peers.support_leases(),
+        acquires_no_leases: is_passive || !peers.support_leases(),
         knows_digests: peers.know_digests(),
     }
 }
 
 impl Shared {
     fn context(&self) -> Context {
-        context(&*self.peers, &*self.clock, self.ends.load(Ordering::Relaxed))
+        let is_passive = self.ends.load(Ordering::Relaxed) || self.clock.monotonic() < self.notifies_from;
+        context(&*self.peers, &*self.clock, is_passive)
     }
 
     fn carry_out(self: &Arc<Self>, commands: Vec<Command>) {

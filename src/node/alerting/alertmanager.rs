@@ -273,7 +273,12 @@ impl OwnAlertmanager {
             external_url: self.external_url.clone(),
         };
         let metrics = self.sending.metrics.clone();
-        let settings = Settings { options, metrics, gc_interval: self.flags.alerts_gc_interval };
+        let settings = Settings {
+            options,
+            metrics,
+            gc_interval: self.flags.alerts_gc_interval,
+            start_delay: self.flags.start_delay,
+        };
         let dir = self.storage_path.join(DIR);
         let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, senders, peers, clock)?;
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());

@@ -94,6 +94,17 @@ impl Sender for Inbox {
 }
 
 fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, inbox: &Inbox) -> Alertmanager {
+    start_delayed(id, members, dir, network, inbox, Duration::ZERO)
+}
+
+fn start_delayed(
+    id: NodeId,
+    members: usize,
+    dir: &Path,
+    network: &Arc<Network>,
+    inbox: &Inbox,
+    start_delay: Duration,
+) -> Alertmanager {
     let options = Options {
         settle_timeout: Duration::from_secs(30),
         retention_ms: 3_600_000,
@@ -101,7 +112,7 @@ fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, inbox: 
         external_url: "http://localhost".into(),
     };
     let metrics = Metrics::register(&Registry::new()).unwrap();
-    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800) };
+    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800), start_delay };
     let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
     let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
     let peers = Arc::new(PeersOf(id, members, network.clone()));
@@ -223,6 +234,17 @@ async fn a_disk_that_stays_away_holds_back_no_notification() {
     std::fs::remove_dir(&dir).unwrap();
     assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
     sleep(Duration::from_secs(40)).await;
+    assert_eq!(inbox.0.lock().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_are_accepted_but_not_notified_during_the_start_delay() {
+    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let node = start_delayed(1, 1, dir.path(), &network, &inbox, Duration::from_secs(100));
+    assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
+    sleep(Duration::from_secs(99)).await;
+    assert_eq!(inbox.0.lock().len(), 0);
+    sleep(Duration::from_secs(3)).await;
     assert_eq!(inbox.0.lock().len(), 1);
 }
 

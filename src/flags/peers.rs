@@ -52,7 +52,8 @@ pub fn cluster(
     peers.sort_unstable();
     peers.dedup();
     vec![
-        ("cluster.name", name.to_owned()),
+        // The Alertmanager's default label is empty.
+        ("cluster.name", if name.is_empty() { "alertmanager" } else { name }.to_owned()),
         ("cluster.initial-nodes", peers.join(",")),
         ("cluster.advertise-address", address.clone()),
         // As in the Alertmanager, a cluster that is set up without certificates opts in to plaintext.

@@ -12,8 +12,11 @@ use crate::node::App;
 
 const LIFECYCLE_OFF: &str = "Lifecycle API is not enabled.";
 
-pub async fn healthy() -> &'static str {
-    "Prometheus Server is Healthy.\n"
+/// The Alertmanager's response to both health checks.
+const OK: &str = "OK";
+
+pub async fn healthy(State(app): State<Arc<App>>) -> &'static str {
+    if app.flags.node.is_only_alertmanager { OK } else { "Prometheus Server is Healthy.\n" }
 }
 
 /// Serves `/-/ready`. Until the storage is open, [`super::startup_service`] responds instead.
@@ -24,7 +27,8 @@ pub async fn ready(State(app): State<Arc<App>>) -> Response {
     if let Some(reason) = unfit(&app.node.supervisor().failing()) {
         return (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
     }
-    "Prometheus Server is Ready.\n".into_response()
+    let text = if app.flags.node.is_only_alertmanager { OK } else { "Prometheus Server is Ready.\n" };
+    text.into_response()
 }
 
 /// Rejects GET, so that following a link cannot reload or stop the server.

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use crate::harness::{BINARY, Node, WRITE_HEADERS, eventually, free_port, write_request};
+use serde_json::Value;
+
+use crate::harness::{BINARY, Node, WRITE_HEADERS, eventually, free_port, send, write_request};
 
 const CONFIG: &str = "route: {receiver: all}\nreceivers: [{name: all}]\n";
 
@@ -49,4 +51,31 @@ fn peers_alone_make_a_cluster() {
             node.data("/api/v1/status/cluster")["nodes"].as_array().is_some_and(|nodes| nodes.len() == 2)
         });
     }
+}
+
+#[test]
+fn a_lone_node_that_listens_for_peers_is_ready_and_lists_itself_with_its_bound_port() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = launch(folder.path(), &["--cluster.listen-address=127.0.0.1:0", "--cluster.label="]);
+    eventually("the node is ready", || node.get("/-/ready") == (200, "OK".to_owned()));
+    assert_eq!(node.get("/-/healthy"), (200, "OK".to_owned()));
+    let cluster = cluster_status(&node).unwrap();
+    let [peer] = &cluster["peers"].as_array().unwrap()[..] else { panic!("{cluster}") };
+    assert!(
+        cluster["status"] == "ready" && cluster["name"].is_string() && peer["name"] == cluster["name"],
+        "{cluster}"
+    );
+    let address = peer["address"].as_str().unwrap();
+    assert!(address.starts_with("127.0.0.1:"), "{address}");
+    std::net::TcpStream::connect(address).unwrap();
+}
+
+fn cluster_status(node: &Node) -> Option<Value> {
+    Some(get_json(node, "/api/v2/status")?["cluster"].take())
+}
+
+/// Returns `None` while the node is starting or restarting.
+fn get_json(node: &Node, path: &str) -> Option<Value> {
+    let (status, body) = send(&format!("GET {path}"), &node.address, &[], b"")?;
+    (status == 200).then(|| serde_json::from_str(&body).unwrap())
 }

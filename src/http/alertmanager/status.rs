@@ -35,10 +35,10 @@ pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> 
     })))
 }
 
-/// Returns the cluster status with the live nodes. A standalone node lists no peers, like an Alertmanager without
-/// clustering.
+/// Returns the cluster status with the live nodes. A node that does not listen for others lists no peers, like an
+/// Alertmanager without clustering.
 fn cluster(app: &App, view: &View<'_>) -> Value {
-    if view.ctx.members == 1 {
+    if app.flags.node.cluster.is_none() {
         return json!({"peers": [], "status": "disabled"});
     }
     let topology = app.node.meta().topology().borrow().clone();

@@ -39,6 +39,8 @@ use crate::node::{OpenError, random_bytes};
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Maximum time to wait on shutdown for commands that were already accepted.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// Maximum number of TCP ports that are tried in search of one whose UDP port is free too.
+const PORT_ATTEMPTS_MAX: usize = 10;
 
 /// The inputs for opening a node's Raft groups.
 pub(crate) struct ClusterOpener<'a> {
@@ -74,6 +76,7 @@ impl ClusterOpener<'_> {
             let cluster = Arc::new(cluster::RaftNode::open(dir, self.node_options()?, open).await?);
             return Ok(OpenedCluster { cluster, member: None });
         };
+        let of_cluster = &with_free_port(of_cluster)?;
         let options = self.member_options(of_cluster)?;
         let formation = Formation::begin(self.dir, of_cluster.initial_nodes.len());
         let member = Member::start(Arc::new(Disk), self.dir, open, options).await?;
@@ -159,6 +162,26 @@ impl ClusterOpener<'_> {
             metrics: GossipMetrics::register(self.registry)?,
         })
     }
+}
+
+/// Replaces the port 0 by one that is free for both TCP and UDP, because other nodes are told the port before it is
+/// bound.
+fn with_free_port(of_cluster: &ClusterConfig) -> Result<ClusterConfig, OpenError> {
+    let Some(host) = of_cluster.listen.strip_suffix(":0") else { return Ok(of_cluster.clone()) };
+    let try_port = || {
+        let tcp = std::net::TcpListener::bind(&of_cluster.listen)?;
+        std::net::UdpSocket::bind(tcp.local_addr()?)?.local_addr()
+    };
+    let bound = (1..PORT_ATTEMPTS_MAX).fold(try_port(), |bound, _| bound.or_else(|_| try_port()));
+    let port = bound.map_err(|source| OpenError::Gossip { address: of_cluster.listen.clone(), source })?.port();
+    let with_port =
+        |address: &String| address.strip_suffix(":0").map_or(address.clone(), |host| format!("{host}:{port}"));
+    Ok(ClusterConfig {
+        listen: format!("{host}:{port}"),
+        advertise: with_port(&of_cluster.advertise),
+        initial_nodes: of_cluster.initial_nodes.iter().map(with_port).collect(),
+        ..of_cluster.clone()
+    })
 }
 
 fn udp(address: &str) -> io::Result<UdpSocket> {

@@ -37,7 +37,7 @@ mod signals;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use alerting::silences;
+pub use alerting::{cluster_move, silences};
 pub use open_error::OpenError;
 use pharos_cluster::member::Member;
 use pharos_cluster::node as cluster;

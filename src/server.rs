@@ -62,6 +62,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let serving = tokio::spawn(server::serve(listeners, guarded, limits, stop_serving.clone()));
 
     let mut node = None;
+    let node_config = flags.node.clone();
     let outcome = async {
         let uses_tls = access.is_some_and(|access| access.uses_tls());
         let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
@@ -90,6 +91,12 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         warn!(%error, "the HTTP server failed");
     }
     if let Some(node) = node {
+        if let Err(ServerError::App(StartError::Moving(through))) = &outcome
+            && let Err(error) = node::cluster_move::begin(&node, &node_config, through.clone())
+        {
+            // The node restarts in its old cluster, and tries again.
+            warn!(%error, "cannot record the move to another cluster");
+        }
         node.close().await;
     }
     info!("See you next time!");

@@ -12,6 +12,7 @@
 //! - A configuration that cannot be intended is rejected with advice on how to fix it, because waiting would hide the
 //!   problem.
 
+pub mod merging;
 #[cfg(test)]
 mod tests;
 
@@ -127,6 +128,8 @@ pub enum WaitReason {
     ForBootstrap,
     /// None of the nodes named in the flags has responded as a cluster member.
     ForMember,
+    /// The node waits for a limited time, and then bootstraps a cluster without the others.
+    ForPeers,
 }
 
 /// Returns the addresses to probe: those named in the flags, plus the node's own address to detect another process

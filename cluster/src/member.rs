@@ -26,6 +26,7 @@ mod replicas;
 mod report_collector;
 mod start;
 mod step_executor;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +38,7 @@ use pharos_fs::FileSystem;
 use pharos_gossip::{Gossip, LocalNode};
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
+use pharos_rpc::introduction::Introduction;
 use pharos_rpc::peers::Peers;
 use pharos_rpc::{Network, StartError};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +46,7 @@ use tokio_util::task::TaskTracker;
 use tracing::info;
 
 use crate::agreed_clock::AgreedClock;
+use crate::bootstrap::BootstrapFlags;
 use crate::controller::ControllerLimits;
 use crate::liveness::Liveness;
 use crate::meta::{MemberChange, MemberState, MetaError, Topology};
@@ -56,6 +59,8 @@ use report_collector::ReportCollector;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
 
+/// How often [`Member::better_cluster`] probes the peers.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(3);
 /// Timeout for transferring all leaderships. Any that remain are left to elections.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
@@ -82,6 +87,7 @@ pub struct Member {
     node: Arc<RaftNode>,
     network: Arc<Network>,
     book: Arc<AddressBook>,
+    flags: BootstrapFlags,
     gatherer: Arc<ReportCollector>,
     gossip: Option<Arc<Gossip>>,
     limits: ControllerLimits,
@@ -135,6 +141,7 @@ impl Member {
             node,
             network,
             book,
+            flags: options.flags.clone(),
             gatherer,
             gossip,
             limits: options.limits.clone(),
@@ -232,6 +239,29 @@ impl Member {
         tokio::select! {
             () = by_metadata => {}
             () = self.book.removed(own) => {}
+        }
+    }
+
+    /// Waits until a cluster with the same name ranks above this node's, and returns the addresses of its members.
+    pub async fn better_cluster(&self) -> Vec<String> {
+        let cluster = Some(self.node.cluster().id.clone());
+        loop {
+            tokio::time::sleep(SURVEY_INTERVAL).await;
+            let known = self.book.known();
+            let me = Introduction {
+                members: known.members.clone().into_iter().collect(),
+                revision: known.revision,
+                ..peer_service::introduction_of(&self.flags, self.node.node_id(), cluster.clone())
+            };
+            // Members may have moved already, and callers need not be on this node's list.
+            let listed = self.flags.initial_nodes.iter().cloned();
+            let peers = listed.chain(known.members.into_values()).chain(self.book.take_callers()).collect();
+            let mut survey = survey::survey(&self.network, &me, peers).await;
+            survey.responses.push(me);
+            let best = survey.best_cluster();
+            if best.first().is_some_and(|member| member.cluster != cluster) {
+                return best.into_iter().map(|member| member.address.clone()).collect();
+            }
         }
     }
 

@@ -1,10 +1,11 @@
 //! `pharos server`.
 
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 
 use clap::ArgMatches;
 use pharos_template::local_zone;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 use crate::flags::{FlagError, ServerFlags};
@@ -57,11 +58,23 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
             error!("{error}");
             ExitCode::from(EXIT_USAGE)
         }
+        Err(ServerError::App(reason @ StartError::Moving(_))) => {
+            info!("restarting, because {reason}");
+            return Err(anyhow::Error::new(restart()).context("cannot restart the process"));
+        }
         Err(error) => {
             error!(error = &error as &dyn std::error::Error, "node is exiting because of an error");
             ExitCode::FAILURE
         }
     })
+}
+
+/// Replaces the process by a new one with the same arguments and process id. It returns only on failure.
+fn restart() -> std::io::Error {
+    let mut args = std::env::args_os();
+    // The path of the binary keeps the name of the process, but is invalid if the binary has been replaced.
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
 }
 
 /// Installs ring as the crypto provider for all TLS connections of the process.

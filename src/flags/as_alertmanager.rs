@@ -31,6 +31,9 @@ const LISTEN: &str = "cluster.listen-address";
 const TLS_CERT: &str = "cluster.tls-cert-file";
 const TLS_CONFIG: &str = "cluster.tls-config";
 
+/// A new node accepts no alerts while it waits for its peers, so the wait is short even if the settle timeout is long.
+const PEER_WAIT_MAX: Duration = Duration::from_secs(10);
+
 const AT_ONCE: &str = "silences and the notification log are written to disk immediately";
 const OWN_CLUSTER: &str = "Pharos nodes use their own membership and gossip protocol";
 
@@ -72,12 +75,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     text("cluster.advertise-address", "HOST:PORT", "", "Address at which other nodes reach this one."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
-        ..text(
-            PEERS,
-            "",
-            "",
-            "Address of a node of the cluster. Repeatable. All nodes must list the same peers, but each may omit itself.",
-        )
+        ..text(PEERS, "", "", "Address of a node of the cluster, or a DNS name of several. Repeatable.")
     },
     text("cluster.label", "NAME", "alertmanager", "Name of the cluster, the same on all of its nodes."),
     text(
@@ -185,6 +183,7 @@ impl ServerFlags {
         let start_delay_ms = duration::parse_ms(&span(START_DELAY, &given[START_DELAY])?).unwrap_or(0);
         flags.alertmanager.start_delay = Duration::from_millis(start_delay_ms.try_into().unwrap_or(0));
         flags.node.is_only_alertmanager = true;
+        flags.node.alone_after = Some(flags.alertmanager.settle_timeout.min(PEER_WAIT_MAX));
         Ok(flags)
     }
 }

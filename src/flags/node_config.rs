@@ -39,6 +39,8 @@ pub struct NodeConfig {
     pub query_store_bytes_max: Option<u64>,
     /// Whether the node runs only the Alertmanager, and neither scrapes nor accepts samples.
     pub is_only_alertmanager: bool,
+    /// How long such a node waits for its peers when it first starts. Other nodes wait without a limit.
+    pub alone_after: Option<Duration>,
 }
 
 impl NodeConfig {

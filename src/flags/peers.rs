@@ -1,8 +1,7 @@
 //! Translates the Alertmanager's `--cluster.peer` into the cluster flags of Pharos.
 //!
-//! In the Alertmanager, each node may be given any set of peers. In Pharos, all nodes that bootstrap a cluster need the
-//! same list, so the list is built from the peers plus the node itself, sorted. If the list names a node that is
-//! already in a cluster, this node joins that cluster.
+//! Each node may be given any set of peers ([`pharos_cluster::bootstrap::merging`]). The list is built from the peers
+//! plus the node itself, sorted, because nodes of older releases bootstrap only if all lists are equal.
 
 use super::cluster::OF_MEMBERS;
 

@@ -1,6 +1,7 @@
 //! Connects rule evaluation and the Alertmanager to the replicated store and to their peers on other nodes.
 
 pub mod alertmanager;
+pub mod cluster_move;
 pub mod health;
 pub mod rule_log;
 pub mod rule_status;

@@ -6,7 +6,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use crate::node::signals::{Request, Signals};
-use crate::node::{App, StartError};
+use crate::node::{App, StartError, cluster_move};
 
 /// Handles signals and document changes until a signal, an HTTP request, a WAL failure or the node's removal stops the
 /// node.
@@ -14,6 +14,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     let mut documents = app.node.meta().documents();
     let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut moving = Box::pin(cluster_move::wanted(&app.node, &app.flags.node));
     loop {
         app.apply_document_change().await;
         app.follow_limits();
@@ -30,6 +31,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
             () = app.stop.cancelled() => { warn!("Received termination request via web service, exiting gracefully..."); return Ok(()); }
             reason = app.node.log_failed() => return Err(StartError::Log(reason)),
             error = app.node.store_is_newer() => return Err(error.into()),
+            through = &mut moving => return Err(StartError::Moving(through)),
             () = app.node.removed() => return Err(StartError::Removed),
         }
     }

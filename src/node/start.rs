@@ -38,7 +38,7 @@ use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
 use crate::node::write::{otlp, scraping, tenant_limits};
 use crate::node::{
-    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, config, parser_options,
+    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, cluster_move, config, parser_options,
     process_metrics,
 };
 
@@ -71,7 +71,7 @@ impl ConfigFiles {
 }
 
 pub async fn open(
-    flags: ServerFlags,
+    mut flags: ServerFlags,
     clock: Arc<dyn Clock>,
     files: ConfigFiles,
     begun: ProcessContext,
@@ -99,6 +99,7 @@ pub async fn open(
         phase: begun.phase,
         web: begun.web,
     };
+    cluster_move::resume(&mut flags.node).map_err(StartError::Move)?;
     let node = Node::open(&flags.node, retention, context).await?;
     let (limits, retention_rules) = (AppliedVersion::default(), AppliedVersion::default());
     let documents = node.meta().documents().borrow().clone();
@@ -167,6 +168,7 @@ pub async fn open(
     let alertmanager = Arc::new(OwnAlertmanager::new(node.clone(), &flags, external_url.clone(), &registry)?);
     alertmanager.set_rules(&loaded.config, &rule_files.groups);
     alertmanager.take_over_silences().await;
+    cluster_move::finish(&alertmanager, &flags.node).await.map_err(StartError::Move)?;
     alertmanager.apply(alertmanager.read_first(&documents)?).map_err(StartError::NotificationLog)?;
     let known =
         LocalScrapes { status: scraping.status(), external: external.clone(), metadata: receiver.metadata().clone() };

@@ -44,6 +44,11 @@ pub enum StartError {
         "this node was removed from the cluster. To use the machine again, start it with a new, empty --storage.path, and it joins as a new node"
     )]
     Removed,
+    /// The process must restart. These are the addresses of the other cluster's members.
+    #[error("this node is moving to the cluster of {}", .0.join(", "))]
+    Moving(Vec<String>),
+    #[error("cannot read or write cluster-move.json in the storage path, or move the folders beside it")]
+    Move(#[source] io::Error),
     #[error("shutting down because this node can no longer store data: {0}. Check the disk, then restart the node")]
     Log(String),
 }

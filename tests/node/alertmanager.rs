@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::harness::{BINARY, Node, WRITE_HEADERS, eventually, free_port, send, write_request};
 
+const JSON: (&str, &str) = ("Content-Type", "application/json");
 const CONFIG: &str = "route: {receiver: all}\nreceivers: [{name: all}]\n";
 
 fn launch(folder: &Path, arguments: &[&str]) -> Node {
@@ -78,4 +79,53 @@ fn cluster_status(node: &Node) -> Option<Value> {
 fn get_json(node: &Node, path: &str) -> Option<Value> {
     let (status, body) = send(&format!("GET {path}"), &node.address, &[], b"")?;
     (status == 200).then(|| serde_json::from_str(&body).unwrap())
+}
+
+/// Starts a node that listens for peers on `port`, and keeps its HTTP port when it restarts.
+fn launch_with_peers(folder: &Path, port: u16, peers: &[String]) -> Node {
+    let mut arguments =
+        vec![format!("--cluster.listen-address=127.0.0.1:{port}"), "--cluster.settle-timeout=1s".into()];
+    arguments.extend(peers.iter().map(|peer| format!("--cluster.peer={peer}")));
+    let mut node = launch(folder, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    // The first start has let the system choose the HTTP port.
+    node.kill();
+    node.relaunch();
+    node
+}
+
+fn add_silence(node: &Node, job: &str) {
+    eventually("the node is ready", || node.get("/-/ready").0 == 200);
+    let silence = json!({
+        "matchers": [{"name": "job", "value": job, "isRegex": false}],
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "createdBy": "a", "comment": "b",
+    });
+    let (status, body) = node.post("/api/v2/silences", &[JSON], silence.to_string().as_bytes());
+    assert_eq!(status, 200, "{body}");
+}
+
+#[test]
+fn nodes_start_without_their_peers_and_merge_their_clusters_when_they_meet() {
+    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let ports = [(); 3].map(|()| free_port());
+    // The first and the last list only the second, which lists nobody. The first also lists itself by another name.
+    let peers = [
+        vec![format!("127.0.0.1:{}", ports[1]), format!("localhost:{}", ports[0])],
+        vec![],
+        vec![format!("localhost:{}", ports[1])],
+    ];
+    let start = |at: usize| launch_with_peers(folders[at].path(), ports[at], &peers[at]);
+    let (first, last) = (start(0), start(2));
+    for (node, job) in [(&first, "first"), (&last, "last")] {
+        add_silence(node, job);
+        let alerts = json!([{"labels": {"alertname": job}}]).to_string();
+        assert_eq!(node.post("/api/v2/alerts", &[JSON], alerts.as_bytes()).0, 200);
+        assert!(!node.logged().contains("--cluster.initial-nodes"), "{}", node.logged());
+    }
+    let second = start(1);
+    for node in [&first, &second, &last] {
+        let count = |list: Option<Value>| list.and_then(|list| Some(list.as_array()?.len()));
+        eventually("it knows all nodes", || count(cluster_status(node).map(|mut it| it["peers"].take())) == Some(3));
+        eventually("it has both silences", || count(get_json(node, "/api/v2/silences")) == Some(2));
+        eventually("it has both alerts", || count(get_json(node, "/api/v2/alerts")) == Some(2));
+    }
 }

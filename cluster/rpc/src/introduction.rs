@@ -38,6 +38,9 @@ pub struct Introduction {
 pub trait JoinHandler: Send + Sync + 'static {
     fn introduction(&self) -> Introduction;
 
+    /// Is told of each node that probes this one.
+    fn probed_by(&self, _caller: Introduction) {}
+
     /// Handles a node's request to join the cluster. The application defines the format of `details` and of the
     /// response. The request may be repeated if a response is lost.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError>;

@@ -17,6 +17,8 @@ use crate::meta::{Member, Topology, TopologyView};
 /// nodes that the local metadata does not know.
 #[derive(Debug, Default)]
 pub(super) struct AddressBook {
+    /// The addresses of the nodes that have probed this one since they were last taken.
+    callers: parking_lot::Mutex<BTreeSet<String>>,
     pub(super) view: TopologyView,
     learned: watch::Sender<KnownMembers>,
 }
@@ -30,6 +32,17 @@ pub(super) struct KnownMembers {
 }
 
 impl AddressBook {
+    pub(super) fn add_caller(&self, address: String) {
+        let mut callers = self.callers.lock();
+        if callers.len() < super::survey::ADDRESSES_MAX {
+            callers.insert(address);
+        }
+    }
+
+    pub(super) fn take_callers(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.callers.lock())
+    }
+
     /// Stores the member list of another node of this cluster, unless a newer one is already known.
     pub(super) fn update(&self, learned: KnownMembers) {
         self.learned.send_if_modified(|newest| {

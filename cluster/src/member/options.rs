@@ -79,12 +79,14 @@ pub struct MemberTimes {
     pub retry: Duration,
     /// Timeout of a join request, after which it is retried. Default 10 s.
     pub admission: Duration,
+    /// If set, the node follows [`crate::bootstrap::merging`], and waits this long for peers. Default `None`.
+    pub alone_after: Option<Duration>,
 }
 
 impl Default for MemberTimes {
     fn default() -> Self {
         let seconds = Duration::from_secs;
-        Self { probe: seconds(1), round: seconds(1), retry: seconds(1), admission: seconds(10) }
+        Self { probe: seconds(1), round: seconds(1), retry: seconds(1), admission: seconds(10), alone_after: None }
     }
 }
 
@@ -127,6 +129,9 @@ impl fmt::Display for Phase {
                     }
                     WaitReason::ForBootstrap => {
                         write!(f, "waiting for {nodes}, the first of --cluster.initial-nodes, to create the cluster")
+                    }
+                    WaitReason::ForPeers => {
+                        write!(f, "waiting briefly for the peers {nodes}, then starting without them")
                     }
                     WaitReason::ForMember => {
                         write!(

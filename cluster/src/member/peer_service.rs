@@ -57,6 +57,13 @@ impl JoinHandler for PeerService {
         introduction
     }
 
+    fn probed_by(&self, caller: Introduction) {
+        // A fresh caller comes by itself. One from another cluster may be waiting for this node to move.
+        if caller.name == self.flags.name && caller.cluster.is_some() && caller.cluster.as_ref() != self.cluster.get() {
+            self.book.add_caller(caller.address);
+        }
+    }
+
     /// Adds the applicant as a member. The controller then makes it a learner of the metadata group and assigns
     /// replicas to it.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError> {

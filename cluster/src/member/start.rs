@@ -19,8 +19,9 @@ use tracing::{error, info};
 use super::address_book::{AddressBook, KnownMembers};
 use super::messages::{self, JoinRequest, JoinResponse};
 use super::peer_service::{PeerService, introduction_of, known_members};
+use super::survey::survey;
 use super::{MemberError, MemberOptions, Phase};
-use crate::bootstrap::{BootstrapFlags, Decision, JoinRoute, OwnState, Probe, addresses, decide};
+use crate::bootstrap::{BootstrapFlags, Decision, JoinRoute, OwnState, Probe, ProbeAnswer, addresses, decide, merging};
 use crate::group::StartMode;
 use crate::node::{ClusterOptions, NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode};
 use crate::service::GroupService;
@@ -220,9 +221,14 @@ impl MemberStarter<'_> {
     async fn join_or_resume(&self, state: &OwnState, random: &mut fastrand::Rng) -> Result<StartOutcome, MemberError> {
         let flags = self.flags;
         let mut asked: usize = 0;
+        let begun = tokio::time::Instant::now();
         loop {
-            let probes = self.probe(state).await?;
-            match decide(state, flags, &probes) {
+            // A node that rejoins under a new id has `join` set, and never bootstraps.
+            let decision = match self.options.times.alone_after.filter(|_| flags.join.is_empty()) {
+                Some(alone_after) => self.decide_merging(state, begun, alone_after).await?,
+                None => decide(state, flags, &self.probe(state).await?),
+            };
+            match decision {
                 Decision::Reject { reason } => return Err(MemberError::Refused { reason }),
                 Decision::Bootstrap => return Ok(StartOutcome::Bootstrap),
                 Decision::Resume => {
@@ -242,6 +248,32 @@ impl MemberStarter<'_> {
             }
             tokio::time::sleep(jittered(self.options.times.probe, random)).await;
         }
+    }
+
+    /// Decides for a node whose peers may have other lists, or be in other clusters.
+    async fn decide_merging(
+        &self,
+        state: &OwnState,
+        begun: tokio::time::Instant,
+        alone_after: Duration,
+    ) -> Result<Decision, MemberError> {
+        let flags = self.flags;
+        let OwnState::Member { cluster, name, .. } = state else {
+            let me = introduction_of(flags, self.own, None);
+            let survey = survey(self.network, &me, flags.initial_nodes.iter().cloned().collect()).await;
+            return Ok(merging::decide(flags, &survey, begun.elapsed(), alone_after));
+        };
+        if !name.is_empty() && *name != flags.name {
+            let reason = format!(
+                "the storage path belongs to a cluster with --cluster.label={name}: use that label, or another, empty --storage.path"
+            );
+            return Ok(Decision::Reject { reason });
+        }
+        let mut probes = self.probe(state).await?;
+        probes.retain(
+            |probe| matches!(&probe.answer, Some(ProbeAnswer::InCluster(member)) if member.cluster == *cluster),
+        );
+        Ok(decide(state, flags, &probes))
     }
 
     /// Probes all addresses concurrently. A rejection is fatal, because it concerns this node and retrying would not

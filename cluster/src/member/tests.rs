@@ -128,7 +128,7 @@ impl TestCluster {
             clock: Arc::new(AgreedClock::new(clock, ClockMetrics::register(&Registry::new()).unwrap())),
             node,
             limits: ControllerLimits::default(),
-            times: MemberTimes { probe: ms(20), round: ms(50), retry: ms(50), admission: SOON },
+            times: MemberTimes { probe: ms(20), round: ms(50), retry: ms(50), admission: SOON, alone_after: None },
             security: Security::PlainOnLoopback,
             certificates: None,
             transport: Arc::new(self.memory.clone()),

@@ -274,7 +274,13 @@ impl SimHost {
                 move_silence_max: Duration::from_secs(20),
                 ..ControllerLimits::default()
             },
-            times: MemberTimes { probe: ms(300), round: ms(300), retry: ms(300), admission: ms(5000) },
+            times: MemberTimes {
+                probe: ms(300),
+                round: ms(300),
+                retry: ms(300),
+                admission: ms(5000),
+                alone_after: None,
+            },
             security: Security::Plain,
             certificates: None,
             transport: Arc::new(Wire { has_expired: Arc::clone(&self.0.certificate_has_expired) }),

@@ -78,7 +78,9 @@ impl ClusterOpener<'_> {
         };
         let of_cluster = &with_free_port(of_cluster)?;
         let options = self.member_options(of_cluster)?;
-        let formation = Formation::begin(self.dir, of_cluster.initial_nodes.len());
+        // A node that is only an Alertmanager stores no samples, and must work without the peers that it lists.
+        let initial_nodes = if self.config.is_only_alertmanager { 1 } else { of_cluster.initial_nodes.len() };
+        let formation = Formation::begin(self.dir, initial_nodes);
         let member = Member::start(Arc::new(Disk), self.dir, open, options).await?;
         if let Some(formation) = formation {
             formation.wait(member.node(), &self.phase).await;
@@ -124,7 +126,7 @@ impl ClusterOpener<'_> {
             node: self.node_options()?,
             clock: Arc::clone(&self.clock),
             limits: ControllerLimits::default(),
-            times: MemberTimes::default(),
+            times: MemberTimes { alone_after: self.config.alone_after, ..MemberTimes::default() },
             security: security(of_cluster)?,
             certificates: of_cluster.tls.clone().map(reader),
             transport: Arc::new(Tcp),

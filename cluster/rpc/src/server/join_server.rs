@@ -45,7 +45,8 @@ impl JoinServer {
 impl JoinService for JoinServer {
     /// Returns this node's introduction. Removed nodes get a response too, which is how they learn of their removal.
     async fn probe(&self, request: Request<wire::Introduction>) -> Result<Response<wire::Introduction>, Status> {
-        self.identify(request.into_inner()).map_err(|rejection| self.rejected(&rejection))?;
+        let caller = self.identify(request.into_inner()).map_err(|rejection| self.rejected(&rejection))?;
+        self.state.join_handler.probed_by(caller);
         Ok(Response::new(self.state.join_handler.introduction().to_wire((self.state.shared.identity.spoken)())))
     }
 

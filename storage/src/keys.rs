@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The root directory of all objects, named after the version of the key layout.
 pub(crate) const ROOT: &str = "v1";
 
+/// The root directory of the [shipped WAL](crate::shipping). It is outside [`ROOT`], where releases without shipping
+/// would report its objects as garbage.
+pub(crate) const SHIPPED_ROOT: &str = "wal-v1";
+
 /// The node and term of the leader that wrote a file. No two leaders have the same value, so they never write the same
 /// key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ pub mod inspect;
 pub mod restore;
 pub mod retention;
 pub mod seal;
+pub mod shipping;
 pub mod snapshot;
 
 pub mod change_log;

@@ -14,6 +14,7 @@ mod import;
 mod memory;
 mod metrics;
 mod reading;
+mod recorder;
 mod restore;
 mod sections;
 mod state;
@@ -38,6 +39,7 @@ pub use export::Export;
 pub use import::Import;
 pub use memory::{Growth, LargestMetric};
 pub use metrics::Metrics;
+pub(crate) use recorder::{Recorder, RecordingBudget};
 
 use checkpoint_store::{CheckpointName, CheckpointStore};
 use state::State;
@@ -156,6 +158,7 @@ pub struct Partition {
     files: Arc<dyn FileSystem>,
     metrics: Metrics,
     change_log: ChangeLog,
+    recorder: Recorder,
     /// Size of the chunks that await writing, in bytes, as of the last command.
     unwritten_bytes: AtomicUsize,
     unwritten_bytes_max: usize,
@@ -188,6 +191,7 @@ impl Partition {
             files,
             metrics: metrics.clone(),
             change_log: ChangeLog::default(),
+            recorder: Recorder::default(),
             unwritten_bytes: AtomicUsize::new(0),
             unwritten_bytes_max: options.unwritten_bytes_max,
             charged_bytes,
@@ -209,7 +213,8 @@ impl Partition {
         command: &[u8],
         watermark: impl FnOnce(&TenantId) -> TimestampMs,
     ) -> (Vec<u8>, Option<BehindWatermark>) {
-        let command = match Command::decode(command) {
+        let encoded = command;
+        let command = match Command::decode(encoded) {
             Ok(command) => command,
             Err(error) => {
                 tracing::error!(
@@ -226,6 +231,7 @@ impl Partition {
         let head_bytes = state.head(&tenant).map(Head::charged_bytes);
         let others_bytes = self.charged_bytes() - head_bytes.unwrap_or(0);
         let has_ceiling = matches!(&command, Command::Append(record) if record.ceiling_bytes.is_some());
+        self.recorder.record(encoded);
         let mut watched = None;
         if let Command::Append(record) = &command {
             let until_ms = watermark(&record.tenant);
@@ -382,6 +388,17 @@ impl Partition {
         Export::new(&self.state.read())
     }
 
+    /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the position
+    /// of the first of them.
+    pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
+        let state = self.state.read();
+        (Export::new(&state), self.recorder.start(budget))
+    }
+
+    pub(crate) fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
     /// Starts receiving a Raft snapshot that another node exported. The state is unchanged until the snapshot is
     /// installed.
     pub fn import(&self) -> io::Result<Import> {
@@ -397,6 +414,7 @@ impl Partition {
         *current = state;
         self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);
         self.change_log.mark_all_changed();
+        self.recorder.interrupt();
         drop(current);
         self.unwritten_bytes.store(0, Ordering::Relaxed);
         Ok(())

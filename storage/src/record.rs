@@ -117,6 +117,11 @@ pub(crate) fn may_scan_head(command: &[u8]) -> bool {
     matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES)))
 }
 
+/// Returns whether a command drops samples from the head because data files hold them.
+pub(crate) fn is_drop_covered(command: &[u8]) -> bool {
+    command.first() == Some(&KIND_DROP_COVERED)
+}
+
 fn begin(kind: u8, tenant: &TenantId) -> Vec<u8> {
     let mut out = vec![kind];
     put_prefixed(&mut out, tenant.as_str().as_bytes());

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::multipart::{MultipartClient, MultipartConfig, UnfinishedUpload};
 use super::{Bucket, LocalRoot, ObjectError, within};
-use crate::keys::{ROOT, owner_of};
+use crate::keys::{ROOT, SHIPPED_ROOT, owner_of};
 
 /// The age after which an upload counts as abandoned. No active upload pauses for this long.
 const ABANDONED_AFTER_MS: i64 = 24 * 3_600_000;
@@ -32,7 +32,9 @@ impl Bucket {
             let is_own = owner_of(name).is_some_and(|owner| owner.node == node);
             Ok(is_own || now_ms.saturating_sub(files.modified_ms(path)?) >= ABANDONED_AFTER_MS)
         };
-        remove_below(&**files, &dir.join(ROOT), &is_abandoned);
+        for root in [ROOT, SHIPPED_ROOT] {
+            remove_below(&**files, &dir.join(root), &is_abandoned);
+        }
     }
 
     /// Aborts the S3 multipart uploads that any node started at least a day ago. Does nothing for other stores. A

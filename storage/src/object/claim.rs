@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{Bucket, ObjectError, PutOutcome};
-use crate::keys::{ROOT, is_manifest_key};
+use crate::keys::{ROOT, SHIPPED_ROOT, is_manifest_key};
 
 /// The key of the claim. It cannot collide with a tenant directory, because tenant ids contain no dot.
 pub(super) const CLAIM_KEY: &str = "v1/cluster.json";
@@ -184,13 +184,17 @@ impl Bucket {
 }
 
 impl Bucket {
-    /// Fails if the store has a manifest. A new cluster would treat the files of its predecessor as garbage.
+    /// Fails if the store has a manifest or a shipped WAL. A new cluster would treat the objects of its predecessor as
+    /// garbage.
     async fn ensure_no_manifests(&self) -> Result<(), ClaimError> {
-        let mut manifests = self
-            .store
-            .list(Some(&self.path(ROOT)?))
-            .try_filter(|object| std::future::ready(is_manifest_key(object.location.as_ref())));
-        match self.record_result("list", ROOT, manifests.try_next().await) {
+        self.ensure_none(ROOT, is_manifest_key).await?;
+        self.ensure_none(SHIPPED_ROOT, |key| key.ends_with(".base")).await
+    }
+
+    async fn ensure_none(&self, root: &str, is_data: fn(&str) -> bool) -> Result<(), ClaimError> {
+        let objects = self.store.list(Some(&self.path(root)?));
+        let mut data = objects.try_filter(|object| std::future::ready(is_data(object.location.as_ref())));
+        match self.record_result("list", root, data.try_next().await) {
             Ok(None) => Ok(()),
             Ok(Some(object)) => Err(ClaimError::UnclaimedData { manifest: object.location.to_string() }),
             // `object_store` has no error variant for listing a bucket that does not exist.
@@ -272,11 +276,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_with_manifests_is_not_claimed_when_its_claim_is_missing_or_corrupt() {
-        for key in ["v1/a/00003/manifests/1.json", "v1/a/00003/copies/1.json"] {
+        for key in ["v1/a/00003/manifests/1.json", "v1/a/00003/copies/1.json", "wal-v1/00003/e0.base"] {
             let bucket = memory_bucket(Arc::new(InMemory::new()));
             bucket.put(key, Bytes::new()).await.unwrap();
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
-            assert_eq!(bucket.list("v1").await.unwrap(), [key], "nothing is written");
+            assert_eq!(bucket.list("").await.unwrap(), [key], "nothing is written");
 
             bucket.put(CLAIM_KEY, Bytes::from_static(b"{\"form")).await.unwrap();
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));

@@ -51,7 +51,7 @@ impl Catalog {
         }
     }
 
-    pub(super) async fn try_publish(&self, tenant: &TenantId) -> Result<(), CommitError> {
+    pub(crate) async fn try_publish(&self, tenant: &TenantId) -> Result<(), CommitError> {
         let (manifest, Some(pointer)) = self.current_with_pointer(tenant).await? else { return Ok(()) };
         if self.published.versions.lock().get(tenant) == Some(&pointer.version) {
             return Ok(());

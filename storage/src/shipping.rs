@@ -1,0 +1,28 @@
+//! WAL shipping: copies a partition's unsealed samples to the object store, and replays them after a disaster.
+//!
+//! The leader writes a *chain* of objects. It starts with a *base*, which is a Raft snapshot of the heads, and continues
+//! with *segments*, which hold the commands applied since. Applying is deterministic, so every prefix of a chain yields
+//! a state that the partition once had. The layout is in `docs/format/shipped-wal.md`, and the reasons are in
+//! `docs/adr/0024-wal-shipping.md`.
+//!
+//! Invariants:
+//! - A key is never written with two different contents.
+//! - A chain is deleted only after a later base is complete, and only by a node that led after it saw the chain.
+
+mod context;
+mod shipper;
+
+mod load;
+mod replay;
+
+mod encoding;
+mod names;
+mod plan;
+
+pub use context::ShippingContext;
+pub use load::LoadError;
+pub use replay::{Replay, ReplayError, Replayed, protect};
+pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,108 @@
+//! Encodes the samples of scratch heads as append records that no limit applies to.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::{LabelSet, TenantId, TimeRange, TimestampMs};
+use tokio::sync::mpsc;
+
+use crate::partition::Partition;
+use crate::read::{ReadError, SampleColumns};
+use crate::record::{AppendLimits, AppendRecordBuilder, StartTimestampMode};
+
+/// Samples are proposed one window at a time, oldest first. A block is sealed only when the head has a sample that is
+/// over an hour past its end, so with windows of this width no block is sealed before it is complete.
+const WINDOW_MS: i64 = 3_600_000;
+
+/// The samples were admitted when they were first written.
+const NO_LIMITS: AppendLimits =
+    AppendLimits { out_of_order_window_ms: i64::MAX, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
+
+/// An encoded append record.
+#[derive(Debug)]
+pub(super) struct Record {
+    pub tenant: TenantId,
+    pub command: Bytes,
+    pub samples: usize,
+}
+
+/// Sends the samples and exemplars of each tenant from the given time on. Blocks, and fails if the receiver is dropped.
+pub(super) fn send_all(
+    heads: &Partition,
+    from_ms: &BTreeMap<TenantId, TimestampMs>,
+    sender: &mpsc::Sender<Record>,
+) -> Result<(), ReadError> {
+    let mut samples = SampleColumns::default();
+    for (tenant, &from_ms) in from_ms {
+        let range = TimeRange::new(from_ms, TimestampMs::MAX);
+        let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
+        let windows = heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX);
+        for window in windows.into_iter().filter(|window| window.end_ms > from_ms) {
+            let selection = heads.select_block(tenant, window);
+            for series in 0..selection.len() {
+                selection.read(series, range, &mut samples)?;
+                writer.push_series(&selection.labels(series), &samples)?;
+            }
+        }
+        for series in heads.exemplars(tenant, &[Vec::new()], range) {
+            for exemplar in &series.exemplars {
+                writer.builder.push_exemplar(&series.labels, exemplar);
+                writer.send_if_full()?;
+            }
+        }
+        writer.send()?;
+    }
+    Ok(())
+}
+
+fn builder(tenant: &TenantId) -> AppendRecordBuilder {
+    let mut builder = AppendRecordBuilder::new(tenant.clone(), NO_LIMITS);
+    builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
+    builder
+}
+
+struct RecordWriter<'a> {
+    tenant: &'a TenantId,
+    builder: AppendRecordBuilder,
+    sender: &'a mpsc::Sender<Record>,
+}
+
+impl RecordWriter<'_> {
+    /// Adds the floats and histograms of a series, merged in time order.
+    fn push_series(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), ReadError> {
+        let (mut floats, mut histograms) = (0, 0);
+        while floats + histograms < samples.len() {
+            let (float_ts, histogram_ts) = (samples.ts.get(floats), samples.histogram_ts.get(histograms));
+            let start_ts = if float_ts.is_some_and(|ts| histogram_ts.is_none_or(|other| ts < other)) {
+                self.builder.push_fresh(labels, samples.ts[floats], samples.values[floats]);
+                floats += 1;
+                samples.start_ts.get(floats - 1)
+            } else {
+                let histogram = PackedHistogram::try_from(&*samples.histograms[histograms])
+                    .map_err(|error| ReadError::Stopped(format!("a histogram of {labels} is invalid: {error}")))?;
+                self.builder.push_fresh_histogram(labels, samples.histogram_ts[histograms], &histogram);
+                histograms += 1;
+                samples.histogram_start_ts.get(histograms - 1)
+            };
+            if let Some(&start_ts) = start_ts.filter(|start_ts| **start_ts != 0) {
+                self.builder.start_fresh(start_ts);
+            }
+            self.send_if_full()?;
+        }
+        Ok(())
+    }
+
+    fn send_if_full(&mut self) -> Result<(), ReadError> {
+        if self.builder.is_full() { self.send() } else { Ok(()) }
+    }
+
+    fn send(&mut self) -> Result<(), ReadError> {
+        let full = std::mem::replace(&mut self.builder, builder(self.tenant));
+        if full.is_empty() {
+            return Ok(());
+        }
+        let record = Record { tenant: self.tenant.clone(), samples: full.fresh_len(), command: full.finish() };
+        self.sender.blocking_send(record).map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
+    }
+}

@@ -1,0 +1,320 @@
+//! Ships one partition for the duration of one leadership, and tracks how far the object store is behind.
+
+mod base;
+mod cleanup;
+mod segments;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use pharos_model::causes::with_causes;
+use pharos_model::{PartitionId, TimestampMs};
+use tokio::sync::{Mutex, Notify, watch};
+use tracing::{info, warn};
+
+use super::context::ShippingContext;
+use super::names::{ChainId, Listing, ObjectName, folder};
+use super::plan::{Backlog, is_renewal_due, is_segment_due, retry_pause};
+use crate::manifest::{Catalog, CommitError, WriterTerm};
+use crate::object::{ObjectError, within};
+use crate::partition::Partition;
+use crate::read::{ReadError, run_blocking};
+
+/// Interval between checks for work.
+const TICK: Duration = Duration::from_secs(1);
+/// Interval between checks while shipping is off. They only update the age.
+const TICK_WHILE_OFF: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a shipper needs to know about its Raft group. The node implements it, and so do tests.
+#[async_trait]
+pub trait Leadership: std::fmt::Debug + Send + Sync {
+    /// Confirms with a quorum that `owner` still leads, and waits until this replica has applied all that is committed.
+    async fn confirm(&self, partition: PartitionId, owner: WriterTerm) -> Result<(), String>;
+
+    /// Returns whether every node that may lead next ships too. Otherwise a chain could silently become outdated.
+    fn all_nodes_ship(&self) -> bool;
+}
+
+/// The reason why an attempt to ship failed. The shipper retries.
+#[derive(Debug, thiserror::Error)]
+pub enum ShipError {
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("cannot publish a manifest")]
+    Manifest(#[from] CommitError),
+    #[error("cannot confirm that this node leads the partition: {0}")]
+    Leadership(String),
+    #[error("the head is damaged: {0}")]
+    Damaged(String),
+    #[error(
+        "a restore of the partition has not finished: repeat it, or delete {key} to give up the samples that it lacks"
+    )]
+    Protected { key: String },
+}
+
+/// How far the object store is behind a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShippingStatus {
+    /// The time since the oldest change that may not be in the object store was applied. Zero if there is none.
+    pub unshipped_age: Duration,
+    /// The reason why the last attempt failed, if it did.
+    pub error: Option<String>,
+}
+
+/// The shipper of one partition under one leader.
+#[derive(Debug)]
+pub struct Shipper {
+    partition: Arc<Partition>,
+    catalog: Arc<Catalog>,
+    owner: WriterTerm,
+    leadership: Arc<dyn Leadership>,
+    context: Arc<ShippingContext>,
+    work: Mutex<Work>,
+    progress: watch::Sender<Progress>,
+    /// The position that callers of [`Self::flush`] are waiting for.
+    awaited: AtomicU64,
+    wake: Notify,
+}
+
+#[derive(Clone, Debug)]
+struct Progress {
+    /// The position before which all changes are in the object store, or `None` if that is not known.
+    shipped: Option<u64>,
+    /// The monotonic time up to which all changes are in the object store.
+    caught_up_ms: i64,
+    error: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Work {
+    /// The chain that segments are added to.
+    chain: Option<Chain>,
+    /// The id of the newest chain that this shipper has started, whether or not any of it was written.
+    last_started: Option<ChainId>,
+    /// Whether the objects of earlier leaders have been examined.
+    has_surveyed: bool,
+    garbage: Vec<ObjectName>,
+    failures: u32,
+}
+
+#[derive(Debug)]
+struct Chain {
+    /// The newest object that is known to be written.
+    last: ObjectName,
+    /// The position of the first change that the chain lacks.
+    position: u64,
+    started: Duration,
+    has_segments: bool,
+    /// A segment whose write has an unknown outcome. It must be repeated with the same contents.
+    unconfirmed: Option<segments::Segment>,
+}
+
+impl Shipper {
+    pub fn new(
+        partition: Arc<Partition>,
+        catalog: Arc<Catalog>,
+        owner: WriterTerm,
+        leadership: Arc<dyn Leadership>,
+        context: Arc<ShippingContext>,
+    ) -> Self {
+        let progress =
+            watch::Sender::new(Progress { shipped: None, caught_up_ms: context.monotonic_ms(), error: None });
+        let (work, awaited, wake) = (Mutex::default(), AtomicU64::new(0), Notify::new());
+        Self { partition, catalog, owner, leadership, context, work, progress, awaited, wake }
+    }
+
+    /// Ships until the future is dropped, which is safe at any time.
+    pub async fn run(&self) {
+        loop {
+            let pause = self.step().await;
+            // A wake-up and the end of the pause both lead to the next step.
+            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+        }
+    }
+
+    /// Waits until everything that has been applied is in the object store. [`Self::run`] must be running. Returns
+    /// immediately if shipping is off.
+    pub async fn flush(&self) {
+        if self.interval().is_none() {
+            return;
+        }
+        let position = self.partition.recorder().end();
+        self.awaited.fetch_max(position, Ordering::Relaxed);
+        self.wake.notify_one();
+        // This cannot fail, because the shipper owns the sender.
+        drop(self.progress.subscribe().wait_for(|progress| progress.shipped >= Some(position)).await);
+    }
+
+    /// Ships the backlog before a shutdown, unless that would take a new base.
+    pub async fn finish(&self) -> Result<(), ShipError> {
+        self.ship_segments(&mut *self.work.lock().await).await
+    }
+
+    pub fn status(&self) -> ShippingStatus {
+        let Progress { shipped, caught_up_ms, error } = self.progress.borrow().clone();
+        let is_behind = shipped != Some(self.partition.recorder().end());
+        let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(0) } else { 0 };
+        ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error }
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.context.interval.filter(|_| self.leadership.all_nodes_ship())
+    }
+
+    /// Does the work that is due, and returns the pause before the next step.
+    pub(super) async fn step(&self) -> Duration {
+        let work = &mut *self.work.lock().await;
+        let done = match self.interval() {
+            Some(interval) => self.ship(work, interval).await,
+            None => self.stand_by(work).await,
+        };
+        let done = match done {
+            Ok(()) => self.delete_garbage(work).await,
+            failed => failed,
+        };
+        let (error, partition) = (done.err().map(|error| with_causes(&error)), self.id());
+        match (&error, work.failures) {
+            (Some(error), 0) => warn!(error, %partition, "cannot ship the WAL to the object store, retrying"),
+            (None, 1..) => info!(%partition, "shipping the WAL works again"),
+            _ => {}
+        }
+        work.failures = if error.is_some() { work.failures.saturating_add(1) } else { 0 };
+        self.context.metrics.failures.inc_by(u64::from(error.is_some()));
+        self.progress.send_modify(|progress| progress.error = error);
+        match work.failures {
+            0 if self.context.interval.is_none() && work.garbage.is_empty() => TICK_WHILE_OFF,
+            0 => TICK,
+            failures => retry_pause(failures),
+        }
+    }
+
+    async fn ship(&self, work: &mut Work, interval: Duration) -> Result<(), ShipError> {
+        let (recorder, now_ms) = (self.partition.recorder(), self.context.monotonic_ms());
+        let end = recorder.end();
+        if work.chain.as_ref().is_some_and(|chain| recorder.backlog_bytes(chain.position).is_none()) {
+            self.context.metrics.overflows.inc();
+            work.chain = None;
+        }
+        let Some(chain) = &work.chain else {
+            // A partition that has never had a sample may be about to be restored from the chain in the object store.
+            if self.look(|partition| partition.tenants().is_empty()).await? {
+                self.record_shipped(end, now_ms);
+                return Ok(());
+            }
+            self.survey(work).await?;
+            let _permit = self.context.bases.acquire().await;
+            return self.ship_base(work).await;
+        };
+        let backlog = Backlog {
+            bytes: recorder.backlog_bytes(chain.position).unwrap_or(0),
+            age: self.status().unshipped_age,
+            is_awaited: self.awaited.load(Ordering::Relaxed) > chain.position,
+            is_pressed: self.context.budget.is_half_used(),
+        };
+        let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments);
+        // A renewal does not wait for its turn, because the segments must keep flowing meanwhile.
+        let permit = renews.then(|| self.context.bases.try_acquire().ok()).flatten();
+        if chain.position == end {
+            self.record_shipped(end, now_ms);
+        } else if permit.is_some() || is_segment_due(backlog, interval) {
+            self.ship_segments(work).await?;
+        }
+        if permit.is_some() { self.ship_base(work).await } else { Ok(()) }
+    }
+
+    /// Finds out how far the earlier leaders got, so that a change of leader does not reset the age.
+    async fn survey(&self, work: &mut Work) -> Result<(), ShipError> {
+        if work.has_surveyed || self.progress.borrow().shipped.is_some() {
+            return Ok(());
+        }
+        let listing = self.list().await;
+        let shipped_until_ms = listing.as_ref().ok().and_then(|listing| Some(listing.current()?.last()?.until_ms));
+        let since_ms = match shipped_until_ms {
+            Some(until_ms) => Some(until_ms),
+            None => self.look(oldest_sample_ms).await?,
+        };
+        since_ms.into_iter().for_each(|since_ms| self.record_unshipped_since(since_ms));
+        work.has_surveyed = listing.is_ok();
+        listing.map(drop)
+    }
+
+    /// Runs instead of shipping. All of the head then counts as unshipped.
+    async fn stand_by(&self, work: &mut Work) -> Result<(), ShipError> {
+        let Some(oldest_ms) = self.look(oldest_sample_ms).await? else {
+            self.record_shipped(self.partition.recorder().end(), self.context.monotonic_ms());
+            return Ok(());
+        };
+        self.record_unshipped_since(oldest_ms);
+        if self.context.interval.is_none() && !work.has_surveyed {
+            self.discard_chains(work).await?;
+            work.has_surveyed = true;
+        }
+        Ok(())
+    }
+
+    fn record_shipped(&self, position: u64, caught_up_ms: i64) {
+        self.progress
+            .send_modify(|progress| (progress.shipped, progress.caught_up_ms) = (Some(position), caught_up_ms));
+    }
+
+    fn record_unshipped_since(&self, since_ms: TimestampMs) {
+        let age_ms = self.context.clock.now_ms().saturating_sub(since_ms).max(0);
+        let caught_up_ms = self.context.monotonic_ms().saturating_sub(age_ms);
+        self.progress.send_modify(|progress| (progress.shipped, progress.caught_up_ms) = (None, caught_up_ms));
+    }
+
+    fn id(&self) -> PartitionId {
+        self.catalog.partition()
+    }
+
+    /// Reads the partition on a blocking thread, because a checkpoint may be holding its lock.
+    async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Partition) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let partition = Arc::clone(&self.partition);
+        run_blocking(move || Ok(look(&partition))).await
+    }
+
+    async fn list(&self) -> Result<Listing, ShipError> {
+        let folder = folder(self.id());
+        Ok(Listing::of(self.id(), &within(LIST_TIMEOUT, &folder, self.catalog.bucket().list(&folder)).await?))
+    }
+
+    async fn put(&self, name: ObjectName, object: Bytes) -> Result<(), ShipError> {
+        let (key, bytes) = (name.key(self.id()), object.len());
+        within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, object)).await?;
+        self.context.metrics.count(name.kind, bytes);
+        Ok(())
+    }
+
+    /// Ensures that the object store names the data files that have replaced samples in the head. Otherwise a restore
+    /// would find those samples in neither.
+    async fn publish_manifests(&self) -> Result<(), ShipError> {
+        for tenant in self.look(Partition::tenants).await? {
+            match self.catalog.try_publish(&tenant).await {
+                // Retrying would not help, and the other tenants must still be shipped.
+                Ok(()) | Err(CommitError::Lost { .. } | CommitError::Manifest { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Shipper {
+    fn drop(&mut self) {
+        self.partition.recorder().stop();
+    }
+}
+
+fn oldest_sample_ms(partition: &Partition) -> Option<TimestampMs> {
+    partition.tenants().iter().filter_map(|tenant| partition.extent(tenant)?.min_ts).min()
+}

@@ -1,0 +1,93 @@
+//! Starts a chain by uploading a Raft snapshot of the partition.
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+
+use super::{Chain, ShipError, Shipper, Work};
+use crate::partition::Export;
+use crate::read::run_blocking;
+use crate::shipping::encoding::{PAYLOAD_BYTES_MAX, encode};
+use crate::shipping::names::{ChainId, ObjectKind, ObjectName};
+
+impl Shipper {
+    /// Writes a new chain, which makes all earlier ones garbage.
+    pub(super) async fn ship_base(&self, work: &mut Work) -> Result<(), ShipError> {
+        let listing = self.list_predecessors().await?;
+        // Without this, attempts that keep failing halfway would fill the store.
+        let abandoned = listing.abandoned_by(self.owner);
+        self.delete(&abandoned).await.ok();
+
+        let (started, caught_up_ms) = (self.context.clock.monotonic(), self.context.monotonic_ms());
+        let until_ms = self.context.clock.now_ms();
+        let newest = listing.objects.last().map(|object| object.chain).max(work.last_started);
+        let chain = ChainId::after(newest, self.owner, until_ms);
+        work.last_started = Some(chain);
+
+        let budget = Arc::clone(&self.context.budget);
+        let (export, position) = self.look(move |partition| partition.export_and_record(&budget)).await?;
+        if work.chain.is_none() {
+            self.partition.recorder().discard_before(position);
+        }
+        self.publish_manifests().await?;
+        let first = ObjectName { chain, number: 0, until_ms, kind: ObjectKind::Part };
+        let (last, object) = self.put_parts(export, first).await?;
+
+        // The write below may take effect even if it fails, and a replay would then ignore the previous chain.
+        work.chain = None;
+        self.put(last, object).await?;
+        work.chain = Some(Chain { last, position, started, has_segments: false, unconfirmed: None });
+        work.garbage = listing.objects;
+        self.partition.recorder().discard_before(position);
+        self.record_shipped(position, caught_up_ms);
+        Ok(())
+    }
+
+    /// Writes all of a snapshot except its last object, and returns that.
+    async fn put_parts(&self, export: Export, mut name: ObjectName) -> Result<(ObjectName, Bytes), ShipError> {
+        let (mut pieces, partition) = (Pieces { export, next: 0, rest: Bytes::new() }, self.id());
+        loop {
+            let encoding = move || {
+                let payload = pieces.take(PAYLOAD_BYTES_MAX);
+                let kind = if payload.len() < PAYLOAD_BYTES_MAX { ObjectKind::Base } else { ObjectKind::Part };
+                let name = ObjectName { kind, ..name };
+                Ok((pieces, name, encode(&name.key(partition), |out| out.extend_from_slice(&payload))))
+            };
+            let object;
+            (pieces, name, object) = run_blocking(encoding).await?;
+            if let Some(damage) = pieces.export.damage() {
+                return Err(ShipError::Damaged(damage));
+            }
+            if name.kind == ObjectKind::Base {
+                return Ok((name, object));
+            }
+            self.put(name, object).await?;
+            name.number += 1;
+        }
+    }
+}
+
+/// Reads the pieces of a snapshot as one stream of bytes.
+struct Pieces {
+    export: Export,
+    next: usize,
+    /// The unread part of the previous piece.
+    rest: Bytes,
+}
+
+impl Pieces {
+    /// Returns the next `bytes_max` bytes, or fewer at the end of the snapshot.
+    fn take(&mut self, bytes_max: usize) -> Vec<u8> {
+        let mut out = Vec::new();
+        while out.len() < bytes_max {
+            if self.rest.is_empty() {
+                let Some(piece) = self.export.piece(self.next) else { break };
+                (self.rest, self.next) = (piece, self.next + 1);
+            }
+            let len = self.rest.len().min(bytes_max - out.len());
+            out.extend_from_slice(&self.rest[..len]);
+            self.rest.advance(len);
+        }
+        out
+    }
+}

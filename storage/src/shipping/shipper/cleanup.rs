@@ -1,0 +1,51 @@
+//! Finds and deletes the objects of chains that are no longer needed.
+
+use futures::future::try_join_all;
+
+use super::{REQUEST_TIMEOUT, ShipError, Shipper, Work};
+use crate::object::within;
+use crate::shipping::names::{Listing, ObjectName, folder, protection_key};
+
+/// Number of objects that are deleted concurrently.
+const DELETES_AT_ONCE: usize = 8;
+/// Maximum number of objects that one step deletes, so that deleting does not delay the next segment.
+const DELETES_PER_STEP: usize = 64;
+
+impl Shipper {
+    /// Lists the objects that this leader may replace. The leadership is confirmed after the listing, so no later
+    /// leader can have written any of them, and this replica has every command that they contain.
+    pub(super) async fn list_predecessors(&self) -> Result<Listing, ShipError> {
+        let listing = self.list().await?;
+        if listing.is_protected {
+            return Err(ShipError::Protected { key: protection_key(self.id()) });
+        }
+        // A cluster that has been replaced by a restore still has a quorum of its own.
+        within(REQUEST_TIMEOUT, &folder(self.id()), self.catalog.bucket().ensure_owned()).await?;
+        self.leadership.confirm(self.id(), self.owner).await.map_err(ShipError::Leadership)?;
+        Ok(listing)
+    }
+
+    /// Schedules all chains for deletion. Once shipping is off they become outdated, and replaying them would bring back
+    /// series that were deleted since.
+    pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
+        work.garbage = self.list_predecessors().await?.objects;
+        Ok(())
+    }
+
+    /// Deletes some of the garbage, newest first, so that what remains of a chain is still a valid chain.
+    pub(super) async fn delete_garbage(&self, work: &mut Work) -> Result<(), ShipError> {
+        let kept = work.garbage.len().saturating_sub(DELETES_PER_STEP);
+        self.delete(&work.garbage[kept..]).await?;
+        work.garbage.truncate(kept);
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self, objects: &[ObjectName]) -> Result<(), ShipError> {
+        for batch in objects.rchunks(DELETES_AT_ONCE) {
+            let keys: Vec<String> = batch.iter().map(|name| name.key(self.id())).collect();
+            let bucket = self.catalog.bucket();
+            try_join_all(keys.iter().map(|key| within(REQUEST_TIMEOUT, key, bucket.delete(key)))).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests that ship a partition to an in-memory store and replay it into an empty one.
+
+mod replaying;
+mod shipper;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use pharos_fs::Disk;
+use pharos_model::clock::ManualClock;
+use pharos_model::{LabelSet, PartitionId, TenantId, TimeRange, TimestampMs};
+use prometheus::Registry;
+
+use super::*;
+use crate::manifest::WriterTerm;
+use crate::partition::Partition;
+use crate::read::{SampleColumns, SelectRequest};
+use crate::test_node::{TestNode, labels, owner, request};
+
+const INTERVAL: Duration = Duration::from_secs(120);
+const NOW_MS: TimestampMs = 1_000_000_000;
+
+#[derive(Debug, Default)]
+struct TestLeadership {
+    is_deposed: AtomicBool,
+    has_old_node: AtomicBool,
+}
+
+#[async_trait]
+impl Leadership for TestLeadership {
+    async fn confirm(&self, _: PartitionId, _: WriterTerm) -> Result<(), String> {
+        if self.is_deposed.load(Ordering::SeqCst) { Err("deposed".to_owned()) } else { Ok(()) }
+    }
+
+    fn all_nodes_ship(&self) -> bool {
+        !self.has_old_node.load(Ordering::SeqCst)
+    }
+}
+
+/// A replica that leads its partition.
+struct Leader {
+    node: TestNode,
+    clock: Arc<ManualClock>,
+    leadership: Arc<TestLeadership>,
+    context: Arc<ShippingContext>,
+    shipper: Shipper,
+}
+
+impl Leader {
+    fn new() -> Self {
+        Self::with(TestNode::new(), 1, Arc::new(ManualClock::at(NOW_MS)), |_| {})
+    }
+
+    fn with(node: TestNode, term: u64, clock: Arc<ManualClock>, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
+        let mut context = ShippingContext::new(Some(INTERVAL), clock.clone(), &Registry::new()).unwrap();
+        adjust(&mut context);
+        let (context, leadership) = (Arc::new(context), Arc::new(TestLeadership::default()));
+        let (partition, catalog) = (node.partition.clone(), node.catalog.clone());
+        let shipper = Shipper::new(partition, catalog, owner(term), leadership.clone(), context.clone());
+        Self { node, clock, leadership, context, shipper }
+    }
+
+    /// Returns the leader of another term, on another replica with the same state.
+    fn successor(&self, term: u64, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
+        let (node, export) = (self.node.peer(), self.node.partition.export());
+        let mut import = node.partition.import().unwrap();
+        (0..).map_while(|number| export.piece(number)).for_each(|piece| import.write(&piece).unwrap());
+        import.finish().unwrap();
+        node.partition.install(import, &[]).unwrap();
+        Self::with(node, term, self.clock.clone(), adjust)
+    }
+
+    fn append(&self, ts: TimestampMs) {
+        self.node.append(&series("up"), ts, ts as f64);
+    }
+
+    /// Lets the interval pass, and does the work that is then due.
+    async fn ship(&self) {
+        self.clock.advance(INTERVAL);
+        self.shipper.step().await;
+    }
+
+    fn age(&self) -> Duration {
+        self.shipper.status().unshipped_age
+    }
+
+    async fn keys(&self) -> Vec<String> {
+        self.node.peer().bucket.list("wal-v1").await.unwrap()
+    }
+
+    /// Returns the suffixes of the shipped objects, in the order of their keys.
+    async fn kinds(&self) -> Vec<String> {
+        self.keys().await.iter().map(|key| key.rsplit('.').next().unwrap().to_owned()).collect()
+    }
+
+    /// Returns an empty replica after a replay.
+    async fn restored(&self) -> TestNode {
+        let restored = self.node.peer();
+        assert_eq!(replay(&restored).await.unwrap().rejected, 0);
+        restored
+    }
+
+    async fn assert_all_is_shipped(&self) {
+        assert_eq!(self.shipper.status(), ShippingStatus::default());
+        assert_eq!(heads(&self.restored().await.partition), heads(&self.node.partition));
+    }
+}
+
+fn series(name: &str) -> LabelSet {
+    labels(&[("__name__", name)])
+}
+
+async fn replay(node: &TestNode) -> Result<Replayed, ReplayError> {
+    replay_with(node, |command| Ok(node.partition.apply(&command).into())).await
+}
+
+async fn replay_with(node: &TestNode, apply: impl Fn(Bytes) -> Result<Bytes, String>) -> Result<Replayed, ReplayError> {
+    let dir = tempfile::tempdir().unwrap();
+    let replay = Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch: dir.path().join("scratch") };
+    let replayed = replay.run(|command| std::future::ready(apply(command))).await;
+    assert!(!replay.scratch.exists());
+    replayed
+}
+
+/// Returns a text for all samples of each series in the heads. It has the bits of the floats, so that NaNs compare.
+fn heads(partition: &Partition) -> BTreeMap<(TenantId, LabelSet), String> {
+    let (mut all, mut samples) = (BTreeMap::new(), SampleColumns::default());
+    for tenant in partition.tenants() {
+        let everything = SelectRequest { tenant: tenant.clone(), ..request(Vec::new(), TimeRange::ALL) };
+        let selection = partition.select(&everything);
+        for at in 0..selection.len() {
+            selection.read(at, TimeRange::ALL, &mut samples).unwrap();
+            // A hint depends on where the chunks were cut.
+            for histogram in &mut samples.histograms {
+                Arc::make_mut(histogram).counter_reset_hint = pharos_model::CounterResetHint::Unknown;
+            }
+            let bits: Vec<u64> = samples.values.iter().map(|value| value.to_bits()).collect();
+            if !samples.is_empty() {
+                all.insert((tenant.clone(), selection.labels(at)), format!("{samples:?} {bits:?}"));
+            }
+        }
+    }
+    all
+}

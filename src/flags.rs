@@ -417,6 +417,18 @@ mod tests {
     }
 
     #[test]
+    fn the_wal_is_shipped_by_default_unless_the_store_is_in_the_storage_path() {
+        let secs = |args: &[&str]| parse(args).unwrap().node.ship_interval.map(|interval| interval.as_secs());
+        assert_eq!(secs(&["--object-store=s3://b"]), Some(120));
+        assert_eq!(secs(&["--storage.path=/data", "--object-store=file:///data-2"]), Some(120));
+        assert_eq!(secs(&["--storage.path=/data", "--object-store=file:///data/objects"]), None);
+        assert_eq!(secs(&[]), None);
+        assert_eq!(secs(&["--object-store.ship-interval=30s"]), Some(30));
+        assert_eq!(secs(&["--object-store=s3://b", "--object-store.ship-interval=0"]), None);
+        assert!(parse(&["--object-store.ship-interval=often"]).unwrap_err().contains("ship-interval"));
+    }
+
+    #[test]
     fn a_bucket_is_downsampled_unless_its_size_is_bound() {
         let is_on = |args: &[&str]| parse(args).unwrap().node.downsampling.makes_copies(false);
         let bucket = "--object-store=s3://b";

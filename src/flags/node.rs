@@ -1,6 +1,6 @@
 //! Parses the flags that configure a node's storage.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pharos_storage::record::StartTimestampMode;
@@ -8,12 +8,14 @@ use pharos_storage::record::StartTimestampMode;
 use super::FlagError;
 use super::cluster::read_cluster;
 use super::reader::FlagReader;
-use super::table::{DELETE_DELAY, DOWNSAMPLING, RESTORE_FROM, RETENTION_TIME, STATE_KEY_FILE};
+use super::table::{DELETE_DELAY, DOWNSAMPLING, RESTORE_FROM, RETENTION_TIME, SHIP_INTERVAL, STATE_KEY_FILE};
 use crate::flags::node_config::{Downsampling, NodeConfig};
 
 /// The allowance on top of the query timeout for transit between nodes and for clock skew.
 const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
 const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
+/// The default leaves three minutes for retries and a failover before five minutes of samples are at risk.
+const SHIP_INTERVAL_DEFAULT: Duration = Duration::from_secs(120);
 
 pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<NodeConfig, FlagError> {
     let texts = read.0;
@@ -24,6 +26,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         object_delete_delay: delete_delay(read)?,
         restore_from: restore_from(read)?,
         state_key_file: Some(&texts[STATE_KEY_FILE]).filter(|path| !path.is_empty()).map(PathBuf::from),
+        ship_interval: ship_interval(read)?,
         cache_bytes: match texts["storage.cache.size"].as_str() {
             "" => None,
             _ => Some(read.bytes("storage.cache.size")?),
@@ -62,6 +65,17 @@ fn restore_from(read: &FlagReader<'_>) -> Result<Option<String>, FlagError> {
             "must be a cluster id of 32 hexadecimal digits: see v1/cluster.json in the object store",
         )),
     }
+}
+
+fn ship_interval(read: &FlagReader<'_>) -> Result<Option<Duration>, FlagError> {
+    if !read.0[SHIP_INTERVAL].is_empty() {
+        return read.duration_unless_zero(SHIP_INTERVAL);
+    }
+    // A store inside the storage path is lost together with the WAL, so shipping would only cost disk writes.
+    let (url, storage_path) = (&read.0["object-store"], std::path::absolute(&read.0["storage.path"]));
+    let is_inside = |dir: &str| storage_path.is_ok_and(|storage_path| Path::new(dir).starts_with(storage_path));
+    let shares_the_disk = url.is_empty() || url.strip_prefix("file://").is_some_and(is_inside);
+    Ok((!shares_the_disk).then_some(SHIP_INTERVAL_DEFAULT))
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

@@ -23,6 +23,8 @@ pub struct NodeConfig {
     pub restore_from: Option<String>,
     /// The file with the keys that encrypt the backup of documents.
     pub state_key_file: Option<PathBuf>,
+    /// The longest time that a sample waits to be shipped to the object store, or `None` if the WAL is not shipped.
+    pub ship_interval: Option<Duration>,
     /// The size of the disk cache. `None` derives it from the free disk space.
     pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,

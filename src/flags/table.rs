@@ -73,6 +73,7 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, re
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
 pub(super) const RESTORE_FROM: &str = "object-store.restore-from";
 pub(super) const STATE_KEY_FILE: &str = "object-store.state-key-file";
+pub(super) const SHIP_INTERVAL: &str = "object-store.ship-interval";
 pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
 pub(super) const RETENTION_TIME: &str = "storage.tsdb.retention.time";
 /// The flag that enables agent mode in Prometheus.
@@ -200,6 +201,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "FILE",
         "",
         "File with keys that encrypt the backup of prometheus.yml and alertmanager.yml in the object store: 64 hexadecimal digits per line, of which the first line encrypts. Without it, these documents are not backed up.",
+    ),
+    text(
+        SHIP_INTERVAL,
+        "DURATION",
+        "",
+        "How often the WAL is shipped to the object store, which bounds what the loss of all disks costs; 0 turns shipping off. Default: 2m, or 0 if the object store is inside --storage.path.",
     ),
     text(
         RETENTION_TIME,

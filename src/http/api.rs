@@ -16,6 +16,7 @@ pub mod retention;
 pub mod rules;
 pub mod self_metrics;
 pub mod series;
+mod shipping;
 pub mod status;
 pub mod store;
 pub mod targets;
@@ -64,6 +65,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/buildinfo", get(status::build_info))
         .route("/status/tsdb", get(status::tsdb))
         .route("/status/tsdb/blocks", get(blocks::blocks))
+        .route("/status/shipping", get(shipping::status))
         .route("/status/retention", get(retention::preview).post(retention::preview))
         .route("/status/active_queries", get(active_queries::list))
         .route("/status/active_queries/cancel", post(active_queries::cancel).put(active_queries::cancel))

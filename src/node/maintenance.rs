@@ -9,6 +9,7 @@ pub mod repair;
 pub mod retention;
 pub mod retention_preview;
 pub mod retention_rules;
+pub mod shipping;
 pub mod snapshot;
 pub mod state_backup;
 pub mod store_monitor;

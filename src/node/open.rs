@@ -22,6 +22,7 @@ use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition;
 use pharos_storage::retention::SeriesExpiry;
+use pharos_storage::shipping::ShippingContext;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -42,6 +43,7 @@ use crate::node::read::disk_cache;
 use crate::node::replicas::adoption::Adopter;
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::manifest_pointers::MetaPointers;
+use crate::node::replicas::shippers::Shippers;
 use crate::node::replicas::stores::{StoreOptions, Stores};
 use crate::node::restore::{self, Restore};
 use crate::node::write::guard::MemoryGuard;
@@ -95,6 +97,7 @@ impl Node {
             log: Arc::new(RaftHeadLog(opened.cluster.clone())),
             clock: clock.clone(),
             block_ms: config.seal_interval.as_millis() as i64,
+            storage_path: config.storage_path.clone(),
         };
         Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
         let store_monitor = Box::pin(StoreMonitor::open(config, adopter)).await?;
@@ -200,7 +203,7 @@ async fn open_groups(
 
 fn local_partitions(
     config: &NodeConfig,
-    NodeContext { registry, shares, .. }: &NodeContext,
+    NodeContext { registry, shares, clock, .. }: &NodeContext,
     stores: &Arc<Stores>,
     OpenedCluster { cluster, member }: &OpenedCluster,
     bucket: &Bucket,
@@ -214,12 +217,14 @@ fn local_partitions(
         Arc::new(if config.has_bucket() { catalog.with_local_cache(Arc::new(Disk), dir) } else { catalog })
     };
     let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
+    let shipping = ShippingContext::new(config.ship_interval, clock.clone(), registry)?;
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
         stores: stores.clone(),
         catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
         cache: Arc::new(FileCache::new(shares.file_cache, metrics.clone()).with_disk(disk_cache)),
         metrics,
+        shippers: Shippers::new(shipping, cluster.clone()),
         is_clustered: member.is_some(),
     }))
 }

@@ -23,7 +23,7 @@ use tracing::warn;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
-use crate::node::maintenance::{deletion, repair};
+use crate::node::maintenance::{deletion, repair, shipping};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
 use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
 use crate::node::read::index_query::WireRequest;
@@ -225,6 +225,7 @@ impl Service for PeerApi {
                 let groups = pushgateway::current(&serving.local).await.map_err(rejected)?;
                 Ok(to_stream(groups.encode().into()))
             }
+            method::SHIPPING => Ok(to_stream(encode(&shipping::report(&serving.local)))),
             method::RULES => Ok(to_stream(encode(&self.rules()))),
             method::ACTIVE_QUERIES => Ok(to_stream(encode(&self.active_queries(decode(&header)?)?))),
             _ => Err(unknown(method)),

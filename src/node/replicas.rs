@@ -6,5 +6,7 @@ pub mod adoption;
 pub mod local_partitions;
 pub mod manifest_pointers;
 pub mod ownership;
+pub mod replay;
+pub mod shippers;
 pub mod state_machine;
 pub mod stores;

@@ -102,8 +102,8 @@ impl Restore<'_> {
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
         let manifests = self.adopter.adopt_missing().await?;
-        // The data files are back, and no write has been accepted yet. `claim.restoring_from` names the old clusters.
-
+        // The data files are back, and no write has been accepted yet.
+        self.adopter.replay_shipped().await?;
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
         info!(from = claim.restoring_from.join(","), manifests, "restored the cluster from the object store");

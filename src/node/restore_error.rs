@@ -6,6 +6,7 @@ use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{ClaimError, ObjectError};
 use pharos_storage::restore::StateObjectError;
 use pharos_storage::seal::SealError;
+use pharos_storage::shipping::ReplayError;
 
 /// The reason why a backup or a restore stopped.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +61,8 @@ pub enum RestoreError {
     #[error(transparent)]
     Adopt(#[from] SealError),
     #[error(transparent)]
+    Replay(#[from] ReplayError),
+    #[error(transparent)]
     Meta(#[from] MetaError),
     #[error(transparent)]
     Document(#[from] DocumentError),
@@ -70,6 +73,9 @@ pub enum RestoreError {
 impl RestoreError {
     /// Returns whether the same step may succeed later without a change of flags or of the release.
     pub(crate) fn is_temporary(&self) -> bool {
+        if let Self::Replay(error) = self {
+            return error.is_temporary();
+        }
         matches!(
             self,
             Self::State(StateObjectError::Object(_))

@@ -12,6 +12,7 @@ mod remote_read;
 mod remote_write;
 mod restore;
 mod rules;
+mod shipping;
 mod silences;
 
 use std::fmt::Write as _;

@@ -72,7 +72,7 @@ fn every_page_shows_what_the_node_has() {
             ("targets", &["http://127.0.0.1:1/metrics", "nobody"]),
             ("cluster", &["All partitions have a leader and all of their replicas.", "Free disk"]),
             ("active-queries", &["Running queries", "Slow queries"]),
-            ("store", &["No data files yet", "Disk cache", "cluster-wide objects"]),
+            ("store", &["No data files yet", "WAL shipping", "Disk cache", "cluster-wide objects"]),
             ("status", &["Configuration loaded"]),
             ("config", &["job_name: nobody", "receiver: night-shift"]),
             ("flags", &["--storage.path"]),

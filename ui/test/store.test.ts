@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { costs } from "../src/store/costs";
 import { levels, stretches, type Block } from "../src/store/files";
 import { samplesOf, sumOf } from "../src/store/own_metrics";
+import { shippingFields, shippingWarnings } from "../src/store/shipping";
 import { compactionFields, readingFields, warnings } from "../src/store/work";
 
 const block = (minTime: number, maxTime: number, level = 1): Block =>
@@ -69,4 +70,12 @@ test("caches report their hit rate, and pending deletions cause a warning", () =
   ];
   assert.equal(readingFields(samples)["Disk cache"], "1 KiB of 4 KiB, 75% hits");
   assert.deepEqual(warnings(samples), ["2 KiB of data has expired under retention.yml and will be deleted within a day unless you change the rules."]);
+});
+
+test("shipping shows the age of the oldest unshipped sample, and names a failing partition", () => {
+  const partitions = [{ partition: 0, leader: "a1", unshipped_age_seconds: 0 }, { partition: 3, leader: "b2", unshipped_age_seconds: 400.2, error: "denied" }];
+  const state = { interval_seconds: 120, unshipped_age_seconds: 400.2, partitions, warnings: ["no status"] };
+  assert.deepEqual(Object.values(shippingFields(state)), ["6m41s old", "every 2m"]);
+  assert.deepEqual(shippingWarnings(state), ["WAL shipping is failing for 1 partition. Partition 3 on node b2: denied", "no status"]);
+  assert.deepEqual(shippingWarnings({ ...state, partitions: [], warnings: [] }), []);
 });

@@ -18,6 +18,8 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 
 /// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
+/// Maximum time to wait until a deletion has been shipped. It is below the timeout of a call between nodes.
+const SHIP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request to a partition's leader to delete series.
 #[derive(Debug, Serialize, Deserialize)]
@@ -94,7 +96,17 @@ async fn run(
 ) -> Option<Result<(), DeleteError>> {
     let (reader, owner) = local.led_partition(partition)?;
     let log = RaftHeadLog(local.cluster.clone());
-    Some(deletion.run(&reader, &log, owner, now_ms).await)
+    if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
+        return Some(Err(error));
+    }
+    // Until the deletion is shipped, a restore would bring the series back.
+    let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;
+    // A node that was deposed meanwhile may not have shipped the deletion, so the new leader must repeat it.
+    local.owner(partition).filter(|now| *now == owner)?;
+    Some(shipped.map_err(|reason| {
+        let message = format!("the deletion in partition {partition} is not in the object store yet, retry: {reason}");
+        HeadLogError(message).into()
+    }))
 }
 
 /// Handles a deletion request from a peer.

@@ -1,5 +1,5 @@
-//! The background tasks that maintain the storage: sealing, retention, compaction, and retrying chunk writes that
-//! failed for lack of disk space.
+//! The background tasks that maintain the storage: sealing, WAL shipping, retention, compaction, and retrying chunk
+//! writes that failed for lack of disk space.
 
 mod compaction;
 mod damage;
@@ -33,6 +33,7 @@ use super::newest_samples::NewestSamples;
 use crate::flags::node_config::Downsampling;
 use crate::node::Retention;
 use crate::node::WriteRouter;
+use crate::node::maintenance::shipping::ship_loop;
 use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::store_monitor::StoreMonitor;
 use crate::node::read::disk_cache;
@@ -104,6 +105,7 @@ impl Tasks {
         let keeping = (maintenance.clock_file.clone(), stop.clone());
         let compacting = (maintenance.clone(), stop.clone());
         let aborting = (maintenance.clone(), stop.clone());
+        let shipping = (maintenance.local.clone(), stop.clone());
         let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
@@ -119,12 +121,15 @@ impl Tasks {
         });
         let aborting = supervisor
             .run("uploads", Need::Optional, move || abort_uploads_loop(aborting.0.clone(), aborting.1.clone()));
+        let shipping =
+            supervisor.run("ship", Need::Optional, move || ship_loop(shipping.0.clone(), shipping.1.clone()));
         let checking = stop.clone();
         let checking =
             supervisor.run("object-store", Need::Optional, move || store_monitor.clone().run(checking.clone()));
         let running = vec![
             tokio::spawn(checking),
             tokio::spawn(sealing),
+            tokio::spawn(shipping),
             tokio::spawn(flushing),
             tokio::spawn(compacting),
             tokio::spawn(keeping),

@@ -47,6 +47,8 @@ pub(crate) mod method {
     pub(crate) const MEMORY: Method = Method(0x10c);
     /// A call: returns which of the given series exist in a partition.
     pub(crate) const HAS_SERIES: Method = Method(0x10d);
+    /// A download: the state of WAL shipping in the partitions that the node leads.
+    pub(crate) const SHIPPING: Method = Method(0x110);
 }
 
 /// Timeout of a call.

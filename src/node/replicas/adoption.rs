@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -15,6 +16,7 @@ use pharos_storage::restore::{newer_version, stored_partitions, stored_tenants};
 use pharos_storage::seal::HeadLog;
 
 use crate::node::replicas::manifest_pointers::MetaPointers;
+use crate::node::replicas::replay::replay_shipped;
 use crate::node::restore_error::RestoreError;
 
 /// Maximum number of manifests that are listed or adopted concurrently.
@@ -38,6 +40,7 @@ pub(crate) struct Adopter {
     pub clock: Arc<dyn Clock>,
     /// The width of a sealed block.
     pub block_ms: i64,
+    pub storage_path: PathBuf,
 }
 
 impl Adopter {
@@ -51,8 +54,19 @@ impl Adopter {
         Ok(count)
     }
 
-    /// Adopts the store's version of each of these manifests, unless it has changed since.
+    /// Replays the shipped WAL of every partition, one at a time so that only one is in memory twice.
+    pub(crate) async fn replay_shipped(&self) -> Result<(), RestoreError> {
+        for partition in (0..self.cluster.cluster().partitions).map(PartitionId) {
+            Box::pin(replay_shipped(&self.cluster, Arc::new(self.catalog(partition)), &self.storage_path)).await?;
+        }
+        Ok(())
+    }
+
+    /// Replays the shipped WAL, and adopts the store's version of each of these manifests unless it has changed since.
     pub(crate) async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
+        // The replay comes first, because only outdated manifests make a node repeat this after a crash. The adoption
+        // drops the samples that the newer data files cover.
+        self.replay_shipped().await?;
         self.adopt_all(outdated.into_iter().map(|of| (of.tenant, of.partition, of.known)).collect()).await
     }
 
@@ -69,12 +83,15 @@ impl Adopter {
         partition: PartitionId,
         expected: u64,
     ) -> Result<(), RestoreError> {
-        let pointers = Arc::new(MetaPointers(self.cluster.meta().clone()));
-        let catalog = Catalog::new(partition, self.bucket.clone(), pointers, i64::MAX);
+        let catalog = self.catalog(partition);
         let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
         let adoption = Adoption { log: &*self.log, node, expected, block_ms: self.block_ms, now_ms };
         catalog.begin_change(&tenant).await.adopt(adoption).await?;
         Ok(())
+    }
+
+    fn catalog(&self, partition: PartitionId) -> Catalog {
+        Catalog::new(partition, self.bucket.clone(), Arc::new(MetaPointers(self.cluster.meta().clone())), i64::MAX)
     }
 
     /// Compares about `manifests_max` manifests with this node's replica of the metadata, which needs no quorum. The

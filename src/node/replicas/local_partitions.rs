@@ -17,6 +17,7 @@ use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::partition::Partition;
 use pharos_storage::select::PartitionReader;
 
+use crate::node::replicas::shippers::Shippers;
 use crate::node::replicas::stores::Stores;
 
 /// Timeout for getting the read index from the partitions' leaders. An election takes 1 to 3 s.
@@ -34,6 +35,7 @@ pub(crate) struct LocalPartitions {
     pub catalogs: Vec<Arc<Catalog>>,
     pub cache: Arc<FileCache>,
     pub metrics: StorageMetrics,
+    pub shippers: Shippers,
     /// Whether other nodes may have accepted samples that have not arrived here yet. A standalone node has everything
     /// that it acknowledged.
     pub is_clustered: bool,

@@ -7,6 +7,7 @@ import { Fields } from "../state/fields";
 import { blocks } from "./files";
 import { Levels, Newest, Summary } from "./file_tables";
 import { ownMetrics } from "./own_metrics";
+import { shipping, shippingFields, shippingWarnings } from "./shipping";
 import { Tenants } from "./tenants";
 import { compactionFields, readingFields, warnings } from "./work";
 
@@ -16,13 +17,19 @@ export function StorePage() {
   const files = usePolled(blocks, EVERY_MS);
   // A separate request: while the object store is unreachable, listing files fails, but the node's metrics still help to diagnose it.
   const own = usePolled(ownMetrics, EVERY_MS);
+  const shipped = usePolled(shipping, EVERY_MS);
   const all = files.data ?? [];
   return <>
     <PageHead title="Store" polled={files}>{tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
     {own.error && !files.error && <Note kind="error">Cannot load the node's metrics: {own.error}</Note>}
     <Warnings warnings={own.data && warnings(own.data)} />
+    <Warnings warnings={shipped.data && shippingWarnings(shipped.data)} />
     {all.length > 0 && <><Summary blocks={all} /><Levels blocks={all} /></>}
     {files.data?.length === 0 && <div class="card"><Empty title="No data files yet">The most recent two to three hours of samples are held in memory and in the WAL.</Empty></div>}
+    {shipped.data && <section class="card">
+      <div class="card-head"><h2>Newest samples</h2> <span class="soft">of all tenants, on all nodes</span></div>
+      <Fields data={shippingFields(shipped.data)} mono={false} />
+    </section>}
     {own.data && <>
       <div class="columns">
         <NodeCard title="Compaction" data={compactionFields(own.data)} />

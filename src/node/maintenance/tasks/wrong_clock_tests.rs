@@ -20,11 +20,13 @@ use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition;
+use pharos_storage::shipping::ShippingContext;
 use pharos_wal::LogOptions;
 use prometheus::Registry;
 
 use super::*;
 use crate::node::replicas::manifest_pointers::MetaPointers;
+use crate::node::replicas::shippers::Shippers;
 use crate::node::replicas::stores::{StoreOptions, Stores};
 use crate::node::write::router::WriteRules;
 
@@ -89,12 +91,14 @@ impl Cluster {
         let bucket = Bucket::open(&url, [], Arc::new(Disk), object_metrics).unwrap();
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
         let metrics = metrics.unwrap();
+        let shipping = ShippingContext::new(None, first.clone(), &registry).unwrap();
         let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
             catalogs: vec![Arc::new(Catalog::new(PartitionId(0), bucket, pointers, HOUR_MS))],
             cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone())),
             metrics: metrics.clone(),
+            shippers: Shippers::new(shipping, cluster.clone()),
             is_clustered: false,
         });
         let source = Arc::new(Local::new(local.clone()));

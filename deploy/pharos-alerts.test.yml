@@ -294,6 +294,26 @@ tests:
             exp_annotations:
               summary: "Object store requests from a are failing."
               runbook_url: /runbooks#pharosobjectstorefailing
+  - name: PharosShippingBehind
+    interval: 1m
+    input_series:
+      - {series: 'pharos_storage_unshipped_age_seconds{job="pharos", instance="a"}', values: '0+60x40'}
+      - {series: 'pharos_storage_shipping_interval_seconds{job="pharos", instance="a"}', values: '120x40'}
+      - {series: 'pharos_storage_unshipped_age_seconds{job="pharos", instance="off"}', values: '7200x40'}
+      - {series: 'pharos_storage_shipping_interval_seconds{job="pharos", instance="off"}', values: '0x40'}
+      - {series: 'pharos_storage_unshipped_age_seconds{job="pharos", instance="hourly"}', values: '0+60x40'}
+      - {series: 'pharos_storage_shipping_interval_seconds{job="pharos", instance="hourly"}', values: '3600x40'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PharosShippingBehind
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: PharosShippingBehind
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "a has not shipped the samples of the last 30m 0s to the object store."
+              runbook_url: /runbooks#pharosshippingbehind
   - name: PharosSealingFailing
     interval: 1m
     input_series:

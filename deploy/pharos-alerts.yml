@@ -155,6 +155,15 @@ groups:
         annotations:
           summary: "Object store requests from {{ $labels.instance }} are failing."
           runbook_url: "{{ $externalURL }}/runbooks#pharosobjectstorefailing"
+      - alert: PharosShippingBehind
+        expr: >
+          pharos_storage_unshipped_age_seconds{job="pharos"}
+          > (pharos_storage_shipping_interval_seconds{job="pharos"} > 0) + 3 * 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not shipped the samples of the last {{ $value | humanizeDuration }} to the object store."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosshippingbehind"
       - alert: PharosSealingFailing
         expr: increase(prometheus_tsdb_compactions_failed_total{job="pharos"}[1h]) > 0
         for: 2h

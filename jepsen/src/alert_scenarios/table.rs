@@ -225,6 +225,17 @@ pub const TROUBLES: &[Trouble] = &[
         ..CLUSTER
     },
     Trouble {
+        name: "unshipped",
+        about: "the object store is unavailable while the WAL is being shipped",
+        alerts: &["PharosShippingBehind"],
+        flags: &["--object-store.ship-interval=1s"],
+        work: Load::Hurried,
+        cause: Cause::StoreAway,
+        config: IN_ORDER,
+        unnoticed: Duration::from_secs(180),
+        ..CLUSTER
+    },
+    Trouble {
         name: "overload",
         about: "many large writes come to a node with a slow disk",
         alerts: &["PharosOverloaded"],

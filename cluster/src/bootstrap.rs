@@ -9,6 +9,7 @@
 //!   same address, the node replaces it: that member's process cannot be running, because this one holds the address.
 //! - An existing member resumes without waiting for other nodes, unless a response shows that it was removed or that
 //!   its list belongs to another cluster.
+//! - The members of a cluster that was replaced by a recovered one are ignored, and do not start.
 //! - A configuration that cannot be intended is rejected with advice on how to fix it, because waiting would hide the
 //!   problem.
 
@@ -20,6 +21,8 @@ use std::fmt::Write;
 
 use pharos_model::NodeId;
 use pharos_rpc::introduction::Introduction;
+
+use crate::lineage::supersedes;
 
 /// The node's state according to its storage directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,11 +149,13 @@ pub fn addresses(flags: &BootstrapFlags) -> Vec<&str> {
 
 /// Decides what to do, given the responses from the [`addresses`]. The order of the probes does not matter.
 pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decision {
-    let asked = Probes { flags, probes };
-    let reason = invalid_flags(own, flags).or_else(|| asked.address_taken()).or_else(|| match own {
+    let all = Probes { flags, probes };
+    let asked = Probes { flags, probes: &without_superseded(own, probes) };
+    let reason = invalid_flags(own, flags).or_else(|| all.address_taken()).or_else(|| match own {
         OwnState::Fresh => asked.other_clusters(None),
         OwnState::Member { node, cluster, name } => wrong_name(name, flags)
             .or_else(|| asked.removed(*node, cluster))
+            .or_else(|| asked.superseded(cluster))
             .or_else(|| asked.other_clusters(Some(cluster))),
     });
     match (reason, own) {
@@ -158,6 +163,22 @@ pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decis
         (None, OwnState::Member { .. }) => Decision::Resume,
         (None, OwnState::Fresh) => asked.join_or_found(),
     }
+}
+
+/// Drops the responses of nodes whose cluster was replaced, so that they cannot keep the new one from starting.
+fn without_superseded(own: &OwnState, probes: &[Probe]) -> Vec<Probe> {
+    fn cluster_of(probe: &Probe) -> Option<&str> {
+        match &probe.answer {
+            Some(ProbeAnswer::InCluster(member)) => Some(member.cluster.as_str()),
+            _ => None,
+        }
+    }
+    let mut clusters: Vec<&str> = probes.iter().filter_map(cluster_of).collect();
+    if let OwnState::Member { cluster, .. } = own {
+        clusters.push(cluster);
+    }
+    let is_superseded = |older: &str| clusters.iter().any(|newer| supersedes(newer, older));
+    probes.iter().filter(|probe| !cluster_of(probe).is_some_and(is_superseded)).cloned().collect()
 }
 
 /// The flags together with the probe results.
@@ -209,6 +230,16 @@ impl<'a> Probes<'a> {
         Some(format!(
             "node {node} was removed from the cluster, according to {address}: other nodes have its data, and its id is never admitted again. To \
              join as a new node, start it with another, empty --storage.path"
+        ))
+    }
+
+    /// Returns an error message if a member reports that this node's cluster was replaced.
+    fn superseded(&self, cluster: &str) -> Option<String> {
+        let (address, member) = self.members().find(|(_, member)| supersedes(&member.cluster, cluster))?;
+        Some(format!(
+            "cluster {cluster} was recovered without this node and continues as cluster {}, according to {address}. To \
+             join as a new node, start this one with another, empty --storage.path",
+            member.cluster
         ))
     }
 

@@ -10,6 +10,7 @@ mod membership;
 mod opening;
 mod replay;
 mod report;
+mod restart;
 mod status;
 
 use std::collections::BTreeMap;
@@ -23,13 +24,14 @@ use openraft::Raft;
 use parking_lot::Mutex;
 use pharos_model::{Clock, NodeId};
 use pharos_rpc::peers::Peers;
-use pharos_wal::entry::{GroupId, LogId};
+use pharos_wal::entry::{GroupId, LogId, META_GROUP};
 use pharos_wal::{GroupLog, Log, LogError};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use crate::health::SharedDiskHealth;
+use crate::generation::Generation;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
@@ -43,6 +45,7 @@ use backlog::BacklogTracker;
 pub use leader_transfer::LeaderTransferError;
 pub use membership::{ConfigPosition, MembershipChange, MembershipError, RemovedVoters};
 pub use report::GroupReport;
+pub(crate) use restart::StoppedReplica;
 pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
 
@@ -124,6 +127,8 @@ pub enum GroupError {
         "the replica of {group} lost log entries or votes: it stays offline until it is copied again from another node"
     )]
     DataLost { group: GroupId },
+    #[error("cannot restart {group}: {reason}")]
+    Restart { group: GroupId, reason: String },
     #[error("cannot remove {group} from the log")]
     Drop { group: GroupId, source: LogError },
 }
@@ -274,9 +279,11 @@ impl Group {
         Some(self.clock.monotonic().saturating_sub(led_at))
     }
 
-    /// Proposes a command if this node is the leader. Otherwise fails immediately instead of queueing it.
+    /// Proposes a command if this node is the leader in `generation`. Otherwise fails immediately instead of queueing
+    /// it.
     pub(crate) async fn propose_if_leader(
         &self,
+        generation: Generation,
         command: Bytes,
         linger: Duration,
         timeout: Duration,
@@ -287,6 +294,9 @@ impl Group {
         }
         if !status.is_leader {
             return Err(ProposeError::NotLeader { leader: status.leader });
+        }
+        if self.id != META_GROUP && Generation::of_term(status.term) != generation {
+            return Err(ProposeError::NotLeader { leader: None });
         }
         self.proposer.propose_within(command, linger, timeout).await
     }

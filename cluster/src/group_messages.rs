@@ -8,11 +8,14 @@ use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry::GroupId;
 
+use crate::generation::Generation;
 use crate::proposer::ProposeError;
 use crate::read_error::ReadError;
 
 /// Format version of all messages in this module.
 const VERSION: u8 = 1;
+/// Format version of a proposal for a partition that has been restarted, which requires protocol version 7.
+const VERSION_WITH_GENERATION: u8 = 2;
 
 /// A leader's request to confirm that it still has the receiver's vote, for many groups at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +144,7 @@ pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Result<Ve
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Propose {
     pub group: GroupId,
+    pub generation: Generation,
     pub linger: Duration,
     pub timeout: Duration,
     pub command: Bytes,
@@ -148,8 +152,13 @@ pub(crate) struct Propose {
 
 impl Propose {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(13 + self.command.len());
-        out.push(VERSION);
+        let mut out = Vec::with_capacity(15 + self.command.len());
+        if self.generation.is_first() {
+            out.push(VERSION);
+        } else {
+            out.push(VERSION_WITH_GENERATION);
+            out.extend_from_slice(&self.generation.0.to_le_bytes());
+        }
         put_group(&mut out, self.group);
         put_duration(&mut out, self.linger);
         put_duration(&mut out, self.timeout);
@@ -159,10 +168,15 @@ impl Propose {
 
     /// Decodes a proposal. The command is a zero-copy slice of `bytes`.
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
-        let mut reader = check_version(bytes)?;
+        let mut reader = Reader::new(bytes);
+        let generation = match reader.u8("version")? {
+            VERSION => Generation::FIRST,
+            VERSION_WITH_GENERATION => Generation(u16::from_le_bytes(reader.array("generation")?)),
+            _ => return Err(Malformed("version")),
+        };
         let group = read_group(&mut reader)?;
         let (linger, timeout) = (read_duration(&mut reader)?, read_duration(&mut reader)?);
-        Ok(Self { group, linger, timeout, command: bytes.slice_ref(reader.rest()) })
+        Ok(Self { group, generation, linger, timeout, command: bytes.slice_ref(reader.rest()) })
     }
 }
 
@@ -342,7 +356,8 @@ mod tests {
             }).collect();
             prop_assert_eq!(decode_read_indexes(&encode_read_indexes(&points), &groups), Ok(points));
             if let Some(&(group, term)) = asked.first() {
-                let propose = Propose { group, linger, timeout, command };
+                let generation = Generation((term % 3) as u16);
+                let propose = Propose { group, generation, linger, timeout, command };
                 prop_assert_eq!(Propose::decode(&propose.encode()), Ok(propose));
                 let elect = TimeoutNow { group, term };
                 prop_assert_eq!(TimeoutNow::decode(&elect.encode()), Ok(elect));

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_model::NodeId;
+use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::peers::{CallError, Method, Peers};
-use pharos_wal::entry::{GroupId, META_GROUP};
+use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
+use crate::generation::Generation;
 use crate::group_messages::{self, Propose};
 use crate::groups::Groups;
 use crate::method;
@@ -63,6 +64,8 @@ pub struct SendOptions {
 pub(crate) struct Routes {
     pub peers: Arc<dyn Peers>,
     pub replicas: Replicas,
+    /// Looks up the current generation of a partition.
+    pub generation: Box<dyn Fn(PartitionId) -> Generation + Send + Sync>,
     /// A node that has been silent for this long is not called, and calls to it that are in flight are abandoned.
     pub silence_max: Duration,
 }
@@ -199,6 +202,7 @@ impl LeaderRouter {
     pub(crate) async fn propose_here(
         &self,
         group: &Group,
+        generation: Generation,
         command: Bytes,
         linger: Duration,
         timeout: Duration,
@@ -206,7 +210,7 @@ impl LeaderRouter {
         if self.quorum.has_suspects() && group.status().is_leader && self.check_quorum(group.id()).is_err() {
             return Err(ProposeError::NotLeader { leader: None });
         }
-        let proposed = self.while_leading(group, linger, group.propose_if_leader(command, linger, timeout)).await;
+        let proposed = self.while_leading(group, linger, group.propose_if_leader(generation, command, linger, timeout)).await;
         proposed.unwrap_or_else(|reason| {
             self.metrics.proposals_unknown.inc();
             Err(ProposeError::OutcomeUnknown { reason })
@@ -303,13 +307,32 @@ impl LeaderRouter {
         command: Bytes,
         sending: SendOptions,
     ) -> Result<Bytes, ProposeError> {
+        self.propose_in(group, self.generation(group), command, sending).await
+    }
+
+    fn generation(&self, group: GroupId) -> Generation {
+        partition_of(group).map_or(Generation::FIRST, &self.routes.generation)
+    }
+
+    /// Proposes a command that only the leader of `generation` may accept.
+    pub(crate) async fn propose_in(
+        &self,
+        group: GroupId,
+        generation: Generation,
+        command: Bytes,
+        sending: SendOptions,
+    ) -> Result<Bytes, ProposeError> {
         let mut search = self.search(group, sending.timeout);
         let mut last = ProposeError::NotLeader { leader: None };
         // After an unknown outcome, a later rejection does not prove that nothing was written.
         let mut unknown = None;
         while let Some(node) = search.next().await {
+            if self.generation(group) > generation {
+                last = ProposeError::Stopped { reason: format!("{group} was restarted meanwhile") };
+                break;
+            }
             let sending = SendOptions { timeout: search.remaining(), ..sending };
-            match self.propose_at(node, group, &command, sending).await {
+            match self.propose_at(node, group, generation, &command, sending).await {
                 Ok(answer) => {
                     search.found(node);
                     return Ok(answer);
@@ -340,13 +363,14 @@ impl LeaderRouter {
         &self,
         node: NodeId,
         group: GroupId,
+        generation: Generation,
         command: &Bytes,
         sending: SendOptions,
     ) -> Result<Bytes, ProposeError> {
         let SendOptions { linger, timeout, .. } = sending;
         if node == self.own {
             let Some(group) = self.groups.get(group) else { return Err(ProposeError::NotLeader { leader: None }) };
-            return self.propose_here(&group, command.clone(), linger, timeout).await;
+            return self.propose_here(&group, generation, command.clone(), linger, timeout).await;
         }
         let bytes = command.len();
         let permit = self.forwarding.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -355,7 +379,7 @@ impl LeaderRouter {
             ProposeError::ForwardLimit { max: FORWARD_BYTES_MAX }
         })?;
         self.metrics.proposals_forwarded.inc();
-        let request = Propose { group, linger, timeout, command: command.clone() };
+        let request = Propose { group, generation, linger, timeout, command: command.clone() };
         match self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN).await {
             Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {

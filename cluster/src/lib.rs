@@ -10,6 +10,7 @@
 
 pub mod state_machine;
 
+pub mod generation;
 pub mod group;
 pub mod leader_router;
 pub mod meta;
@@ -28,6 +29,7 @@ pub mod agreed_clock;
 pub mod bootstrap;
 pub mod controller;
 pub mod health;
+pub mod lineage;
 pub mod liveness;
 pub mod member;
 pub mod placement;

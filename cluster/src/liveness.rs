@@ -80,7 +80,7 @@ mod tests {
             epoch: 1,
             revision: 1,
             replicas: replicas.to_vec(),
-            replica_move: None,
+            ..PartitionPlacement::default()
         };
         let placement =
             vec![placed(&[1, 2, 3].map(NodeId)), placed(&[3, 4, 5].map(NodeId)), placed(&[4, 1].map(NodeId))];

@@ -10,6 +10,7 @@ mod topology;
 
 mod members;
 mod moves;
+mod recovery;
 mod resolve;
 
 mod documents;
@@ -34,6 +35,9 @@ pub use member::{
     ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX,
     ZONE_BYTES_MAX,
 };
+pub(crate) use recovery::Takeover;
+#[cfg(test)]
+pub(crate) use recovery::tests::topology as recovery_test_topology;
 pub use resolve::{PREFIX_DIGITS_MIN, ResolveError};
 pub use silences::{
     SILENCE_BYTES_MAX, SILENCE_ID_BYTES_MAX, SILENCE_WRITES_MAX, SILENCES_BYTES_MAX, SILENCES_MAX, SilenceText,

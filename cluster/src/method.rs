@@ -16,5 +16,7 @@ pub(crate) const ELECT: Method = Method(7);
 pub(crate) const REPORT: Method = Method(8);
 /// Executes a controller step for a group that the node leads, or for one of its replicas.
 pub(crate) const STEP: Method = Method(9);
+/// Returns the end of the Raft log of each replica, to choose the one from which a lost partition is restarted.
+pub(crate) const LOG_ENDS: Method = Method(12);
 /// Reads the node's clock.
 pub(crate) const TIME: Method = Method(10);

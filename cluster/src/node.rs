@@ -15,6 +15,8 @@ mod dir;
 mod disk_monitor;
 mod open;
 mod replicas;
+mod restart;
+mod survivor;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -38,6 +40,7 @@ use tracing::warn;
 
 use crate::checkpoint::CheckpointPolicy;
 use crate::election_gate::{ElectionGateTimes, has_quorum};
+use crate::generation::Generation;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
@@ -53,6 +56,8 @@ use crate::service::GroupService;
 use crate::state_machine::CheckpointError;
 
 pub use dir::{ClusterIdentity, DirError, NodeDir};
+pub use restart::{PartitionRestart, PlanError, RestartError, RestartSource};
+pub use survivor::{ReplicaCondition, Survivor, SurvivorError};
 
 /// Options for opening a node.
 #[derive(Clone, Debug)]
@@ -183,7 +188,7 @@ pub enum NodeError {
     #[error("cannot record which replicas are damaged")]
     Damage { source: std::io::Error },
     #[error(
-        "no metadata from the cluster within {waited:?}: check that more than half of its nodes run and reach this one"
+        "no metadata from the cluster within {waited:?}: check that more than half of its nodes run and reach this one. If their disks are lost, see `pharos cluster recover`"
     )]
     JoinTimeout { waited: Duration },
     #[error(transparent)]
@@ -288,6 +293,18 @@ impl RaftNode {
         sending: SendOptions,
     ) -> Result<Bytes, ProposeError> {
         self.router.propose(group_of(partition), command, sending).await
+    }
+
+    /// Proposes a command like [`RaftNode::propose`], unless the partition is restarted after `generation`. This is for
+    /// commands that refer to state which a restart may lose.
+    pub async fn propose_in(
+        &self,
+        partition: PartitionId,
+        generation: Generation,
+        command: Bytes,
+        sending: SendOptions,
+    ) -> Result<Bytes, ProposeError> {
+        self.router.propose_in(group_of(partition), generation, command, sending).await
     }
 
     /// Runs an application request on a partition's leader, whichever node that is. `ask` calls one node, possibly this

@@ -143,8 +143,8 @@ impl Serving {
     }
 
     async fn propose(&self, body: &Bytes) -> Result<Bytes, CallError> {
-        let Propose { group, linger, timeout, command } = readable(Propose::decode(body))?;
-        let outcome = self.router.propose_here(&*self.group(group)?, command, linger, timeout).await;
+        let Propose { group, generation, linger, timeout, command } = readable(Propose::decode(body))?;
+        let outcome = self.router.propose_here(&*self.group(group)?, generation, command, linger, timeout).await;
         Ok(group_messages::encode_proposed(&outcome))
     }
 

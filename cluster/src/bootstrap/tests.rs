@@ -64,6 +64,19 @@ fn refused(decision: Decision, says: &str) {
     }
 }
 
+#[test]
+fn a_recovered_cluster_ignores_its_old_members_and_they_do_not_start() {
+    let cluster = crate::lineage::successor("1f", 7);
+    let recovered = ProbeAnswer::InCluster(ProbedMember { cluster: cluster.clone(), ..cluster_member("a:1") });
+    let survivor = OwnState::Member { node: NodeId(1), cluster, name: "one".to_owned() };
+    let both = [("a:1", Some(recovered)), ("b:1", Some(member("b:1")))];
+
+    assert_eq!(decide(&survivor, &flags("a:1"), &probes(&both)), Decision::Resume);
+    let Decision::Join { routes } = decide_fresh(&flags("c:1"), &both) else { panic!("an empty node joins") };
+    assert_eq!(routes.iter().map(|route| route.via.as_str()).collect::<Vec<_>>(), ["a:1"]);
+    refused(decide(&was_member(NodeId(3)), &flags("c:1"), &probes(&both)), "was recovered without this node");
+}
+
 fn waits(nodes: &[&str], reason: WaitReason) -> Decision {
     Decision::Wait { nodes: list(nodes), reason }
 }

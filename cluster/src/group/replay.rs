@@ -70,7 +70,12 @@ async fn skip_lost_entries(
     saved.map(|_| machine).map_err(|error| GroupError::Apply { group, reason: error.to_string() })
 }
 
-fn replay_range(log: &GroupLog, machine: &StateMachineDriver, from: u64, last: u64) -> Result<u64, GroupError> {
+pub(super) fn replay_range(
+    log: &GroupLog,
+    machine: &StateMachineDriver,
+    from: u64,
+    last: u64,
+) -> Result<u64, GroupError> {
     let group = log.id();
     let mut next = from;
     while next <= last {

@@ -54,6 +54,13 @@ impl AddressBook {
         });
     }
 
+    /// Records that a node was removed, although the metadata of its cluster will never say so.
+    pub(super) fn set_removed(&self, node: NodeId) {
+        self.learned.send_modify(|learned| {
+            *learned = KnownMembers { revision: u64::MAX, removed: BTreeSet::from([node]), ..learned.clone() };
+        });
+    }
+
     /// Returns the newest member list that this node knows.
     pub(super) fn known(&self) -> KnownMembers {
         let learned = self.learned.borrow().clone();

@@ -14,6 +14,7 @@ use super::address_book::AddressBook;
 use super::peer_service::{introduction_of, known_members};
 use super::start::jittered;
 use crate::bootstrap::{BootstrapFlags, addresses};
+use crate::lineage::supersedes;
 use crate::meta::MemberChange;
 use crate::node::{NodeAddresses, RaftNode};
 
@@ -95,8 +96,15 @@ impl AddressRefresher {
         asked.truncate(ASKED_MAX);
         let answers = asked.into_iter().map(|address| async move { self.network.probe(&address, me).await });
         let answers: Vec<_> = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).collect().await;
-        for answer in answers.into_iter().flatten().filter(|answer| answer.cluster.as_ref() == Some(&cluster.id)) {
-            self.book.update(known_members(answer));
+        for answer in answers.into_iter().flatten() {
+            match answer.cluster.clone() {
+                Some(id) if id == cluster.id => self.book.update(known_members(answer)),
+                Some(id) if supersedes(&id, &cluster.id) => {
+                    warn!(cluster = id, "the cluster was recovered without this node and continues under a new id");
+                    self.book.set_removed(self.node.node_id());
+                }
+                _ => {}
+            }
         }
     }
 }

@@ -85,6 +85,7 @@ impl Service for PeerService {
         match method {
             method::REPORT => Ok(messages::encode(&report_collector::report(&*self.node()?, &self.clock))),
             method::TIME => Ok(messages::encode(&Time::of(&self.clock))),
+            method::LOG_ENDS => Ok(self.node()?.encode_log_ends()),
             method::STEP => {
                 let done = step_executor::carry_out(&*self.node()?, messages::decode(&body)?, self.lead_silence).await;
                 done.map(|()| Bytes::new()).map_err(rejected)

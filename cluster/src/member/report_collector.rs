@@ -13,6 +13,7 @@ use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use super::messages::{self, Report};
 use crate::agreed_clock::AgreedClock;
 use crate::controller::{GroupReport, NodeReport, Observed};
+use crate::generation::Generation;
 use crate::meta::Topology;
 use crate::method;
 use crate::node::RaftNode;
@@ -74,6 +75,8 @@ impl ReportCollector {
                 },
             );
         }
+        // The leader of an earlier generation may not know yet that its partition was restarted.
+        observed.partitions.retain(|id, report| Generation::of_term(report.term) >= topology.generation(*id));
         observed
     }
 

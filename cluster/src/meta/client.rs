@@ -106,6 +106,8 @@ pub enum PlacementChange {
     Cancel(ReplicaMove),
     /// Makes a replica the preferred leader.
     Prefer(NodeId),
+    /// Restarts a partition that has lost its quorum on this node. It requires protocol version 7.
+    Restart(NodeId),
 }
 
 /// A membership change. Repeating a successful change succeeds.
@@ -212,6 +214,7 @@ impl MetaClient {
             PlacementChange::Finish(moving) => Command::FinishMove(placing(moving)),
             PlacementChange::Cancel(moving) => Command::CancelMove(placing(moving)),
             PlacementChange::Prefer(leader) => Command::PreferLeader { partition, epoch, leader },
+            PlacementChange::Restart(node) => Command::RestartPartition { partition, epoch, node },
         };
         match self.change(command).await? {
             Answer::Placed(placed) => Ok(placed),

@@ -91,6 +91,12 @@ pub(super) enum Command {
         epoch: u64,
         leader: NodeId,
     },
+    /// Restarts a partition that has lost its quorum, with `node` as its only replica.
+    RestartPartition {
+        partition: u16,
+        epoch: u64,
+        node: NodeId,
+    },
     PutDocument {
         name: String,
         expected: u64,

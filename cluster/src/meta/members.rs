@@ -14,7 +14,8 @@ impl Topology {
         let Some(cluster) = self.cluster.as_ref().filter(|_| self.members.is_empty()) else { return };
         let partitions = cluster.partitions.into();
         let revision = self.next_revision();
-        let placed = PartitionPlacement { epoch: 1, revision, replicas: vec![spec.id], replica_move: None };
+        let placed =
+            PartitionPlacement { epoch: 1, revision, replicas: vec![spec.id], ..PartitionPlacement::default() };
         self.placement = vec![placed; partitions];
         self.members.insert(spec.id, Member { spec, state: MemberState::Active, since_ms: at_ms });
     }
@@ -98,8 +99,7 @@ impl Topology {
     /// replicas, which its group needs to replace the node.
     ///
     /// `force` skips that check, for a node whose disk is lost. Partitions without a quorum then have no leader. They
-    /// accept no writes, serve reads only from data files, and cannot start a move until the removed node's replicas
-    /// are restored manually. The last active member cannot be removed, even by force.
+    /// serve neither writes nor reads until they are restarted ([`Topology::restart_partition`]). The last active member cannot be removed, even by force.
     pub(crate) fn remove(&mut self, id: NodeId, force: bool, at_ms: i64) -> Result<(), RejectReason> {
         let Some(member) = self.members.get(&id) else { return Err(unknown(id)) };
         if member.is_removed() {
@@ -116,7 +116,8 @@ impl Topology {
         if !force && let Some(first) = lost.first() {
             return Err(format!(
                 "{} partitions, {first} the first, would be left without a majority: drain node {id} and wait until \
-                 nothing is left on it, or force it if its disk is lost",
+                 nothing is left on it. If its disk is lost, run `pharos cluster remove --force {id}` and then \
+                 `pharos cluster restart-partitions`",
                 lost.len()
             ));
         }
@@ -137,8 +138,14 @@ impl Topology {
     /// Returns the partitions that have lost their quorum because too many replicas were removed. Only a forced removal
     /// can cause this.
     pub fn partitions_without_quorum(&self) -> Vec<usize> {
-        let lost = |(_, placed): &(usize, &PartitionPlacement)| !self.has_majority(&placed.replicas, None);
+        let lost = |(_, placed): &(usize, &PartitionPlacement)| self.has_lost_quorum(placed);
         self.placement.iter().enumerate().filter(lost).map(|(at, _)| at).collect()
+    }
+
+    /// Returns whether too many replicas were removed, of those before or those after a move in progress. The group may
+    /// use either set of voters, so a group that has a leader is not lost whatever this returns.
+    pub fn has_lost_quorum(&self, placed: &PartitionPlacement) -> bool {
+        !self.has_majority(&placed.replicas, None) || !self.has_majority(&placed.after_move(), None)
     }
 
     /// Returns whether more than half of `nodes` are still members without `gone`.

@@ -83,7 +83,7 @@ impl Topology {
         }
         let replicas = if finish { placed.after_move() } else { placed.replicas.clone() };
         self.change_placement(partition, |placed| {
-            *placed = PartitionPlacement { epoch: epoch + 1, revision: 0, replicas, replica_move: None };
+            (placed.epoch, placed.replicas, placed.replica_move) = (epoch + 1, replicas, None);
         });
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Topology {
         Ok(())
     }
 
-    fn placed(&self, partition: u16) -> Result<&PartitionPlacement, PlacementRejection> {
+    pub(super) fn placed(&self, partition: u16) -> Result<&PartitionPlacement, PlacementRejection> {
         let reason = || {
             PlacementRejection::Refused(format!(
                 "there is no partition {partition}, the cluster has {}",
@@ -122,7 +122,7 @@ impl Topology {
         self.placement.get(usize::from(partition)).ok_or_else(reason)
     }
 
-    fn change_placement(&mut self, partition: u16, change: impl FnOnce(&mut PartitionPlacement)) {
+    pub(super) fn change_placement(&mut self, partition: u16, change: impl FnOnce(&mut PartitionPlacement)) {
         let revision = self.next_revision();
         let placed = &mut self.placement[usize::from(partition)];
         change(placed);

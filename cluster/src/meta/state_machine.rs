@@ -18,6 +18,7 @@ use super::command::{
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
+use super::recovery::Takeover;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
 use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
@@ -204,6 +205,14 @@ impl StateMachine for MetaStateMachine {
 }
 
 impl MetaStateMachine {
+    /// Changes the state outside of the Raft log, on a node that is stopped. `manifests` replaces all pointers.
+    pub(crate) fn take_over(&self, takeover: &Takeover, manifests: Vec<ManifestRow>) {
+        let mut state = self.state.write();
+        Arc::make_mut(&mut state.topology).take_over(takeover);
+        state.manifests = manifests.into_iter().map(|row| ((row.partition, row.tenant), row.pointer)).collect();
+        self.publish(&state);
+    }
+
     fn install(&self, content: &[u8], raft_state: &[u8]) -> Result<(), CheckpointError> {
         let installed = State::from_json(content)?;
         checkpoint_file::write(&*self.fs, &self.path, raft_state, content)?;
@@ -246,6 +255,9 @@ impl State {
             }
             Command::PreferLeader { partition, epoch, leader } => {
                 self.change_placement(partition, |topology| topology.set_preferred_leader(partition, epoch, leader))
+            }
+            Command::RestartPartition { partition, epoch, node } => {
+                self.change_placement(partition, |topology| topology.restart_partition(partition, epoch, node))
             }
             Command::PutDocument { name, expected, content, at_ms } => {
                 written(Arc::make_mut(&mut self.documents).put(&name, expected, content, at_ms))

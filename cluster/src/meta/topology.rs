@@ -16,12 +16,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::member::{Member, MemberState};
+use crate::generation::Generation;
 
 /// An upper bound for counters of changes, which no real history approaches.
 pub(super) const CHANGES_MAX: u64 = 1 << 62;
 
-/// The identity of a cluster. It never changes, except that a cluster created before clusters had names can be given
-/// one.
+/// The identity of a cluster. A cluster created before clusters had names can be given one, and a cluster that is
+/// recovered from one node gets a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// 32 hexadecimal digits, chosen at random when the cluster was first started.
@@ -34,7 +35,7 @@ pub struct Cluster {
 }
 
 /// The nodes that hold one partition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionPlacement {
     /// The version of this placement, incremented by each change except for the start of a move.
     pub epoch: u64,
@@ -44,6 +45,9 @@ pub struct PartitionPlacement {
     pub replicas: Vec<NodeId>,
     #[serde(rename = "move", default, skip_serializing_if = "Option::is_none")]
     pub replica_move: Option<ReplicaMove>,
+    /// The number of times that the group was restarted after it had lost its quorum.
+    #[serde(default, skip_serializing_if = "Generation::is_first")]
+    pub generation: Generation,
 }
 
 /// A move in progress, which adds a replica, removes one, or does both.

@@ -37,6 +37,8 @@ pub enum DirError {
         dir.join(name).display()
     )]
     NoName { dir: PathBuf, name: &'static str },
+    #[error("the recovery of {dir} was interrupted: run `pharos cluster recover` again")]
+    RecoveryInterrupted { dir: PathBuf },
 }
 
 const NAME_FILE: &str = "node.json";
@@ -71,6 +73,9 @@ struct NodeIdentity {
     /// The protocol version in effect. Missing for version 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protocol: Option<u32>,
+    /// The id of the new cluster, while this node is being made its only member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovering_as: Option<String>,
 }
 
 impl NodeIdentity {
@@ -84,6 +89,7 @@ impl NodeIdentity {
             rejoin_addresses: Vec::new(),
             has_old_files: false,
             protocol: None,
+            recovering_as: None,
         }
     }
 }
@@ -146,7 +152,7 @@ impl NodeDir {
         Ok(dir)
     }
 
-    fn has_log(&self) -> bool {
+    pub(super) fn has_log(&self) -> bool {
         let names = self.fs.list_files(&self.log_dir()).unwrap_or_default();
         names.iter().any(|name| pharos_wal::segment::parse_name(name).is_some())
     }
@@ -170,12 +176,43 @@ impl NodeDir {
     /// Returns the node's id. If it has none, `fresh` is stored as its id.
     pub(crate) fn node_id(&mut self, fresh: NodeId) -> Result<NodeId, DirError> {
         match &self.identity {
+            Some(identity) if identity.recovering_as.is_some() => {
+                Err(DirError::RecoveryInterrupted { dir: self.path.clone() })
+            }
             Some(identity) => Ok(identity.node_id),
             None => {
                 self.write(NodeIdentity::fresh(fresh))?;
                 Ok(fresh)
             }
         }
+    }
+
+    pub(super) fn stored_node_id(&self) -> Option<NodeId> {
+        self.identity.as_ref().map(|identity| identity.node_id)
+    }
+
+    /// Returns the id of the new cluster, if a recovery has begun and not finished.
+    pub(super) fn recovering_as(&self) -> Option<&str> {
+        self.identity.as_ref()?.recovering_as.as_deref()
+    }
+
+    /// Keeps the node from starting until the recovery has finished. Older binaries stop at the protocol version.
+    pub(super) fn begin_recovery(&mut self, cluster_id: &str) -> Result<(), DirError> {
+        let Some(identity) = self.identity.clone() else { return Ok(()) };
+        let recovering_as = Some(cluster_id.to_owned());
+        self.write(NodeIdentity { version: VERSIONS[1], protocol: Some(PROTOCOL), recovering_as, ..identity })
+    }
+
+    /// Records that the node is the only member of `cluster`, and has never had others in it.
+    pub(super) fn finish_recovery(&mut self, cluster: &Cluster) -> Result<(), DirError> {
+        let Some(node_id) = self.stored_node_id() else { return Ok(()) };
+        self.write(NodeIdentity {
+            version: VERSIONS[1],
+            initialized: true,
+            cluster: Some(ClusterIdentity::of(cluster)),
+            protocol: Some(PROTOCOL),
+            ..NodeIdentity::fresh(node_id)
+        })
     }
 
     pub(crate) fn is_initialized(&self) -> bool {

@@ -43,9 +43,13 @@ impl RaftNode {
         }
         let context = context(node_id, Arc::new(log), dir.had_other_members(), &options);
         let groups = Arc::new(Groups::default());
+        let topology = options.cluster.topology.clone();
         let routes = Routes {
             peers: Arc::clone(&options.cluster.peers),
             replicas: Arc::clone(&options.cluster.replicas),
+            generation: Box::new(move |partition| {
+                topology.get().map(|it| it.generation(partition)).unwrap_or_default()
+            }),
             silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
         };
         let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));

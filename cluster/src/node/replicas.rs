@@ -75,7 +75,7 @@ impl RaftNode {
         *self.unreadable.lock() = partitions;
     }
 
-    async fn remove_store(&self, partition: PartitionId) -> Result<(), NodeError> {
+    pub(super) async fn remove_store(&self, partition: PartitionId) -> Result<(), NodeError> {
         let remove = Arc::clone(&self.remove);
         let removed = blocking(move || remove(partition)).await?;
         removed.map_err(|source| NodeError::RemoveStore { partition, source })

@@ -101,6 +101,10 @@ impl StateMachineDriver {
         (*self.progress.borrow()).map(from_log_id)
     }
 
+    pub(crate) fn state_machine(&self) -> Arc<dyn StateMachine> {
+        Arc::clone(&self.port)
+    }
+
     pub(crate) fn checkpoints(&self) -> Checkpoints {
         self.saved.lock().checkpoints
     }

@@ -140,7 +140,7 @@ mod tests {
             epoch: 1,
             revision: 1,
             replicas: replicas.to_vec(),
-            replica_move: None,
+            ..PartitionPlacement::default()
         };
         Topology { placement: replicas.iter().map(placed).collect(), ..Topology::default() }
     }

@@ -1,6 +1,7 @@
 //! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
 mod admission;
+mod generations;
 mod limits;
 mod split;
 mod tenant_limit;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
+use pharos_cluster::generation::Generation;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
@@ -24,6 +26,7 @@ use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef
 use crate::node::replicas::stores::Stores;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
 use crate::node::write::append_health::AppendHealth;
+use generations::Generations;
 pub use limits::SeriesLimits;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
@@ -139,6 +142,7 @@ impl WriteRouter {
     async fn propose(
         &self,
         batch: &Arc<SampleBatch>,
+        generations: &Generations,
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
@@ -152,7 +156,11 @@ impl WriteRouter {
         let mut delayed = Vec::new();
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
-        for answered in join_all(partitions.into_iter().map(|parts| self.send(parts, batch.linger))).await {
+        let send = |parts: PartitionParts| {
+            let generation = generations.get(parts.partition);
+            self.send(parts, generation, batch.linger)
+        };
+        for answered in join_all(partitions.into_iter().map(send)).await {
             for PartResponse { partition, positions, answer } in answered? {
                 let from = outcome.rejected.len();
                 merge(outcome, partition, &positions, &answer)?;
@@ -204,12 +212,13 @@ impl WriteRouter {
     async fn send(
         &self,
         PartitionParts { partition, parts }: PartitionParts,
+        generation: Generation,
         linger: Duration,
     ) -> Result<Vec<PartResponse>, AppendError> {
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
-            let proposed = self.cluster.propose(PartitionId(partition as u16), command, sending).await;
+            let proposed = self.cluster.propose_in(PartitionId(partition as u16), generation, command, sending).await;
             let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             self.health.succeeded(partition);
             Ok(PartResponse { partition, positions, answer })
@@ -248,10 +257,13 @@ impl Sink for WriteRouter {
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
             ));
         }
+        let generations = Generations::of(&self.cluster.meta().topology().borrow());
+        let batch = generations.without_old_handles(batch);
         match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
-            Some(guard) => self.append_guarded(guard, &batch, &mut outcome).await?,
-            None => drop(self.propose(&batch, Selection::default(), &mut outcome).await?),
+            Some(guard) => self.append_guarded(guard, &batch, &generations, &mut outcome).await?,
+            None => drop(self.propose(&batch, &generations, Selection::default(), &mut outcome).await?),
         }
+        generations.stamp(&mut outcome.handles);
         Ok(outcome)
     }
 }
@@ -283,13 +295,14 @@ fn merge(
     Ok(())
 }
 
-/// Builds a handle with the partition in the upper 32 bits and the series reference in the lower 32 bits.
+/// Builds a handle with the series reference in the lower 32 bits and the partition in the next 16. The rest is for
+/// [`Generations`].
 fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
     SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
 }
 
 fn open_handle(handle: SeriesHandle) -> (usize, SeriesRef) {
-    ((handle.0 >> 32) as usize, SeriesRef(handle.0 as u32))
+    (usize::from((handle.0 >> 32) as u16), SeriesRef(handle.0 as u32))
 }
 
 fn append_error(partition: usize, error: ProposeError) -> AppendError {

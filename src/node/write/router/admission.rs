@@ -14,6 +14,7 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sampl
 use pharos_model::{PartitionId, partition};
 use tokio::time::{Instant, timeout_at};
 
+use super::generations::Generations;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
 use crate::node::write::guard::{Ceiling, MemoryGuard, Plan, Scope};
@@ -33,6 +34,7 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
+        generations: &Generations,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
         let deadline = Instant::now() + DELAY_MAX;
@@ -42,7 +44,7 @@ impl WriteRouter {
             let refused = self.find_refused(guard, &plan, batch, &pending).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
             let ceilings = self.ceilings(&plan, batch);
-            let delayed = self.propose(batch, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome).await?;
+            let delayed = self.propose(batch, generations, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome).await?;
             record_refused(guard, &plan, batch, &refused, outcome);
             if delayed.is_empty() {
                 return Ok(());

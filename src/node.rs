@@ -13,6 +13,7 @@ mod lifecycle;
 mod open;
 mod peer_api;
 mod restore;
+mod recovery;
 mod start;
 mod start_error;
 
@@ -93,6 +94,7 @@ pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use off_thread::off_thread;
 pub use read::lookup::{look_up, parse_patterns};
+pub use recovery::Recovery;
 pub use signals::Signals;
 pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;

@@ -1,10 +1,14 @@
-//! `pharos cluster …`: shows the status of a cluster, and drains and removes nodes.
+//! `pharos cluster …`: shows the status of a cluster, drains and removes nodes, and recovers from a lost
+//! quorum.
 //!
-//! The cluster carries out every change by itself. A command only requests the change and then polls until it is
-//! complete, so it can be interrupted at any time and run again.
+//! The cluster carries out every change by itself, except `recover`. A command only requests the change and then polls
+//! until it is complete, so it can be interrupted at any time and run again.
 
 mod config;
+mod confirm;
 mod progress;
+mod recover;
+mod restart;
 mod safety;
 mod table;
 mod uptake;
@@ -86,7 +90,7 @@ pub fn command() -> Command {
                     Arg::new("force")
                         .long("force")
                         .action(ArgAction::SetTrue)
-                        .help("Remove the node even if partitions lose their quorum. THEIR SAMPLES THAT ARE NOT YET IN A DATA FILE ARE LOST."),
+                        .help("Remove the node even if partitions lose their quorum. THEY STOP UNTIL `restart-partitions`, AND MAY LOSE SAMPLES THAT ARE NOT YET IN THE OBJECT STORE."),
                 )
                 .arg(timeout())
                 .after_help("The node's id is never admitted again. To reuse the machine, start it with a new, empty --storage.path, and it joins as a new node."),
@@ -117,6 +121,8 @@ pub fn command() -> Command {
                     .help("The number of nodes that will keep running."),
             ).arg(timeout()),
         )
+        .subcommand(restart::command().arg(timeout()))
+        .subcommand(recover::command())
         .subcommand(config::command())
         .after_help(
             "Exit codes: 0 success; 1 rejected, failed or not finished within --timeout; 2 invalid usage.\n\n\
@@ -148,6 +154,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "remove" => remove(&client, matches).await,
             "can-stop" => can_stop(&client, matches).await,
             "can-shrink" => can_shrink(&client, matches).await,
+            "restart-partitions" => restart::run(&client, matches).await,
+            "recover" => recover::run(matches).await,
             "config" => config::run(&client, matches).await,
             _ => rebalance(&client, matches).await,
         }

@@ -12,6 +12,7 @@ pub mod metric_usage;
 mod notifications;
 pub mod query;
 pub mod relabel_steps;
+mod restart;
 pub mod retention;
 pub mod rules;
 pub mod self_metrics;
@@ -85,6 +86,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/admin/cluster/drain", post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", post(cluster::undrain).put(cluster::undrain))
         .route("/admin/cluster/remove", post(cluster::remove).put(cluster::remove))
+        .route("/admin/cluster/restart_partitions", post(restart::partitions).put(restart::partitions))
         .route("/admin/store/check", get(store::check))
         .route("/admin/store/repair", post(store::repair).put(store::repair))
         .route("/admin/tsdb/delete_series", post(admin::delete_series).put(admin::delete_series))

@@ -164,7 +164,7 @@ impl From<MetaError> for ApiError {
             MetaError::Propose(ProposeError::TooLarge { .. }) => ErrorType::BadData,
             MetaError::Read(_) | MetaError::Propose(_) => {
                 let text = format!(
-                    "{}. Changing members or configuration requires a quorum of the metadata group: `pharos cluster status` shows its voters",
+                    "{}. Changing members or configuration requires a quorum of the metadata group: `pharos cluster status` shows its voters. If their disks are lost, use `pharos cluster recover`",
                     with_causes(&error)
                 );
                 return Self::temporary(text);

@@ -6,6 +6,7 @@ pub mod deletion;
 mod disk_counter;
 mod newest_samples;
 pub mod repair;
+pub mod restart;
 pub mod retention;
 pub mod retention_preview;
 pub mod retention_rules;

@@ -52,8 +52,8 @@ use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
 use crate::node::{Node, OpenError, disk_space, random_bytes};
 
 /// The directories in the storage path.
-const CLUSTER_DIR: &str = "cluster";
-const HEAD_DIR: &str = "head";
+pub(super) const CLUSTER_DIR: &str = "cluster";
+pub(super) const HEAD_DIR: &str = "head";
 const MANIFESTS_DIR: &str = "manifests";
 const SNAPSHOTS_DIR: &str = "snapshots";
 

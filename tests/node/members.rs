@@ -8,6 +8,7 @@ mod notifications;
 mod object_store;
 mod pushgateway;
 mod queries;
+mod recovery;
 mod remote_read;
 mod remote_write;
 mod restore;
@@ -96,9 +97,14 @@ impl Cluster {
 
     /// Starts another node, which joins through the first one.
     fn join(&mut self) {
+        self.join_with(&[]);
+    }
+
+    fn join_with(&mut self, besides: &[String]) {
         let port = free_port();
         let mut flags = flags(self.own.path(), port, "test");
         flags.push(format!("--cluster.join={}", list(&self.peers[..1])));
+        flags.extend_from_slice(besides);
         let node = launch(self.own.path(), &self.nodes.len().to_string(), &flags);
         self.wait_ready(&node);
         self.nodes.push(node);

@@ -8,24 +8,36 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, now_ms, send};
+use crate::harness::{NO_SCRAPES, Node, binary, now_ms, send};
 
 #[test]
 fn a_data_folder_of_format_version_1_opens_whole() {
-    check("624a2ea");
+    check("624a2ea", |_| {});
 }
 
 #[test]
 fn a_data_folder_of_protocol_version_6_opens_whole() {
-    check("fe16343");
+    check("fe16343", |_| {});
 }
 
-fn check(release: &str) {
+#[test]
+fn recovering_a_data_folder_of_a_release_keeps_it_whole() {
+    let recover = |data: &Path| {
+        let output = binary().args(["cluster", "recover", "--yes", "--storage.path"]).arg(data).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    check("624a2ea", recover);
+    check("fe16343", recover);
+}
+
+/// Opens the data folder of a release, after `prepare` has run on it.
+fn check(release: &str, prepare: impl Fn(&Path)) {
     let folder = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/node/released_data/{release}.tar.gz"));
     let mut tar = Command::new("tar");
     tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).current_dir(folder.path());
     assert!(tar.status().unwrap().success());
+    prepare(&folder.path().join("data"));
     let expected = std::fs::read(folder.path().join("expected.json")).unwrap();
     let expected: Vec<Value> = serde_json::from_slice(&expected).unwrap();
     assert!(expected.len() >= 8, "the archive has only {} responses", expected.len());

@@ -25,6 +25,7 @@ pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: 
     let mut parts = vec![headline(status), summary(status)];
     let problems = status.problems();
     parts.extend((!problems.is_empty()).then(|| problems.join("\n")));
+    parts.extend(lost_quorum_advice(status).map(str::to_owned));
     parts.push(nodes(status));
     parts.extend(gossip(status));
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();
@@ -105,6 +106,27 @@ fn summary(status: &ClusterStatus) -> String {
         count(left.replicas, "replica"),
         count(left.leaders, "leader"),
     )
+}
+
+/// Names the command that helps if a quorum is lost for good.
+fn lost_quorum_advice(status: &ClusterStatus) -> Option<&'static str> {
+    let has = |state| status.partitions.iter().any(|partition| partition.state == state);
+    let has_silent_node = status.nodes.iter().any(|node| !node.alive);
+    if status.metadata.leader.is_none() && has_silent_node {
+        Some(
+            "Start the nodes that are silent. If their disks are lost, stop all nodes and\n\
+             run `pharos cluster recover` on one of them.",
+        )
+    } else if has(PartitionState::Lost) {
+        Some("Restart the lost partitions with `pharos cluster restart-partitions`.")
+    } else if has(PartitionState::NoLeader) && has_silent_node {
+        Some(
+            "Start the nodes that are silent. If their disks are lost, run `pharos cluster\n\
+             remove --force` for each, and then `pharos cluster restart-partitions`.",
+        )
+    } else {
+        None
+    }
 }
 
 /// Returns a warning if the node's clock is so far off that the node uses the time of the other nodes.

@@ -58,7 +58,8 @@ pub fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
         return match lost {
             0 => WaitState::Done(format!("node {name} is gone, and what it held is on others")),
             lost => WaitState::Failed(format!(
-                "node {name} is gone, and {} lost with it: they have no leader and cannot elect one",
+                "node {name} is gone, and {} lost with it: they have no leader and cannot elect one. Restart them with \
+                 `pharos cluster restart-partitions`",
                 if lost == 1 { "1 partition is".to_owned() } else { format!("{lost} partitions are") }
             )),
         };

@@ -268,10 +268,11 @@ pub(crate) fn open_bucket(config: &NodeConfig, metrics: ObjectMetrics) -> Result
 
 /// Returns the URL from the flag, or that of a folder below the storage path.
 fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
-    if let Some(url) = &config.object_store {
-        return Ok(url.clone());
-    }
-    let path = config.storage_path.join(OBJECTS_DIR);
+    config.object_store.clone().map_or_else(|| default_object_store_url(&config.storage_path), Ok)
+}
+
+pub fn default_object_store_url(storage_path: &std::path::Path) -> Result<String, OpenError> {
+    let path = storage_path.join(OBJECTS_DIR);
     let absolute =
         std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
     Ok(format!("file://{}", absolute.display()))

@@ -30,6 +30,7 @@ use tracing::{debug, warn};
 pub(crate) use self::compaction::has_downsampled;
 pub(crate) use self::damage::Damage;
 use super::newest_samples::NewestSamples;
+use super::restart::restart_loop;
 use crate::flags::node_config::Downsampling;
 use crate::node::Retention;
 use crate::node::WriteRouter;
@@ -103,6 +104,9 @@ impl Tasks {
         let stop = CancellationToken::new();
         let maintenance = Arc::new(maintenance);
         let keeping = (maintenance.clock_file.clone(), stop.clone());
+        let restarting = (maintenance.local.clone(), stop.clone());
+        let restarting =
+            supervisor.run("restart", Need::Optional, move || restart_loop(restarting.0.clone(), restarting.1.clone()));
         let compacting = (maintenance.clone(), stop.clone());
         let aborting = (maintenance.clone(), stop.clone());
         let shipping = (maintenance.local.clone(), stop.clone());
@@ -131,6 +135,7 @@ impl Tasks {
             tokio::spawn(sealing),
             tokio::spawn(shipping),
             tokio::spawn(flushing),
+            tokio::spawn(restarting),
             tokio::spawn(compacting),
             tokio::spawn(keeping),
             tokio::spawn(caching),

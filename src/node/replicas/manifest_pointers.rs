@@ -54,11 +54,11 @@ fn pointer_error(error: impl std::error::Error + 'static) -> PointerError {
 }
 
 /// Encodes a pointer as `CHECKSUM KEY`, with the checksum in hexadecimal.
-fn write(pointer: &ManifestPointer) -> String {
+pub(crate) fn write(pointer: &ManifestPointer) -> String {
     format!("{:08x} {}", pointer.checksum, pointer.key)
 }
 
-fn read(version: u64, text: &str) -> Result<ManifestPointer, PointerError> {
+pub(crate) fn read(version: u64, text: &str) -> Result<ManifestPointer, PointerError> {
     text.split_once(' ')
         .and_then(|(checksum, key)| {
             let checksum = u32::from_str_radix(checksum, 16).ok()?;

@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
+use crate::keys::{WriterTerm, owner_of};
+
 /// A reference to one version of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,6 +19,13 @@ pub struct ManifestPointer {
     pub key: String,
     /// CRC-32 of the manifest's bytes.
     pub checksum: u32,
+}
+
+impl ManifestPointer {
+    /// Returns the leader that wrote the manifest.
+    pub fn writer(&self) -> Option<WriterTerm> {
+        owner_of(&self.key)
+    }
 }
 
 /// The pointer store did not respond. A swap may or may not have happened.

@@ -15,12 +15,13 @@ use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
-const READ_ONLY: [&str; 9] = [
+const READ_ONLY: [&str; 10] = [
     "pharos server",
     "pharos alertmanager",
     "cluster drain",
     "cluster undrain",
     "cluster remove",
+    "cluster recover",
     "cluster rebalance",
     "config rollback",
     "--version",

@@ -1,0 +1,33 @@
+//! Asks for confirmation before a command that may lose data.
+
+use std::io::{self, Write as _};
+
+use anyhow::bail;
+use clap::{Arg, ArgAction, ArgMatches};
+
+use super::super::print_line;
+
+pub fn args() -> [Arg; 2] {
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
+    [
+        flag("yes", "Do not ask for confirmation."),
+        flag("dry-run", "Only show what would be done.").conflicts_with("yes"),
+    ]
+}
+
+/// Returns whether to carry out the plan that was just printed. Fails if the user does not confirm it.
+pub fn proceed(matches: &ArgMatches) -> anyhow::Result<bool> {
+    if matches.get_flag("dry-run") {
+        print_line("\nThis was a dry run: nothing was changed.")?;
+        return Ok(false);
+    }
+    if !matches.get_flag("yes") {
+        write!(io::stderr(), "\nThis cannot be undone. Type \"yes\" to continue: ")?;
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        if answer.trim() != "yes" {
+            bail!("not confirmed, so nothing was changed. In a script, pass --yes");
+        }
+    }
+    Ok(true)
+}

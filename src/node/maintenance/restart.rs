@@ -1,0 +1,98 @@
+//! Restarts partitions that have lost their quorum. `pharos_cluster` restarts the Raft group, and this module first
+//! brings the heads in line with the object store.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pharos_cluster::StateMachine;
+use pharos_cluster::node::{BoxError, PartitionRestart, RestartError};
+use pharos_cluster::status::PartitionState;
+use pharos_model::causes::with_causes;
+use pharos_model::{PartitionId, TimestampMs};
+use pharos_storage::manifest::{Catalog, CommitError, FileEntry, Manifest};
+use pharos_storage::record::{self, AppendLimits, AppendRecordBuilder};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::node::Node;
+use crate::node::replicas::local_partitions::LocalPartitions;
+
+/// Interval between checks for partitions to restart, and between attempts after a failure.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Plans the restart of these partitions, or of all lost partitions if none are given.
+    pub async fn plan_restarts(&self, mut asked: BTreeSet<PartitionId>) -> Result<Vec<PartitionRestart>, RestartError> {
+        if asked.is_empty() {
+            // The status is built from the local metadata, which may not have the removals yet.
+            self.meta().read_topology().await?;
+            let status = self.cluster_status().await;
+            let lost = status.partitions.iter().filter(|partition| partition.state == PartitionState::Lost);
+            asked.extend(lost.map(|partition| PartitionId(partition.partition)));
+        }
+        self.cluster.plan_restarts(&Vec::from_iter(asked)).await
+    }
+
+    /// Commits planned restarts. After a failure, the earlier ones stay committed.
+    pub async fn commit_restarts(&self, restarts: &[PartitionRestart]) -> Result<(), RestartError> {
+        for restart in restarts {
+            self.cluster.commit_restart(restart).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Carries out the restarts that the metadata assigns to this node.
+pub(crate) async fn restart_loop(local: Arc<LocalPartitions>, stop: CancellationToken) {
+    let work = async {
+        loop {
+            for partition in local.cluster.pending_restarts() {
+                if let Err(error) = restart(&local, partition).await {
+                    warn!(%partition, error = with_causes(&*error), "cannot restart a lost partition yet, retrying");
+                }
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    };
+    // A restart that is cut short is repeated at the next start.
+    stop.run_until_cancelled(work).await;
+}
+
+async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
+    // This comes first, so that the replica is left alone while the object store is down.
+    let floors = seal_floors(&local.catalogs[usize::from(partition.0)]).await?;
+    Ok(local.cluster.restart_replica(partition, |machine| prepare_heads(machine, floors)).await?)
+}
+
+/// Applies the seal floors to a replica that is being restarted.
+pub(crate) async fn prepare_heads(machine: Arc<dyn StateMachine>, floors: Vec<Bytes>) -> Result<(), BoxError> {
+    tokio::task::spawn_blocking(move || machine.apply(&floors)).await?;
+    Ok(())
+}
+
+/// Returns the commands that close a partition's heads for the time that its data files cover. A head that has missed
+/// a seal would otherwise acknowledge samples in a block that has a file, and later drop them as sealed.
+pub(crate) async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
+    let mut commands = Vec::new();
+    for tenant in catalog.tenants().await? {
+        let until_ms = match catalog.current(&tenant).await {
+            // The leader rebuilds the manifest, and seals again whatever the head has of its blocks.
+            Err(CommitError::Lost { .. }) => None,
+            manifest => sealed_until_ms(&*manifest?),
+        };
+        let Some(until_ms) = until_ms else { continue };
+        // A floor applies only to a head that exists, and an append without samples creates one.
+        let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
+        commands.push(AppendRecordBuilder::new(tenant.clone(), limits).finish());
+        commands.push(record::seal_floor(&tenant, until_ms));
+    }
+    Ok(commands)
+}
+
+fn sealed_until_ms(manifest: &Manifest) -> Option<TimestampMs> {
+    // A backup has no leader, and its last files have only a part of their blocks.
+    let end_ms = |file: &FileEntry| if manifest.leader.is_some() { file.end_ms } else { file.max_ts.saturating_add(1) };
+    manifest.files.iter().filter(|file| !file.is_imported()).map(end_ms).max()
+}

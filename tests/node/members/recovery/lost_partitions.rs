@@ -1,0 +1,107 @@
+//! `pharos cluster restart-partitions`. The tests drain nodes to get partitions with few replicas, while the metadata
+//! group keeps its three voters. The drained nodes also remember the configurations at which they dropped theirs.
+
+use super::super::{Cluster, PARTITIONS, wait_at_rest};
+use super::{
+    HOUR_MS, SEAL_INTERVAL, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write,
+};
+use crate::harness::{Node, eventually};
+
+const RESTART: [&str; 3] = ["restart-partitions", "--yes", "--timeout=1m"];
+
+fn cluster_command(node: &Node, arguments: &[&str]) -> (bool, String) {
+    pharos(&[&["cluster", &format!("--url={}", node.url(""))], arguments].concat())
+}
+
+/// Drains, undrains or removes a node.
+fn change(asked: &Node, change: &str, id: &str) {
+    let (path, form) = (format!("/api/v1/admin/cluster/{change}"), [("node", id), ("force", "true")]);
+    eventually(change, || asked.post_form(&path, &form).0 == 200);
+}
+
+fn drain_until_empty(node: &Node) {
+    change(node, "drain", &id(node));
+    eventually("the replicas are dropped", || std::fs::read_dir(node.folder.join("data/head")).unwrap().count() == 0);
+}
+
+/// Adds a third node to the two that are left, and then forces elections by killing the first.
+fn grow_and_kill_first(cluster: &mut Cluster) {
+    cluster.join_with(&[SEAL_INTERVAL.to_owned()]);
+    let asked = &cluster.nodes[0];
+    wait_at_rest(asked, 3);
+    eventually("the metadata has three voters", || {
+        let voters = status(asked)["metadata"]["voters"].take();
+        voters.as_array().unwrap().len() == 3 && voters.as_array().unwrap().contains(&id(&cluster.nodes[3]).into())
+    });
+    cluster.nodes[0].kill();
+}
+
+#[test]
+fn lost_partitions_restart_from_their_last_replica() {
+    let (mut cluster, ts) = sealing_cluster(3);
+    let ids: Vec<String> = cluster.nodes.iter().map(id).collect();
+    drain_until_empty(&cluster.nodes[1]);
+    wait_at_rest(&cluster.nodes[1], 2);
+    write(&cluster.nodes[1], "before", ts);
+    let (succeeded, printed) = cluster_command(&cluster.nodes[1], &["restart-partitions", "0", "--yes"]);
+    assert!(!succeeded && printed.contains("is not lost"), "{printed}");
+
+    cluster.nodes[2].kill();
+    let asked = &cluster.nodes[1];
+    change(asked, "remove", &ids[2]);
+    let advice = "Restart the lost partitions with `pharos cluster restart-partitions`";
+    eventually("the status names the command", || cluster_command(asked, &["status"]).1.contains(advice));
+    let (succeeded, printed) = cluster_command(asked, &["restart-partitions"]);
+    assert!(!succeeded && printed.contains("not confirmed"), "{printed}");
+
+    // The node with the replicas is killed as soon as the restart is committed, whether or not it has begun.
+    assert_eq!(asked.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]).0, 200);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    let asked = &cluster.nodes[1];
+    eventually("the first partition has a leader", || status(asked)["partitions"][0]["leader"] == ids[0]);
+    let (succeeded, printed) = cluster_command(asked, &RESTART);
+    assert!(succeeded && printed.matches("continues from its replica").count() == PARTITIONS - 1, "{printed}");
+    write(asked, "before", ts + 1000);
+
+    change(asked, "undrain", &ids[1]);
+    grow_and_kill_first(&mut cluster);
+    write(&cluster.nodes[1], "after", ts);
+    for (metric, ts) in [("before", ts), ("before", ts + 1000), ("after", ts)] {
+        assert_eq!(count(&cluster.nodes[3], metric, ts), SERIES, "{metric}");
+    }
+}
+
+#[test]
+fn lost_partitions_without_a_replica_restart_from_the_object_store() {
+    let (mut cluster, start_ms) = sealing_cluster(3);
+    let at = |hours: i64| start_ms + hours * HOUR_MS;
+    let ids: Vec<String> = cluster.nodes.iter().map(id).collect();
+    cluster.nodes[..2].iter().for_each(drain_until_empty);
+    write(&cluster.nodes[0], "sealed", at(0));
+    write(&cluster.nodes[0], "cached", at(2));
+    wait_sealed(&cluster, 1);
+
+    cluster.nodes[2].kill();
+    let asked = &cluster.nodes[0];
+    ids[..2].iter().for_each(|id| change(asked, "undrain", id));
+    change(asked, "remove", &ids[2]);
+    let (succeeded, printed) = cluster_command(asked, &RESTART);
+    assert!(succeeded && printed.matches("continues from the object store").count() == PARTITIONS, "{printed}");
+    assert_eq!(count(asked, "sealed", at(0)), SERIES);
+    let (status, body) = try_write(asked, "late", at(0) + 1000);
+    assert_eq!(status, 400, "a block that has a file takes no samples: {body}");
+
+    // The new heads give other series the references that the node has cached for `sealed` and `cached`.
+    let metrics = ["new", "newer", "cached", "sealed"];
+    metrics.iter().for_each(|metric| write(asked, metric, at(2) + 1000));
+
+    // New leaders are not fenced by the manifests, and collect no file that is in use.
+    grow_and_kill_first(&mut cluster);
+    write(&cluster.nodes[1], "last", at(4));
+    wait_sealed(&cluster, 1 + metrics.len());
+    assert_eq!(count(&cluster.nodes[3], "sealed", at(0)), SERIES);
+    for metric in metrics {
+        assert_eq!(count(&cluster.nodes[3], metric, at(2) + 1000), SERIES, "{metric}");
+    }
+}

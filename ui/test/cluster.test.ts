@@ -73,10 +73,20 @@ test("the cluster page shows details for each node, errors first", () => {
     "warning: 1 node is down.",
     "warning: 1 node cannot reach the object store.",
     "warning: 1 partition is degraded.",
-    "warning: Node 0f08feab at a:9090 is not responding. Restart it. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove 0f08feab",
+    "warning: Node 0f08feab at a:9090 is not responding. Restart it. If its disk is lost, and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover",
     "warning: Object store error on node 77aa0011: timeout",
     "warning: The clock of node 0f08feab is 6 s behind. The node uses the time of the other nodes until you correct it.",
   ]);
+});
+
+test("the advice for a lost disk depends on the quorums that are left", () => {
+  const advice = (state: PartitionState) => {
+    const partitions = [{ partition: 0, state, replicas: [{ node: NODE.id, lag: null }], leader: null, move: null }];
+    return problems(status([{ alive: false, silence_ms: 42_000 }], [], { partitions })).map(line).join("\n");
+  };
+  assert.match(advice("degraded"), /start an empty node at the same address/);
+  assert.match(advice("no_leader"), /remove --force 0f08feab, and then pharos cluster restart-partitions/);
+  assert.match(advice("lost"), /Restart the lost partitions: pharos cluster restart-partitions/);
 });
 
 test("a cluster that is still adding replicas is not reported as having all of them", () => {

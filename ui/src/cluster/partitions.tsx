@@ -4,7 +4,7 @@ const STATES: Record<PartitionState, [shape: string, meaning: string]> = {
   ok: ["●", "all replicas are up and in sync"],
   degraded: ["▲", "available, but a replica is down or lagging"],
   no_leader: ["✖", "rejects writes until a leader is elected"],
-  lost: ["■", "a quorum of its replicas was removed by force"],
+  lost: ["■", "a quorum of its replicas was removed by force: run pharos cluster restart-partitions"],
 };
 
 const stateName = (state: PartitionState) => state.replace("_", " ");

@@ -23,6 +23,7 @@ export function problems(status: Cluster): Problem[] {
   const all = [
     ...healthProblems(status),
     ...(status.cluster && !status.metadata.leader ? [error("Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.")] : []),
+    ...(status.partitions.some(({ state }) => state === "lost") ? [error("Restart the lost partitions: pharos cluster restart-partitions")] : []),
     ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${short(node.id)}: ${node.disk_error}`)),
     ...downNodes(status, short).map(warning),
     ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${short(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
@@ -42,9 +43,17 @@ export function allWell({ left }: Cluster): string {
 }
 
 /** Skips nodes that have never been in contact, because they are still starting. */
-function downNodes({ nodes }: Cluster, short: (id: string) => string): string[] {
-  return nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, http, zone }) =>
-    `Node ${short(id)}${http && ` at ${http}`}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove ${short(id)}`);
+function downNodes(status: Cluster, short: (id: string) => string): string[] {
+  return status.nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, http, zone }) =>
+    `Node ${short(id)}${http && ` at ${http}`}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, ${lostDiskAdvice(status, id, short(id))}`);
+}
+
+/** A node can only be replaced while its Raft groups have a quorum without it. */
+function lostDiskAdvice({ metadata, partitions }: Cluster, id: string, name: string): string {
+  if (!metadata.leader) return "and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover";
+  const isNeeded = partitions.some(({ state, replicas }) => (state === "no_leader" || state === "lost") && replicas.some(({ node }) => node === id));
+  return isNeeded ? `run pharos cluster remove --force ${name}, and then pharos cluster restart-partitions`
+    : `start an empty node at the same address, or remove it: pharos cluster remove ${name}`;
 }
 
 /** Groups the nodes by configuration if they differ, and marks those that failed to load the newest one. */

@@ -12,8 +12,8 @@ pub mod config;
 mod lifecycle;
 mod open;
 mod peer_api;
-mod restore;
 mod recovery;
+mod restore;
 mod start;
 mod start_error;
 

@@ -16,8 +16,8 @@ use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::group::Group;
 use crate::generation::Generation;
+use crate::group::Group;
 use crate::group_messages::{self, Propose};
 use crate::groups::Groups;
 use crate::method;
@@ -210,7 +210,8 @@ impl LeaderRouter {
         if self.quorum.has_suspects() && group.status().is_leader && self.check_quorum(group.id()).is_err() {
             return Err(ProposeError::NotLeader { leader: None });
         }
-        let proposed = self.while_leading(group, linger, group.propose_if_leader(generation, command, linger, timeout)).await;
+        let proposed =
+            self.while_leading(group, linger, group.propose_if_leader(generation, command, linger, timeout)).await;
         proposed.unwrap_or_else(|reason| {
             self.metrics.proposals_unknown.inc();
             Err(ProposeError::OutcomeUnknown { reason })

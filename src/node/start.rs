@@ -38,8 +38,8 @@ use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
 use crate::node::write::{otlp, scraping, tenant_limits};
 use crate::node::{
-    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, cluster_move, config, parser_options,
-    process_metrics,
+    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, cluster_move, config,
+    parser_options, process_metrics,
 };
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.

@@ -2,8 +2,8 @@
 //!
 //! A write is acknowledged only after a quorum of each partition that it touches has synced it.
 
-pub mod guard;
 pub mod append_health;
+pub mod guard;
 pub mod import;
 pub mod import_part;
 pub mod otlp;

@@ -24,8 +24,8 @@ use pharos_model::{Clock, PartitionId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
 use crate::node::replicas::stores::Stores;
-use crate::node::write::guard::{Ceiling, MemoryGuard};
 use crate::node::write::append_health::AppendHealth;
+use crate::node::write::guard::{Ceiling, MemoryGuard};
 use generations::Generations;
 pub use limits::SeriesLimits;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};

@@ -44,7 +44,9 @@ impl WriteRouter {
             let refused = self.find_refused(guard, &plan, batch, &pending).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
             let ceilings = self.ceilings(&plan, batch);
-            let delayed = self.propose(batch, generations, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome).await?;
+            let delayed = self
+                .propose(batch, generations, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome)
+                .await?;
             record_refused(guard, &plan, batch, &refused, outcome);
             if delayed.is_empty() {
                 return Ok(());

@@ -17,8 +17,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::node::off_thread;
 
-/// The memory budget for the bodies of all requests together.
-const BUFFERED_BYTES_MAX: usize = 256 << 20;
 /// How long a client should wait before it retries, if the budget is exhausted or its request was too slow.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -30,6 +28,7 @@ const DECODERS_MAX: usize = 4;
 pub struct BodyReader {
     /// One permit per byte.
     budget: Arc<Semaphore>,
+    budget_bytes: usize,
     decoders: Arc<Semaphore>,
     timeout: Duration,
     refused: IntCounter,
@@ -113,15 +112,16 @@ impl BodyError {
 }
 
 impl BodyReader {
-    /// Creates a reader. `timeout` applies to reading one whole body.
-    pub fn new(timeout: Duration, registry: &Registry) -> Result<Self, prometheus::Error> {
+    /// Creates a reader. `timeout` applies to reading one whole body, and all bodies share `budget_bytes`.
+    pub fn new(timeout: Duration, budget_bytes: usize, registry: &Registry) -> Result<Self, prometheus::Error> {
         let refused = metrics::counter(
             registry,
             "pharos_http_bodies_refused_total",
             "Requests rejected because the memory for request bodies was in use.",
         )?;
         Ok(Self {
-            budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)),
+            budget: Arc::new(Semaphore::new(budget_bytes)),
+            budget_bytes,
             decoders: Arc::new(Semaphore::new(DECODERS_MAX)),
             timeout,
             refused,
@@ -152,7 +152,7 @@ impl BodyReader {
             return Err(too_large);
         }
         let (budget, refused) = (self.budget.clone(), self.refused.clone());
-        let share = Share { budget, budget_bytes: BUFFERED_BYTES_MAX, refused, permit: Mutex::default() };
+        let share = Share { budget, budget_bytes: self.budget_bytes, refused, permit: Mutex::default() };
         let mut bytes = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
@@ -172,8 +172,10 @@ impl BodyReader {
 mod tests {
     use super::*;
 
+    const BUFFERED_BYTES_MAX: usize = 256 << 20;
+
     fn reader(timeout: Duration) -> BodyReader {
-        BodyReader::new(timeout, &Registry::new()).unwrap()
+        BodyReader::new(timeout, BUFFERED_BYTES_MAX, &Registry::new()).unwrap()
     }
 
     /// Returns a streamed body with chunks of the given sizes and no declared length.

@@ -20,7 +20,11 @@ pub struct HttpState {
 impl HttpState {
     pub fn new(app: Arc<App>) -> Result<Self, prometheus::Error> {
         Ok(Self {
-            bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, &app.registry)?),
+            bodies: Arc::new(BodyReader::new(
+                app.flags.web_read_timeout,
+                app.memory_shares.request_bodies,
+                &app.registry,
+            )?),
             reads: Arc::new(ReadGate::new(app.flags.remote_read, &app.registry)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             app,

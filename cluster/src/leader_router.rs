@@ -159,8 +159,8 @@ impl LeaderRouter {
         Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding, quorum }
     }
 
-    /// Fails if this node cannot reach a quorum of the group. The voters of a partition are known from the local replica
-    /// and from the placement. Either may be outdated, so both must lack a quorum.
+    /// Fails if this node cannot reach a quorum of the group. The voters of a partition are known from the local
+    /// replica and from the placement. Either may be outdated, so both must lack a quorum.
     fn check_quorum(&self, group: GroupId) -> Result<(), NoQuorum> {
         let voters = self.groups.get(group).map(|group| group.status().voters).unwrap_or_default();
         let by_replica = self.quorum.check(group, &voters);

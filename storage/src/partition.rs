@@ -388,8 +388,8 @@ impl Partition {
         Export::new(&self.state.read())
     }
 
-    /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the position
-    /// of the first of them.
+    /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the
+    /// position of the first of them.
     pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
         let state = self.state.read();
         (Export::new(&state), self.recorder.start(budget))

@@ -1,9 +1,9 @@
 //! WAL shipping: copies a partition's unsealed samples to the object store, and replays them after a disaster.
 //!
-//! The leader writes a *chain* of objects. It starts with a *base*, which is a Raft snapshot of the heads, and continues
-//! with *segments*, which hold the commands applied since. Applying is deterministic, so every prefix of a chain yields
-//! a state that the partition once had. The layout is in `docs/format/shipped-wal.md`, and the reasons are in
-//! `docs/adr/0024-wal-shipping.md`.
+//! The leader writes a *chain* of objects. It starts with a *base*, which is a Raft snapshot of the heads, and
+//! continues with *segments*, which hold the commands applied since. Applying is deterministic, so every prefix of a
+//! chain yields a state that the partition once had. The layout is in `docs/format/shipped-wal.md`, and the reasons are
+//! in `docs/adr/0024-wal-shipping.md`.
 //!
 //! Invariants:
 //! - A key is never written with two different contents.

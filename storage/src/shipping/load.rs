@@ -30,8 +30,8 @@ pub enum LoadError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(
-        "the shipped WAL is damaged at {key}: {reason}. Put the object back, or delete it and the objects that follow it \
-         to go on without their samples"
+        "the shipped WAL is damaged at {key}: {reason}. Put the object back, or delete it and the objects that follow \
+         it to go on without their samples"
     )]
     Damaged { key: String, reason: String },
     #[error("{key} has a record that this release cannot read: use the release that wrote it")]
@@ -72,8 +72,8 @@ pub(super) async fn load(
     Ok(Some(Loaded { heads: Arc::new(loader.heads), until_ms: last.until_ms }))
 }
 
-/// Removes the last object of the current chain from the listing if it is corrupt. In a directory, a power loss can tear
-/// the object that is being written. Its write was not confirmed, so nothing relies on it.
+/// Removes the last object of the current chain from the listing if it is corrupt. In a directory, a power loss can
+/// tear the object that is being written. Its write was not confirmed, so nothing relies on it.
 async fn skip_torn_end(bucket: &Bucket, partition: PartitionId, listing: &mut Listing) -> Result<(), LoadError> {
     let Some(&[.., last]) = listing.current().filter(|_| bucket.is_local()) else { return Ok(()) };
     let key = last.key(partition);

@@ -126,8 +126,8 @@ impl Listing {
         self.objects.chunk_by(|a, b| a.chain == b.chain)
     }
 
-    /// Returns the chain to replay: the newest one whose Raft snapshot is complete. If there is none, returns the newest
-    /// chain that has lost an object, so that the loss is reported.
+    /// Returns the chain to replay: the newest one whose Raft snapshot is complete. If there is none, returns the
+    /// newest chain that has lost an object, so that the loss is reported.
     pub(super) fn current(&self) -> Option<&[ObjectName]> {
         let complete = self.chains().rfind(|chain| {
             let base = chain.iter().position(|object| object.kind == ObjectKind::Base);

@@ -1,7 +1,7 @@
 //! Replays what was shipped for a partition into its live Raft group.
 //!
-//! The shipped commands cannot be proposed as they are, because their series references and their outcomes depend on the
-//! head that they were applied to. They are applied to scratch heads instead, whose samples are then proposed as
+//! The shipped commands cannot be proposed as they are, because their series references and their outcomes depend on
+//! the head that they were applied to. They are applied to scratch heads instead, whose samples are then proposed as
 //! ordinary append records. Samples that were rejected or deleted are therefore not replayed.
 
 mod records;

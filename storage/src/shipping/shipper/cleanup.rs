@@ -25,8 +25,8 @@ impl Shipper {
         Ok(listing)
     }
 
-    /// Schedules all chains for deletion. Once shipping is off they become outdated, and replaying them would bring back
-    /// series that were deleted since.
+    /// Schedules all chains for deletion. Once shipping is off they become outdated, and replaying them would bring
+    /// back series that were deleted since.
     pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
         work.garbage = self.list_predecessors().await?.objects;
         Ok(())

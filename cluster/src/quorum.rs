@@ -21,7 +21,7 @@ const CONFIRMED_AFTER: Duration = Duration::from_millis(250);
 
 /// The error of a request to a group of which too few voters are reachable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no quorum for {group}: {} cannot be reached", node_list(unreachable))]
+#[error("no quorum for {group}: {} cannot be reached, see `pharos cluster status`", node_list(unreachable))]
 pub struct NoQuorum {
     pub group: GroupId,
     pub unreachable: Vec<NodeId>,

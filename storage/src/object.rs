@@ -74,7 +74,7 @@ pub enum ObjectError {
         "object {key}: the object store is not in use until this node has verified it, see `pharos cluster status`"
     )]
     Unverified { key: String },
-    #[error("cluster {cluster} has taken over the object store with --object-store.restore-from: stop this cluster")]
+    #[error("cluster {cluster} has taken over the object store, by a restore or a recovery: stop this cluster")]
     TakenOver { cluster: String },
     #[error("object {key} is being written by another client")]
     Conflict { key: String },

@@ -19,7 +19,7 @@ use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics};
 use pharos_storage::partition;
 use prometheus::Registry;
 
-use crate::node::maintenance::restart::{prepare_heads, seal_floors};
+use crate::node::maintenance::restart::CatchUp;
 use crate::node::maintenance::store_monitor::default_object_store_url;
 use crate::node::open::{CLUSTER_DIR, HEAD_DIR};
 use crate::node::replicas::stores::{StoreOptions, Stores};
@@ -91,10 +91,11 @@ impl Recovery {
         let pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
         let generation = self.survivor.next_generation(pointers.newest_term())?;
         for partition in (0..self.survivor.cluster().partitions).map(PartitionId) {
-            let floors = seal_floors(&pointers.catalog(partition, &self.bucket).await?).await?;
             // Each partition gets its own stores, so that only one is in memory at a time.
             let stores = self.stores()?;
-            let prepare = |machine| prepare_heads(machine, floors);
+            let catalog = Arc::new(pointers.catalog(partition, &self.bucket).await?);
+            let catch_up = CatchUp::read(catalog, &stores).await?;
+            let prepare = |machine| catch_up.apply(machine);
             self.survivor
                 .restart_partition(partition, generation, (stores.opener(), stores.remover()), prepare)
                 .await?;

@@ -9,18 +9,23 @@ use bytes::Bytes;
 use pharos_cluster::StateMachine;
 use pharos_cluster::node::{BoxError, PartitionRestart, RestartError};
 use pharos_cluster::status::PartitionState;
+use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_storage::manifest::{Catalog, CommitError, FileEntry, Manifest};
 use pharos_storage::record::{self, AppendLimits, AppendRecordBuilder};
+use pharos_storage::shipping::{Replay, Replayed};
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::node::Node;
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::replicas::stores::Stores;
 
-/// Interval between checks for partitions to restart, and between attempts after a failure.
+/// Interval between checks for partitions to restart.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failed attempt, which may have read the whole partition.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Plans the restart of these partitions, or of all lost partitions if none are given.
@@ -48,12 +53,14 @@ impl Node {
 pub(crate) async fn restart_loop(local: Arc<LocalPartitions>, stop: CancellationToken) {
     let work = async {
         loop {
+            let mut pause = CHECK_INTERVAL;
             for partition in local.cluster.pending_restarts() {
                 if let Err(error) = restart(&local, partition).await {
                     warn!(%partition, error = with_causes(&*error), "cannot restart a lost partition yet, retrying");
+                    pause = RETRY_INTERVAL;
                 }
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(pause).await;
         }
     };
     // A restart that is cut short is repeated at the next start.
@@ -62,19 +69,45 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>, stop: Cancellation
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
-    let floors = seal_floors(&local.catalogs[usize::from(partition.0)]).await?;
-    Ok(local.cluster.restart_replica(partition, |machine| prepare_heads(machine, floors)).await?)
+    let catch_up = CatchUp::read(Arc::clone(&local.catalogs[usize::from(partition.0)]), &local.stores).await?;
+    Ok(local.cluster.restart_replica(partition, |machine| catch_up.apply(machine)).await?)
 }
 
-/// Applies the seal floors to a replica that is being restarted.
-pub(crate) async fn prepare_heads(machine: Arc<dyn StateMachine>, floors: Vec<Bytes>) -> Result<(), BoxError> {
-    tokio::task::spawn_blocking(move || machine.apply(&floors)).await?;
-    Ok(())
+/// What the object store contributes to a replica that is being restarted.
+pub(crate) struct CatchUp {
+    floors: Vec<Bytes>,
+    replay: Replay,
+}
+
+impl CatchUp {
+    pub(crate) async fn read(catalog: Arc<Catalog>, stores: &Stores) -> Result<Self, CommitError> {
+        let floors = seal_floors(&catalog).await?;
+        let scratch = stores.scratch_dir(catalog.partition());
+        Ok(Self { floors, replay: Replay { catalog, files: Arc::new(Disk), scratch } })
+    }
+
+    /// Closes the sealed blocks and adds the shipped samples. A surviving replica needs them too, because it may have
+    /// lagged, and its first upload as the leader replaces what was shipped.
+    pub(crate) async fn apply(self, machine: Arc<dyn StateMachine>) -> Result<(), BoxError> {
+        let Self { floors, replay } = self;
+        for command in floors {
+            apply_command(Arc::clone(&machine), command).await?;
+        }
+        let replayed = Box::pin(replay.run(move |command| apply_command(Arc::clone(&machine), command))).await?;
+        let (partition, Replayed { until_ms, samples, rejected }) = (replay.catalog.partition(), replayed);
+        info!(%partition, samples, rejected, until_ms, "replayed the shipped WAL");
+        Ok(())
+    }
+}
+
+async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
+    let applied = tokio::task::spawn_blocking(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
+    applied.map_err(|panicked| panicked.to_string())
 }
 
 /// Returns the commands that close a partition's heads for the time that its data files cover. A head that has missed
 /// a seal would otherwise acknowledge samples in a block that has a file, and later drop them as sealed.
-pub(crate) async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
+async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
     let mut commands = Vec::new();
     for tenant in catalog.tenants().await? {
         let until_ms = match catalog.current(&tenant).await {

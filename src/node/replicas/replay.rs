@@ -12,7 +12,7 @@ use pharos_storage::shipping::{Replay, ReplayError, Replayed};
 use tracing::{info, warn};
 
 /// The directory in the storage path in which the shipped heads are rebuilt.
-const SCRATCH_DIR: &str = "replay";
+pub(super) const SCRATCH_DIR: &str = "replay";
 /// Timeout of one proposal, including a possible change of leader.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -15,6 +15,7 @@ use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 
+use crate::node::replicas::replay::SCRATCH_DIR;
 use crate::node::replicas::state_machine::PartitionStateMachine;
 
 /// The options for opening stores.
@@ -104,6 +105,11 @@ impl Stores {
                 _ => Ok(()),
             }
         })
+    }
+
+    /// Returns a directory beside the stores, in which the shipped heads of a partition can be rebuilt.
+    pub fn scratch_dir(&self, id: PartitionId) -> PathBuf {
+        self.options.root.with_file_name(SCRATCH_DIR).join(id.0.to_string())
     }
 
     fn dir(&self, id: PartitionId) -> PathBuf {

@@ -9,13 +9,14 @@ use super::Cluster;
 use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually, eventually_some};
 
 const HOUR_MS: i64 = 3_600_000;
-const SEAL_INTERVAL: &str = "--storage.seal-interval=1m";
+const FLAGS: [&str; 2] = ["--storage.seal-interval=1m", "--object-store.ship-interval=1s"];
 /// The number of series of each metric, which is enough for every partition to get some.
 const SERIES: usize = 32;
 
-/// Starts a cluster that seals a block as soon as it has a sample that is two hours later.
+/// Starts a cluster that seals a block as soon as it has a sample that is two hours later, and ships its WAL
+/// every second.
 fn sealing_cluster(nodes: usize) -> (Cluster, i64) {
-    let flags = |_| vec![SEAL_INTERVAL.to_owned()];
+    let flags = |_| FLAGS.map(str::to_owned).to_vec();
     (Cluster::with(tempfile::tempdir().unwrap(), nodes, NO_SCRAPES, flags), aligned_past_ms(12))
 }
 

@@ -21,7 +21,7 @@ fn partitions(node: &Node) -> Vec<Value> {
 }
 
 /// Waits until every partition has shipped what it had acknowledged at `since_ms`.
-fn wait_shipped(node: &Node, since_ms: i64) {
+pub(super) fn wait_shipped(node: &Node, since_ms: i64) {
     eventually("all partitions are shipped", || {
         let asked_ms = now_ms();
         let is_shipped = |led: &Value| {

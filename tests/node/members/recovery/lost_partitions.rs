@@ -1,11 +1,10 @@
 //! `pharos cluster restart-partitions`. The tests drain nodes to get partitions with few replicas, while the metadata
 //! group keeps its three voters. The drained nodes also remember the configurations at which they dropped theirs.
 
+use super::super::shipping::wait_shipped;
 use super::super::{Cluster, PARTITIONS, wait_at_rest};
-use super::{
-    HOUR_MS, SEAL_INTERVAL, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write,
-};
-use crate::harness::{Node, eventually};
+use super::{FLAGS, HOUR_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
+use crate::harness::{Node, eventually, now_ms};
 
 const RESTART: [&str; 3] = ["restart-partitions", "--yes", "--timeout=1m"];
 
@@ -26,7 +25,7 @@ fn drain_until_empty(node: &Node) {
 
 /// Adds a third node to the two that are left, and then forces elections by killing the first.
 fn grow_and_kill_first(cluster: &mut Cluster) {
-    cluster.join_with(&[SEAL_INTERVAL.to_owned()]);
+    cluster.join_with(&FLAGS.map(str::to_owned));
     let asked = &cluster.nodes[0];
     wait_at_rest(asked, 3);
     eventually("the metadata has three voters", || {
@@ -81,6 +80,7 @@ fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     write(&cluster.nodes[0], "sealed", at(0));
     write(&cluster.nodes[0], "cached", at(2));
     wait_sealed(&cluster, 1);
+    wait_shipped(&cluster.nodes[0], now_ms());
 
     cluster.nodes[2].kill();
     let asked = &cluster.nodes[0];
@@ -88,7 +88,7 @@ fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     change(asked, "remove", &ids[2]);
     let (succeeded, printed) = cluster_command(asked, &RESTART);
     assert!(succeeded && printed.matches("continues from the object store").count() == PARTITIONS, "{printed}");
-    assert_eq!(count(asked, "sealed", at(0)), SERIES);
+    assert_eq!((count(asked, "sealed", at(0)), count(asked, "cached", at(2))), (SERIES, SERIES));
     let (status, body) = try_write(asked, "late", at(0) + 1000);
     assert_eq!(status, 400, "a block that has a file takes no samples: {body}");
 
@@ -99,7 +99,7 @@ fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     // New leaders are not fenced by the manifests, and collect no file that is in use.
     grow_and_kill_first(&mut cluster);
     write(&cluster.nodes[1], "last", at(4));
-    wait_sealed(&cluster, 1 + metrics.len());
+    wait_sealed(&cluster, 2 + metrics.len());
     assert_eq!(count(&cluster.nodes[3], "sealed", at(0)), SERIES);
     for metric in metrics {
         assert_eq!(count(&cluster.nodes[3], metric, at(2) + 1000), SERIES, "{metric}");

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::super::shipping::wait_shipped;
 use super::super::{Cluster, PARTITIONS, put};
 use super::{HOUR_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
 use crate::harness::{Node, eventually, eventually_some, now_ms};
@@ -110,7 +111,7 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
 }
 
 #[test]
-fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_data_files() {
+fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_store() {
     let (mut cluster, start_ms) = sealing_cluster(4);
     let at = |hours: i64| start_ms + hours * HOUR_MS;
     let voters = status(&cluster.nodes[0])["metadata"]["voters"].take();
@@ -123,8 +124,9 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_data_files() {
 
     cluster.nodes[survivor].kill();
     write(&cluster.nodes[others[0]], "missed", at(4));
-    write(&cluster.nodes[others[0]], "unsealed", at(6));
+    write(&cluster.nodes[others[0]], "shipped", at(6));
     wait_sealed(&cluster, 3);
+    wait_shipped(&cluster.nodes[others[0]], now_ms());
     others.iter().for_each(|&node| cluster.nodes[node].kill());
 
     let (succeeded, printed) = recover(&cluster, survivor, &["--yes"]);
@@ -139,10 +141,9 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_data_files() {
     replace(&mut cluster, &others[..2]);
     cluster.nodes[survivor].kill();
     let node = &cluster.nodes[others[0]];
-    write(node, "unsealed", at(6));
     write(node, "last", at(8));
     wait_sealed(&cluster, 4);
-    for (metric, hours) in [("first", 0), ("second", 2), ("missed", 4), ("unsealed", 6), ("last", 8)] {
+    for (metric, hours) in [("first", 0), ("second", 2), ("missed", 4), ("shipped", 6), ("last", 8)] {
         assert_eq!(count(node, metric, at(hours)), SERIES, "{metric}");
     }
 }

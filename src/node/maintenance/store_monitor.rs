@@ -115,6 +115,7 @@ impl StoreMonitor {
             }
         };
         stop.run_until_cancelled(futures::future::join(checks, self.count())).await;
+        self.bucket().begin_shutdown();
     }
 
     /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.
@@ -126,7 +127,6 @@ impl StoreMonitor {
             let is_advanced = may_advance && matches!(timeout(CHECK_TIMEOUT, counter.advance()).await, Ok(Ok(())));
             sleep(if is_advanced { COUNT_INTERVAL } else { CHECK_INTERVAL_WHILE_FAILING }).await;
         }
-        self.bucket().begin_shutdown();
     }
 
     async fn check(&self) -> Result<(), String> {

@@ -266,17 +266,9 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
     let mut node = setup.start("node", &[]);
     store.seal(&node, 0..2);
     store.write(&node, "fed", 20..21);
-    let counters = store.path.join("state/nodes");
-    let counter = || fs::read(fs::read_dir(&counters).ok()?.next()?.ok()?.path()).ok();
-    eventually("the node has a counter", || counter().is_some());
     node.kill();
     run(setup.own.path(), "cp --archive --sparse=always node copy");
-    let copied = fs::read(setup.own.path().join("copy/data/counter.json")).ok();
-    let count = |bytes: Option<Vec<u8>>| serde_json::from_slice::<Value>(&bytes?).ok()?["count"].as_u64();
     node.restart();
-    eventually("the counter has advanced", || count(counter()) > count(copied.clone()));
-    setup.assert_refused("copy", &[], "kept running after its disk was copied");
-
     store.seal(&node, 30..32);
     assert_eq!(delete_first_series(&node).0, 204);
     push(&node, "retention.yml", RETENTION);
@@ -286,7 +278,7 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
     let flags = store.documented_flags("An old disk beside a newer object store");
     setup.assert_refused("copy", &[], &flags[0]);
     // A disk of an earlier release has no counter.
-    fs::remove_file(setup.own.path().join("copy/data/counter.json")).unwrap();
+    run(setup.own.path(), "rm --force copy/data/counter.json");
     setup.assert_refused("copy", &[], "has manifest version");
     let mut copy = setup.start("copy", &flags);
     assert_eq!(store.count(&copy), 5 * (SERIES - 1));
@@ -294,6 +286,31 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
     store.seal(&copy, 110..112);
     copy.kill();
     assert_eq!(store.count(&setup.start("copy", &[])), 5 * (SERIES - 1) + 2 * SERIES);
+}
+
+#[test]
+fn an_old_disk_takes_over_samples_that_were_shipped_but_not_sealed() {
+    let setup = Setup::new();
+    let (store, shipping) = (&setup.store, ["--object-store.ship-interval=1s".to_owned()]);
+    let count = |path: PathBuf| serde_json::from_slice::<Value>(&fs::read(path).ok()?).ok()?["count"].as_u64();
+    let in_store = || count(fs::read_dir(store.path.join("state/nodes")).ok()?.next()?.ok()?.path());
+    let mut node = setup.start("node", &shipping);
+    store.write(&node, "fed", 0..1);
+    eventually("the node has a counter", || in_store().is_some());
+    node.kill();
+    run(setup.own.path(), "cp --archive --sparse=always node copy");
+    node.restart();
+    store.write(&node, "fed", 1..3);
+    // A deletion returns once it has been shipped, and with it all earlier samples.
+    assert_eq!(node.post("/api/v1/admin/tsdb/delete_series?match%5B%5D=other", &[], b"").0, 204);
+    eventually("the counter has advanced", || in_store() > count(setup.own.path().join("copy/data/counter.json")));
+    node.kill();
+
+    setup.assert_refused("copy", &[], "kept running after its disk was copied");
+    // The deletion has committed manifests, and this test is about a store in which only the WAL is newer.
+    fs::remove_dir_all(store.path.join("v1/anonymous")).unwrap();
+    let copy = setup.start("copy", &store.documented_flags("An old disk beside a newer object store"));
+    assert_eq!(store.count(&copy), 3 * SERIES);
 }
 
 #[test]

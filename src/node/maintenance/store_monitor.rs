@@ -192,7 +192,7 @@ impl StoreMonitor {
     /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
     async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
         let is_compared = suspects.is_some();
-        let mut suspects = suspects.unwrap_or_default();
+        let (mut suspects, mut has_replayed) = (suspects.unwrap_or_default(), false);
         while !suspects.is_empty() {
             let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
                 sleep(QUORUM_PAUSE).await;
@@ -211,12 +211,35 @@ impl StoreMonitor {
                     warn!(error = with_causes(&error), "cannot take over the newer manifests yet, retrying");
                     sleep(CHECK_INTERVAL_WHILE_FAILING).await;
                 }
-                done => done?,
+                done => {
+                    done?;
+                    has_replayed = true;
+                }
+            }
+        }
+        while self.may_catch_up && !has_replayed {
+            match self.replay_if_behind().await {
+                Err(error) if error.is_temporary() => {
+                    warn!(error = with_causes(&error), "cannot take over the newer samples yet, retrying");
+                    sleep(CHECK_INTERVAL_WHILE_FAILING).await;
+                }
+                done => {
+                    done?;
+                    has_replayed = true;
+                }
             }
         }
         self.is_compared.store(is_compared, Ordering::Relaxed);
         self.store.release();
         Ok(())
+    }
+
+    /// Replays the shipped WAL if this node's disk is an old copy. The WAL may be newer even if no manifest is.
+    async fn replay_if_behind(&self) -> Result<(), RestoreError> {
+        match &self.counter {
+            Some(counter) if counter.is_behind().await? => self.adopter.replay_shipped().await,
+            _ => Ok(()),
+        }
     }
 
     /// Makes the node stop, and returns the error.

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_cluster::lineage::supersedes;
 use pharos_cluster::meta::{Documents, Silences};
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
@@ -112,10 +113,12 @@ impl StateBackup {
         // The file is read each time, so that keys can be rotated without a restart.
         let keys = StateKeys::read(self.key_file.as_deref())?;
         let objects = StateObjects::list(bucket).await?;
-        // If the nodes were started from old copies of their disks, the backup has changes that they lack.
+        // If the nodes were started from old copies of their disks, or the cluster was recovered from a node that
+        // lagged, the backup has changes that they lack.
+        let own = &self.cluster.cluster().id;
         if is_first
             && let Some(saved) = SavedState::newest(&objects).await?
-            && saved.cluster == self.cluster.cluster().id
+            && (saved.cluster == *own || supersedes(own, &saved.cluster))
         {
             let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
             if changes > 0 {

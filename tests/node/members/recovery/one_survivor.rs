@@ -7,6 +7,7 @@ use super::super::{Cluster, PARTITIONS, put};
 use super::{HOUR_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
 use crate::harness::{Node, eventually, eventually_some, now_ms};
 
+const LIMITS: &str = "/api/v1/config/documents/limits.yml";
 const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{alert: Waiting, expr: vector(1), for: 1h}]}]";
 
 fn recover(cluster: &Cluster, node: usize, flags: &[&str]) -> (bool, String) {
@@ -39,6 +40,12 @@ fn replace(cluster: &mut Cluster, nodes: &[usize]) {
     eventually("the metadata has three voters", || status(asked)["metadata"]["voters"].as_array().unwrap().len() == 3);
 }
 
+fn is_backed_up(cluster: &Cluster, document: &str) -> bool {
+    let backups = std::fs::read_dir(cluster.own.path().join("objects/state")).into_iter().flatten().flatten();
+    let finished = backups.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "json"));
+    finished.filter_map(|path| std::fs::read_to_string(path).ok()).any(|backup| backup.contains(document))
+}
+
 fn alert_active_at(node: &Node) -> Value {
     eventually_some("the alert is pending", || {
         let mut response: Value = serde_json::from_str(&node.get("/api/v1/alerts").1).ok()?;
@@ -60,8 +67,7 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
     });
     let (headers, silence) = ([("content-type", "application/json")], silence.to_string());
     eventually("it is silenced", || cluster.nodes[0].post("/api/v2/silences", &headers, silence.as_bytes()).0 == 200);
-    let limits = "/api/v1/config/documents/limits.yml";
-    assert_eq!(put(&cluster.nodes[0], &format!("{limits}?expected=0"), b"default: {series_limit: 4321}").0, 200);
+    assert_eq!(put(&cluster.nodes[0], &format!("{LIMITS}?expected=0"), b"default: {series_limit: 4321}").0, 200);
     let active_at = alert_active_at(&cluster.nodes[0]);
     eventually("the alert is stored", || {
         cluster.nodes[0].number("count(count_over_time(ALERTS[1m]) > 1)", None).is_some()
@@ -106,7 +112,7 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
         assert_eq!(count(&cluster.nodes[1], metric, ts), SERIES, "{metric}");
     }
     assert!(cluster.nodes[1].get("/api/v2/silences").1.contains("kept silence"));
-    assert!(cluster.nodes[1].get(limits).1.contains("4321"));
+    assert!(cluster.nodes[1].get(LIMITS).1.contains("4321"));
     assert_eq!(alert_active_at(&cluster.nodes[1]), active_at);
 }
 
@@ -125,6 +131,9 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_s
     cluster.nodes[survivor].kill();
     write(&cluster.nodes[others[0]], "missed", at(4));
     write(&cluster.nodes[others[0]], "shipped", at(6));
+    let push = || put(&cluster.nodes[others[0]], &format!("{LIMITS}?expected=0"), b"default: {series_limit: 4321}");
+    eventually("the document is pushed", || push().0 == 200);
+    eventually("the document is backed up", || is_backed_up(&cluster, "limits.yml"));
     wait_sealed(&cluster, 3);
     wait_shipped(&cluster.nodes[others[0]], now_ms());
     others.iter().for_each(|&node| cluster.nodes[node].kill());
@@ -133,6 +142,7 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_s
     assert!(succeeded && printed.contains("3 of 4 partitions") && printed.contains("NOT ON THIS DISK"), "{printed}");
     assert!(printed.contains(&format!("{PARTITIONS} manifests newer")), "{printed}");
     cluster.nodes[survivor].restart();
+    eventually("the missed document is back", || cluster.nodes[survivor].get(LIMITS).1.contains("4321"));
     let (status, body) = try_write(&cluster.nodes[survivor], "late", at(4) + 1000);
     assert_eq!(status, 400, "a block that has a file takes no samples: {body}");
     assert_eq!(count(&cluster.nodes[survivor], "late", at(4) + 1000), 0);

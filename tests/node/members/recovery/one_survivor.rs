@@ -42,7 +42,7 @@ fn replace(cluster: &mut Cluster, nodes: &[usize]) {
 
 fn is_backed_up(cluster: &Cluster, document: &str) -> bool {
     let backups = std::fs::read_dir(cluster.own.path().join("objects/state")).into_iter().flatten().flatten();
-    let finished = backups.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "json"));
+    let finished = backups.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "jsonl"));
     finished.filter_map(|path| std::fs::read_to_string(path).ok()).any(|backup| backup.contains(document))
 }
 

@@ -257,7 +257,7 @@ pub struct App {
     /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,
     pub alertmanager: Arc<OwnAlertmanager>,
-    _alerting_health: tokio_util::task::AbortOnDropHandle<()>,
+    _alerting_health: AbortOnDropHandle<()>,
     /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,
     /// The senders that forward ingested samples to remote write endpoints.

@@ -33,7 +33,13 @@ pub enum ServerError {
     #[error("cannot register metrics")]
     Metrics(#[from] prometheus::Error),
     #[error(transparent)]
-    App(#[from] StartError),
+    App(Box<StartError>),
+}
+
+impl From<StartError> for ServerError {
+    fn from(error: StartError) -> Self {
+        Self::App(Box::new(error))
+    }
 }
 
 /// Runs a node until it is shut down.

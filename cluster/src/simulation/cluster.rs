@@ -105,7 +105,7 @@ impl SimCluster {
         let live = move || {
             let sim_host = sim_host.clone();
             async move {
-                sim_host.live().await;
+                Box::pin(sim_host.live()).await;
                 Ok(())
             }
         };

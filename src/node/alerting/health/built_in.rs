@@ -58,6 +58,7 @@ mod tests {
             revision: 1,
             replicas: replicas.map(NodeId).to_vec(),
             replica_move: None,
+            generation: pharos_cluster::generation::Generation::default(),
         };
         let topology = Topology { placement: vec![placed([1, 2, 3]), placed([3, 4, 5])], ..Topology::default() };
         let count = |alive: &[u64]| partitions_without_quorum(&topology, &alive.iter().copied().map(NodeId).collect());

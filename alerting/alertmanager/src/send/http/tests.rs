@@ -53,7 +53,7 @@ async fn a_redirect_counts_as_success_only_if_it_keeps_the_message_or_points_to_
     ] {
         let server = TestServer::start(move |request| match request.uri.path() {
             "/hook" if request.method == Method::POST => {
-                let mut response = redirect(&location.replace("HOST", request.headers["host"].to_str().unwrap()));
+                let mut response = redirect(location.replace("HOST", request.headers["host"].to_str().unwrap()));
                 *response.status_mut() = StatusCode::from_u16(status).unwrap();
                 response
             }

@@ -33,13 +33,7 @@ pub enum ServerError {
     #[error("cannot register metrics")]
     Metrics(#[from] prometheus::Error),
     #[error(transparent)]
-    App(Box<StartError>),
-}
-
-impl From<StartError> for ServerError {
-    fn from(error: StartError) -> Self {
-        Self::App(Box::new(error))
-    }
+    App(#[from] StartError),
 }
 
 /// Runs a node until it is shut down.
@@ -110,6 +104,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
 }
 
 /// Returns the access control for the HTTP server, if `--web.config.file` is set.
+#[expect(clippy::result_large_err, reason = "it is called once, at startup")]
 fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Access>>, ServerError> {
     let Some(file) = flags.web_config_file.clone() else { return Ok(None) };
     let open_health_checks = flags.web_open_health_checks.then(|| flags.web_route_prefix.clone());

@@ -3,18 +3,20 @@
 mod lost_partitions;
 mod one_survivor;
 
+use std::path::Path;
+
 use serde_json::Value;
 
 use super::Cluster;
-use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually, eventually_some};
+use crate::harness::{NO_SCRAPES, Node, POLL, aligned_past_ms, binary, eventually, eventually_some};
 
-const HOUR_MS: i64 = 3_600_000;
+const MINUTE_MS: i64 = 60_000;
 const FLAGS: [&str; 2] = ["--storage.seal-interval=1m", "--object-store.ship-interval=1s"];
 /// The number of series of each metric, which is enough for every partition to get some.
 const SERIES: usize = 32;
 
-/// Starts a cluster that seals a block as soon as it has a sample that is two hours later, and ships its WAL
-/// every second.
+/// Starts a cluster that ships its WAL every second. It seals a sample once it has another that is 67 minutes later,
+/// and accepts a new series that is up to an hour behind.
 fn sealing_cluster(nodes: usize) -> (Cluster, i64) {
     let flags = |_| FLAGS.map(str::to_owned).to_vec();
     (Cluster::with(tempfile::tempdir().unwrap(), nodes, NO_SCRAPES, flags), aligned_past_ms(12))
@@ -62,10 +64,12 @@ fn count(node: &Node, metric: &str, ts: i64) -> usize {
     result.as_array().unwrap().len()
 }
 
-/// Waits until the object store has `metrics` metrics in data files, as its published manifests show.
-fn wait_sealed(cluster: &Cluster, metrics: usize) {
-    let store = cluster.own.path().join("objects").display().to_string();
+/// Waits until the object store in `parent` has `metrics` metrics in data files, as its manifests show.
+fn wait_sealed(parent: &Path, metrics: usize) {
+    let store = parent.join("objects").display().to_string();
     eventually("the samples are sealed", || {
+        // Each check starts a process, which would take the CPU from the nodes.
+        std::thread::sleep(POLL * 10);
         let output = binary().args(["store", "ls", &store, "--json"]).output().unwrap();
         let files: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
         let raw =

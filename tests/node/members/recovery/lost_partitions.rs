@@ -3,7 +3,7 @@
 
 use super::super::shipping::wait_shipped;
 use super::super::{Cluster, PARTITIONS, wait_at_rest};
-use super::{FLAGS, HOUR_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
+use super::{FLAGS, MINUTE_MS, SERIES, count, id, pharos, sealing_cluster, status, wait_sealed, write};
 use crate::harness::{Node, eventually, now_ms};
 
 const RESTART: [&str; 3] = ["restart-partitions", "--yes", "--timeout=1m"];
@@ -74,12 +74,12 @@ fn lost_partitions_restart_from_their_last_replica() {
 #[test]
 fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     let (mut cluster, start_ms) = sealing_cluster(3);
-    let at = |hours: i64| start_ms + hours * HOUR_MS;
+    let at = |minutes: i64| start_ms + minutes * MINUTE_MS;
     let ids: Vec<String> = cluster.nodes.iter().map(id).collect();
     cluster.nodes[..2].iter().for_each(drain_until_empty);
     write(&cluster.nodes[0], "sealed", at(0));
-    write(&cluster.nodes[0], "cached", at(2));
-    wait_sealed(&cluster, 1);
+    write(&cluster.nodes[0], "cached", at(67));
+    wait_sealed(cluster.own.path(), 1);
     wait_shipped(&cluster.nodes[0], now_ms());
 
     cluster.nodes[2].kill();
@@ -88,20 +88,19 @@ fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     change(asked, "remove", &ids[2]);
     let (succeeded, printed) = cluster_command(asked, &RESTART);
     assert!(succeeded && printed.matches("continues from the object store").count() == PARTITIONS, "{printed}");
-    assert_eq!((count(asked, "sealed", at(0)), count(asked, "cached", at(2))), (SERIES, SERIES));
-    let (status, body) = try_write(asked, "late", at(0) + 1000);
-    assert_eq!(status, 400, "a block that has a file takes no samples: {body}");
+    assert_eq!((count(asked, "sealed", at(0)), count(asked, "cached", at(67))), (SERIES, SERIES));
 
     // The new heads give other series the references that the node has cached for `sealed` and `cached`.
     let metrics = ["new", "newer", "cached", "sealed"];
-    metrics.iter().for_each(|metric| write(asked, metric, at(2) + 1000));
+    metrics.iter().for_each(|metric| write(asked, metric, at(67) + 1000));
 
     // New leaders are not fenced by the manifests, and collect no file that is in use.
     grow_and_kill_first(&mut cluster);
-    write(&cluster.nodes[1], "last", at(4));
-    wait_sealed(&cluster, 2 + metrics.len());
+    write(&cluster.nodes[1], "later", at(8));
+    write(&cluster.nodes[1], "last", at(75));
+    wait_sealed(cluster.own.path(), 2);
     assert_eq!(count(&cluster.nodes[3], "sealed", at(0)), SERIES);
     for metric in metrics {
-        assert_eq!(count(&cluster.nodes[3], metric, at(2) + 1000), SERIES, "{metric}");
+        assert_eq!(count(&cluster.nodes[3], metric, at(67) + 1000), SERIES, "{metric}");
     }
 }

@@ -1,11 +1,13 @@
 //! `pharos cluster recover`.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 
 use super::super::shipping::wait_shipped;
 use super::super::{Cluster, PARTITIONS, put};
-use super::{HOUR_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
-use crate::harness::{Node, eventually, eventually_some, now_ms};
+use super::{MINUTE_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
+use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, eventually, eventually_some, now_ms};
 
 const LIMITS: &str = "/api/v1/config/documents/limits.yml";
 const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{alert: Waiting, expr: vector(1), for: 1h}]}]";
@@ -119,22 +121,22 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
 #[test]
 fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_store() {
     let (mut cluster, start_ms) = sealing_cluster(4);
-    let at = |hours: i64| start_ms + hours * HOUR_MS;
+    let at = |minutes: i64| start_ms + minutes * MINUTE_MS;
     let voters = status(&cluster.nodes[0])["metadata"]["voters"].take();
     let is_learner = |node: &Node| !voters.as_array().unwrap().contains(&id(node).into());
     let survivor = cluster.nodes.iter().position(is_learner).unwrap();
     let others: Vec<usize> = (0..4).filter(|node| *node != survivor).collect();
     write(&cluster.nodes[survivor], "first", at(0));
-    write(&cluster.nodes[survivor], "second", at(2));
-    wait_sealed(&cluster, 1);
+    write(&cluster.nodes[survivor], "second", at(67));
+    wait_sealed(cluster.own.path(), 1);
 
     cluster.nodes[survivor].kill();
-    write(&cluster.nodes[others[0]], "missed", at(4));
-    write(&cluster.nodes[others[0]], "shipped", at(6));
+    write(&cluster.nodes[others[0]], "missed", at(8));
+    write(&cluster.nodes[others[0]], "shipped", at(75));
     let push = || put(&cluster.nodes[others[0]], &format!("{LIMITS}?expected=0"), b"default: {series_limit: 4321}");
     eventually("the document is pushed", || push().0 == 200);
     eventually("the document is backed up", || is_backed_up(&cluster, "limits.yml"));
-    wait_sealed(&cluster, 3);
+    wait_sealed(cluster.own.path(), 2);
     wait_shipped(&cluster.nodes[others[0]], now_ms());
     others.iter().for_each(|&node| cluster.nodes[node].kill());
 
@@ -143,17 +145,40 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_s
     assert!(printed.contains(&format!("{PARTITIONS} manifests newer")), "{printed}");
     cluster.nodes[survivor].restart();
     eventually("the missed document is back", || cluster.nodes[survivor].get(LIMITS).1.contains("4321"));
-    let (status, body) = try_write(&cluster.nodes[survivor], "late", at(4) + 1000);
-    assert_eq!(status, 400, "a block that has a file takes no samples: {body}");
-    assert_eq!(count(&cluster.nodes[survivor], "late", at(4) + 1000), 0);
 
     // New leaders are not fenced by the manifests, and collect no file that is in use.
     replace(&mut cluster, &others[..2]);
     cluster.nodes[survivor].kill();
     let node = &cluster.nodes[others[0]];
-    write(node, "last", at(8));
-    wait_sealed(&cluster, 4);
-    for (metric, hours) in [("first", 0), ("second", 2), ("missed", 4), ("shipped", 6), ("last", 8)] {
-        assert_eq!(count(node, metric, at(hours)), SERIES, "{metric}");
+    write(node, "later", at(16));
+    write(node, "last", at(83));
+    wait_sealed(cluster.own.path(), 3);
+    for (metric, minutes) in [("first", 0), ("second", 67), ("missed", 8), ("shipped", 75), ("later", 16)] {
+        assert_eq!(count(node, metric, at(minutes)), SERIES, "{metric}");
     }
+}
+
+/// Such samples would be acknowledged, and later dropped because their block counts as sealed.
+#[test]
+fn a_head_that_missed_a_seal_rejects_samples_in_the_sealed_block() {
+    let mut node = Node::start(NO_SCRAPES, &["--cluster.partitions=1", "--storage.seal-interval=1m"]);
+    let (data, copy, start_ms) = (node.folder.join("data"), node.folder.join("copy"), aligned_past_ms(12));
+    node.kill();
+    assert!(Command::new("cp").arg("--archive").args([&data, &copy]).status().unwrap().success());
+    node.restart();
+    write(&node, "sealed", start_ms);
+    write(&node, "unsealed", start_ms + 67 * MINUTE_MS);
+    wait_sealed(&data, 1);
+    node.kill();
+
+    for part in ["cluster", "head"] {
+        std::fs::remove_dir_all(data.join(part)).unwrap();
+        std::fs::rename(copy.join(part), data.join(part)).unwrap();
+    }
+    let (succeeded, printed) = pharos(&["cluster", "recover", "--yes", &format!("--storage.path={}", data.display())]);
+    assert!(succeeded, "{printed}");
+    node.restart();
+    assert_eq!(count(&node, "sealed", start_ms), SERIES);
+    assert_eq!(try_write(&node, "late", start_ms + 1000).0, 400);
+    assert_eq!(try_write(&node, "late", start_ms + MINUTE_MS).0, 204);
 }

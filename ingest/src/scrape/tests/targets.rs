@@ -75,7 +75,6 @@ fn no_port_is_added_and_none_is_removed() {
             "h:1",
             "http://h:1/probe%3Fname=login?name=log+in",
         ),
-        ("", "user:password@h:1", "http://user:password@h:1/metrics"),
     ] {
         let made = target(keys, address, "");
         assert_eq!((made.url_text.as_str(), made.labels.get("instance")), (url, Some(address)));

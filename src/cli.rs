@@ -115,9 +115,14 @@ fn print_verbatim(text: impl Display) -> io::Result<()> {
     }
 }
 
-/// Writes a line to standard error and ignores write errors.
+/// Writes a line to standard error, with its control characters escaped.
 fn eprint_line(line: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{}", printable::printable(&line.to_string()));
+    eprint_verbatim(printable::printable(&line.to_string()));
+}
+
+/// Writes a line to standard error unchanged, and ignores write errors.
+fn eprint_verbatim(line: impl Display) {
+    let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
 /// Returns the positional argument that takes one or more files.

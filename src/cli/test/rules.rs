@@ -20,7 +20,7 @@ use pharos_rules::group::Group;
 use pharos_rules::unit_test::{self, Run, Test, TestFile};
 
 use super::super::check::{flag, rules as check};
-use super::super::{eprint_line, features, files, files_arg, print_line, want_files};
+use super::super::{eprint_line, eprint_verbatim, features, files, files_arg, print_line, want_files};
 use super::junit::{self, Suite};
 use super::store::MemoryStore;
 use super::{dump, runtime};
@@ -87,7 +87,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         } else {
             eprint_line("  FAILED:");
             for problem in problems {
-                eprint_line(problem);
+                // A difference is coloured with control characters, and its data comes from the user's own files.
+                eprint_verbatim(problem);
                 print_line("")?;
             }
             code = ExitCode::FAILURE;

@@ -14,6 +14,7 @@ fn samples_written_after_a_deletion_are_visible_and_survive_a_restart() {
     assert_eq!(node.write(&[(&labels, &samples(100.0, 7))]).0, 204);
     for _ in 0..2 {
         assert_eq!(node.number("sum_over_time(m[1m])", Some(now as f64 / 1000.0)), Some(304.0));
+        node.kill();
         node.restart();
     }
 }

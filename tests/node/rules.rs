@@ -131,7 +131,7 @@ fn templates_show_local_times_in_the_zone_of_the_process() {
     std::fs::write(folder.path().join("zone.yml"), format!("groups: [{{name: g, interval: 1s, rules: [{rule}]}}]"))
         .unwrap();
     let node = Node::start_by(&["env", "TZ=Asia/Tokyo"], folder.path(), "rule_files: [zone.yml]\n", &[]);
-    let shown = || node.data("/api/v1/alerts")["alerts"][0]["annotations"]["at"].take();
+    let shown = || node.data("/api/v1/alerts")["alerts"][0]["annotations"]["at"].clone();
     eventually("the alert fires", || shown().is_string());
     assert_eq!(shown(), "1970-01-01 10:30:00 +0900 JST");
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::harness::{BINARY, Node, WRITE_HEADERS, eventually, free_port, send, write_request};
+use crate::harness::{BINARY, Node, WRITE_HEADERS, eventually, free_port, write_request};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 const CONFIG: &str = "route: {receiver: all}\nreceivers: [{name: all}]\n";
@@ -77,7 +77,7 @@ fn cluster_status(node: &Node) -> Option<Value> {
 
 /// Returns `None` while the node is starting or restarting.
 fn get_json(node: &Node, path: &str) -> Option<Value> {
-    let (status, body) = send(&format!("GET {path}"), &node.address, &[], b"")?;
+    let (status, body) = node.get(path);
     (status == 200).then(|| serde_json::from_str(&body).unwrap())
 }
 

@@ -151,10 +151,10 @@ impl Plan {
             (ratio >= ALL_FROM && *is_reserve_spent).then_some(Scope::All)
         } else if ratio >= METRICS_UNTIL && metrics.iter().any(|one| one.metric == metric && one.tenant == tenant) {
             Some(Scope::Metric)
-        } else if ratio >= TENANTS_UNTIL && tenants.contains(tenant) {
-            Some(Scope::Tenant)
+        } else if ratio >= ALL_FROM {
+            Some(Scope::All)
         } else {
-            (ratio >= ALL_FROM).then_some(Scope::All)
+            (ratio >= TENANTS_UNTIL && tenants.contains(tenant)).then_some(Scope::Tenant)
         }
     }
 

@@ -59,8 +59,8 @@ fn refusals_widen_from_the_metric_to_the_tenant_to_all() {
     assert_eq!(scopes(plan_at(69, false)), ["", "", "", "", ""]);
     assert_eq!(scopes(plan_at(81, false)), ["metric", "", "", "", ""]);
     assert_eq!(scopes(plan_at(91, false)), ["metric", "tenant", "", "", ""]);
-    assert_eq!(scopes(plan_at(300, false)), ["metric", "tenant", "all", "", ""]);
-    assert_eq!(scopes(plan_at(300, true)), ["metric", "tenant", "all", "all", "all"]);
+    assert_eq!(scopes(plan_at(300, false)), ["metric", "all", "all", "", ""]);
+    assert_eq!(scopes(plan_at(300, true)), ["metric", "all", "all", "all", "all"]);
 }
 
 #[test]

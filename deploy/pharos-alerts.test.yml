@@ -377,18 +377,18 @@ tests:
   - name: PharosNewSeriesRefused
     interval: 1m
     input_series:
-      - {series: 'pharos_memory_offender{job="pharos", instance="a", tenant="t", metric="requests_total", label="id"}', values: '1x60'}
-      - {series: 'pharos_memory_offender{job="pharos", instance="b", tenant="t", metric="requests_total", label="id"}', values: '1x60'}
-      - {series: 'pharos_memory_refused_samples_total{job="pharos", instance="b", scope="metric"}', values: '0+1x20 20x40'}
+      - {series: 'pharos_memory_offender{job="pharos", instance="a", tenant="t", metric="requests_total", label="id"}', values: '1x90'}
+      - {series: 'pharos_memory_offender{job="pharos", instance="b", tenant="t", metric="requests_total", label="id"}', values: '1x90'}
+      - {series: 'pharos_memory_refused_samples_total{job="pharos", instance="b", scope="metric"}', values: '0+1x50 50x40'}
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 45m
         alertname: PharosNewSeriesRefused
         exp_alerts:
           - exp_labels: {job: "pharos", tenant: "t", metric: "requests_total", label: "id", severity: "critical"}
             exp_annotations:
               summary: "Memory is short and new series are refused. The likely cause is the label id of requests_total in tenant t."
               runbook_url: /runbooks#pharosnewseriesrefused
-      - eval_time: 40m
+      - eval_time: 75m
         alertname: PharosNewSeriesRefused
         exp_alerts: []
   - name: PharosRemoteWriteBehind

@@ -79,7 +79,9 @@ fn no_metric_has_the_name_of_a_part_of_another() {
 fn what_takes_too_much_is_refused() {
     let groups = Groups::default();
     let body = |size: usize| format!("x{{a=\"{}\"}} 1\n", "a".repeat(size));
-    let Answer::Refused(reason) = push(&groups, 1, &[("job", "a")], &body(GROUP_BYTES_MAX), true) else { panic!() };
+    // The parser accepts this size, but the push times of the group do not fit beside it.
+    let nearly = body(GROUP_BYTES_MAX - 100);
+    let Answer::Refused(reason) = push(&groups, 1, &[("job", "a")], &nearly, true) else { panic!() };
     assert!(reason.starts_with("the group would take more than 1048576 bytes"), "{reason}");
     let most = GROUP_BYTES_MAX - 1000;
     let taken = (0..20).map(|i| push(&groups, 1, &[("job", &i.to_string())], &body(most), true));

@@ -128,8 +128,8 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
     let write = |node: &Node, tenant: &str, metric: &str, offsets_ms: &[i64]| {
         eventually("samples are accepted", || try_write(&node.address, tenant, metric, start_ms, offsets_ms));
     };
-    // The sample at 72 minutes closes the first block. Those at 30 and 31 minutes are out of order.
-    for minutes in [&[0_i64, 1][..], &[72], &[31, 30]] {
+    // The sample at 72 minutes closes the first block. Those at 13 and 14 minutes are out of order.
+    for minutes in [&[0_i64, 1][..], &[72], &[14, 13]] {
         minutes.iter().for_each(|minute| write(&old.nodes[0], "anonymous", "fed", &[minute * MINUTE_MS]));
     }
     write(&old.nodes[1], "team-a", "fed", &[7]);
@@ -167,7 +167,7 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
     let mut new = Cluster::launch(own, 3, NO_SCRAPES, |_| flags.clone());
     let assert_all_is_back = |node: &Node| {
         let fed =
-            (3..SERIES).map(|at| (format!("i{at}"), [0, 1, 30, 31, 72].map(|minute| minute * MINUTE_MS).to_vec()));
+            (3..SERIES).map(|at| (format!("i{at}"), [0, 1, 13, 14, 72].map(|minute| minute * MINUTE_MS).to_vec()));
         assert_eq!(stored(node, "anonymous", "fed", start_ms), fed.collect::<BTreeMap<_, _>>());
         assert_eq!(Vec::from_iter(stored(node, "team-a", "fed", start_ms).into_values()), vec![vec![7]; SERIES]);
         let (load, expected) =
@@ -180,9 +180,9 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
     new.nodes.iter_mut().for_each(Node::kill);
     new.nodes.iter_mut().for_each(Node::relaunch);
     new.nodes.iter().for_each(|node| new.wait_ready(node));
-    write(&new.nodes[0], "anonymous", "late", &[160 * MINUTE_MS]);
+    write(&new.nodes[0], "anonymous", "late", &[91 * MINUTE_MS]);
     eventually("replayed samples are compacted", || {
-        let is_replayed = |file: &Value| file["max_time_ms"].as_i64() >= Some(start_ms + 30 * MINUTE_MS);
+        let is_replayed = |file: &Value| file["max_time_ms"].as_i64() >= Some(start_ms + 13 * MINUTE_MS);
         store.files().iter().any(|file| is_replayed(file) && file["level"] != 0)
     });
     new.nodes.iter().for_each(assert_all_is_back);

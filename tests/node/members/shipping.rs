@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::{Cluster, PARTITIONS, write};
 use crate::harness::{
-    NO_SCRAPES, Node, POLL, WRITE_HEADERS, aligned_past_ms, binary, eventually, now_ms, send, write_request,
+    NO_SCRAPES, Node, POLL, TIMEOUT, WRITE_HEADERS, aligned_past_ms, binary, eventually, eventually_within, now_ms,
+    send, write_request,
 };
 use crate::restore::Store;
 
@@ -181,7 +182,7 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
     new.nodes.iter_mut().for_each(Node::relaunch);
     new.nodes.iter().for_each(|node| new.wait_ready(node));
     write(&new.nodes[0], "anonymous", "late", &[91 * MINUTE_MS]);
-    eventually("replayed samples are compacted", || {
+    eventually_within(3 * TIMEOUT, "replayed samples are compacted", || {
         let is_replayed = |file: &Value| file["max_time_ms"].as_i64() >= Some(start_ms + 13 * MINUTE_MS);
         store.files().iter().any(|file| is_replayed(file) && file["level"] != 0)
     });

@@ -75,7 +75,7 @@ deaths=kill,kill-leader,kill-majority,kill-all,terminate,rolling,pause-leader,pa
 deaths+=,power-loss,power-loss-leader,power-loss-majority,power-loss-all,power-loss-and-pause
 links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-full,full-restart,slow-disk,hung-disk
 members=replace,resize
-sick=lasting-full-disk,lasting-hung-disk
+sick="lasting-full-disk,lasting-hung-disk"
 lasting=$sick,lasting-crawling-disk,lasting-starved-link,lasting-store-down,lasting-no-quorum
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
 # What is sealed is listed anew, so that there is something to delete; slowly enough that nodes look for it in between.

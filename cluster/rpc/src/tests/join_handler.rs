@@ -75,9 +75,9 @@ async fn questions_of_strangers_are_small_and_in_a_known_version() {
         }
     };
     let newer =
-        wire::Introduction { protocol_min: 7, protocol_max: 7, ..fresh(NodeId(1)).to_wire(Versions::default()) };
+        wire::Introduction { protocol_min: 999, protocol_max: 999, ..fresh(NodeId(1)).to_wire(Versions::default()) };
     let refused = ask(newer).await.expect_err("another version");
-    assert!(refused.message().contains("versions 7 to 7"), "{refused}");
+    assert!(refused.message().contains("versions 999 to 999"), "{refused}");
     let large = wire::Introduction {
         initial_nodes: vec!["x".repeat(300 << 10)],
         ..fresh(NodeId(1)).to_wire(Versions::default())

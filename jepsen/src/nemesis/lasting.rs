@@ -77,8 +77,8 @@ impl Lasting {
     /// Returns the time after which the status must show the fault.
     pub fn reported_within(self) -> Duration {
         match self {
-            // Nodes probe an idle object store only every 30 s.
-            Self::StoreDown => Duration::from_secs(45),
+            // A node probes an idle object store every 5 s, and a probe may take 15 s to fail.
+            Self::StoreDown => Duration::from_secs(25),
             _ => Duration::from_secs(15),
         }
     }

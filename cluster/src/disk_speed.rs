@@ -5,8 +5,10 @@
 //! slow or overloaded keeps its leaders.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use pharos_model::NodeId;
 
 use crate::health::NodeHealth;
@@ -79,6 +81,18 @@ impl DiskSpeed {
         others.filter(is_faster).map(|(node, _)| node).collect()
     }
 }
+
+/// What this node has found out about its disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DiskHealth {
+    pub speed: DiskSpeed,
+    /// Set while the disk has no room for another WAL segment.
+    pub low_space: Option<String>,
+    /// The nodes that should lead in place of this one. Empty unless the disk is slow.
+    pub faster_nodes: BTreeSet<NodeId>,
+}
+
+pub(crate) type SharedDiskHealth = Arc<Mutex<DiskHealth>>;
 
 #[cfg(test)]
 mod tests {

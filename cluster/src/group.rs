@@ -30,8 +30,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
+use crate::disk_speed::SharedDiskHealth;
 use crate::generation::Generation;
-use crate::health::SharedDiskHealth;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{

@@ -17,10 +17,10 @@ use pharos_wal::entry::GroupId;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use crate::disk_speed::SharedDiskHealth;
 use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView, has_quorum};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
-use crate::health::SharedDiskHealth;
 use crate::metrics::RaftMetrics;
 
 /// The status of every open group.

@@ -1,13 +1,6 @@
 //! Faults that a node detects in itself and reports to the others.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use parking_lot::Mutex;
-use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::disk_speed::DiskSpeed;
 
 /// The faults of a node that is running. Nodes of older releases report none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,15 +18,3 @@ pub struct NodeHealth {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,
 }
-
-/// What this node has found out about its disk.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DiskHealth {
-    pub speed: DiskSpeed,
-    /// Set while the disk has no room for another WAL segment.
-    pub low_space: Option<String>,
-    /// The nodes that should lead in place of this one. Empty unless the disk is slow.
-    pub faster_nodes: BTreeSet<NodeId>,
-}
-
-pub(crate) type SharedDiskHealth = Arc<Mutex<DiskHealth>>;

@@ -17,7 +17,7 @@ mod pointer;
 mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub use catalog::{Adoption, COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
+pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
 pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;

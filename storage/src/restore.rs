@@ -1,8 +1,10 @@
 //! Finds out what an object store holds without the help of the metadata, for a cluster that restores from it or that
 //! checks whether its metadata is outdated. [`crate::manifest::Change::adopt`] then takes over each manifest.
 
+mod adoption;
 mod state_objects;
 
+pub use adoption::Adoption;
 pub use state_objects::{StateObjectError, StateObjects};
 
 use futures::{StreamExt, TryStreamExt, stream};

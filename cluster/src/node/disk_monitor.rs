@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::health::SharedDiskHealth;
+use crate::disk_speed::SharedDiskHealth;
 
 const LATENCY_INTERVAL: Duration = Duration::from_millis(250);
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,10 +8,9 @@ use prost::Message;
 use crate::check::{Check, sanitize};
 use crate::command::{Answer, Change, Command, Labels, labels, pairs};
 use crate::family::{LabelPair, MetricFamily};
+use crate::limits::GROUP_BYTES_MAX;
 use crate::stored_family::StoredFamily;
 
-/// Maximum size of one group, in bytes.
-pub const GROUP_BYTES_MAX: usize = 1 << 20;
 /// Maximum total size of all groups, in bytes. Every checkpoint and Raft snapshot of the partition includes them.
 pub const GROUPS_BYTES_MAX: usize = 16 << 20;
 

@@ -21,13 +21,16 @@ mod command;
 pub use command::{Answer, Change, Command, Labels, RECORD_KIND};
 
 mod groups;
-pub use groups::{GROUP_BYTES_MAX, GROUPS_BYTES_MAX, Groups, Malformed};
+pub use groups::{GROUPS_BYTES_MAX, Groups, Malformed};
 
 mod readable;
 pub use readable::check_readable;
 
 mod limits;
-pub use limits::{GROUP_TOO_LARGE, check_size};
+pub use limits::{GROUP_BYTES_MAX, GROUP_TOO_LARGE};
+
+mod size_check;
+pub use size_check::check_size;
 
 mod check;
 mod stored_family;

@@ -15,8 +15,7 @@ use crate::family::{
     Bucket, COUNTER, Counter, GAUGE, GAUGE_HISTOGRAM, Gauge, HISTOGRAM, LabelPair, Metric, MetricFamily, Quantile,
     SUMMARY, TYPES, UNTYPED,
 };
-use crate::groups::GROUP_BYTES_MAX;
-use crate::limits::{GROUP_TOO_LARGE, LABEL_FRAMING_BYTES, LABELS_MAX, too_many_labels};
+use crate::limits::{GROUP_BYTES_MAX, GROUP_TOO_LARGE, LABEL_FRAMING_BYTES, LABELS_MAX, too_many_labels};
 
 /// The least that a stored family, metric, bucket or quantile takes, without names and labels.
 const ENTRY_BYTES_MIN: usize = 4;

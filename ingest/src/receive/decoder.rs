@@ -9,16 +9,14 @@ mod build_batch;
 use std::sync::Arc;
 
 use pharos_append::{AppendOutcome, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
-use pharos_config::label_limits::LabelLimits;
 use pharos_model::{LabelSet, Metadata, Sample, TenantId, TimestampMs};
 
 use super::histogram::Histograms;
 use super::labels::{self, LabelsError, SeriesError};
 use super::rejections::{HISTOGRAM, Rejections};
 use super::request::{RequestField, RequestMetadata, RequestReader, Series};
-use super::{Decode, DecodeOptions, RequestMemory, WriteError};
+use super::{Decode, DecodeOptions, RequestLimits, RequestMemory, WriteError};
 use crate::compression::BodyLimits;
-use crate::native_histogram::COUNTS;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 use crate::wire::WireError;
@@ -30,36 +28,6 @@ const ENTRY_BYTES: usize = 64;
 const HISTOGRAM_BYTES: usize = 128;
 /// A count of a histogram may take one byte in a request, and takes eight in memory.
 const HISTOGRAM_EXPANSION: usize = 8;
-
-/// The limits on a single request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestLimits {
-    pub body: BodyLimits,
-    pub labels: LabelLimits,
-    /// Maximum number of series.
-    pub series_max: usize,
-    /// Maximum number of samples.
-    pub samples_max: usize,
-    /// Maximum number of exemplars.
-    pub exemplars_max: usize,
-    /// Maximum total number of counts in all histograms. Each takes 8 bytes.
-    pub histogram_counts_max: usize,
-}
-
-impl Default for RequestLimits {
-    /// Returns the default limits: 32 MiB compressed, 64 MiB decompressed, 500,000 series, one million samples, 100,000
-    /// exemplars, four million histogram counts, and [`LabelLimits::CEILING`].
-    fn default() -> Self {
-        Self {
-            body: BodyLimits { compressed_bytes_max: 32 << 20, decompressed_bytes_max: 64 << 20 },
-            labels: LabelLimits::CEILING,
-            series_max: 500_000,
-            samples_max: 1_000_000,
-            exemplars_max: 100_000,
-            histogram_counts_max: COUNTS.max,
-        }
-    }
-}
 
 /// Decodes requests. It is cheap to share, because the cache is its only state.
 #[derive(Debug)]

@@ -13,7 +13,8 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink}
 use pharos_model::{Clock, TenantId, TimestampMs};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::decoder::{Decoded, Decoder, RequestLimits, SampleOrigins, Scratch};
+use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
+use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};

@@ -10,9 +10,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_cluster::meta::ManifestRow;
 use pharos_cluster::node::RaftNode;
 use pharos_model::{Clock, PartitionId, TenantId};
-use pharos_storage::manifest::{Adoption, Catalog};
+use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
-use pharos_storage::restore::{newer_version, stored_partitions, stored_tenants};
+use pharos_storage::restore::{Adoption, newer_version, stored_partitions, stored_tenants};
 use pharos_storage::seal::HeadLog;
 
 use crate::node::replicas::manifest_pointers::MetaPointers;

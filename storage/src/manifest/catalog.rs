@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
-pub use self::adopt::Adoption;
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
 use self::garbage::Garbage;

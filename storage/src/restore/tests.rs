@@ -6,7 +6,7 @@ use pharos_model::{Matcher, TimeRange};
 
 use super::*;
 use crate::deletion::Deletion;
-use crate::manifest::{Adoption, Catalog, WriterTerm};
+use crate::manifest::{Catalog, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};
 use crate::seal::SealError;

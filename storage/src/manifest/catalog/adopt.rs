@@ -6,14 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tracing::error;
 
 use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of, version_of};
 use crate::manifest::{FileEntry, Manifest, ManifestPointer, Retired, WriterTerm};
-use crate::record::{self, AppendLimits, AppendRecordBuilder};
-use crate::seal::{HeadLog, SealError};
 
 /// The number of versions that an adoption skips. A previous leader that is still running may commit a few more
 /// versions before it notices, and their objects must not be mistaken for the newest.
@@ -21,22 +19,8 @@ const VERSION_GAP: u64 = 100;
 /// The term of adopted manifests. No Raft leader has it.
 const NO_TERM: u64 = 0;
 
-/// The parameters of [`Change::adopt`].
-#[derive(Clone, Copy, Debug)]
-pub struct Adoption<'a> {
-    /// The Raft log of the partition.
-    pub log: &'a dyn HeadLog,
-    /// The node that adopts the manifest. It need not lead the partition.
-    pub node: u64,
-    /// The version that the metadata has now, or 0 if it has no pointer.
-    pub expected: u64,
-    /// The width of a sealed block.
-    pub block_ms: i64,
-    pub now_ms: TimestampMs,
-}
-
 /// The newest manifest that the store has.
-struct Found {
+pub(crate) struct Adoptable {
     manifest: Manifest,
     /// The highest version that any object in the store has.
     version: u64,
@@ -44,37 +28,49 @@ struct Found {
     keys: Vec<String>,
 }
 
+impl Adoptable {
+    /// Returns the end of the last block that the manifest covers.
+    pub(crate) fn sealed_until_ms(&self, block_ms: i64) -> Option<TimestampMs> {
+        sealed_until_ms(&self.manifest, block_ms)
+    }
+}
+
 impl Change<'_> {
-    /// Commits the store's newest manifest as a new version, and closes the head for the blocks that it covers. Returns
-    /// false if the store has nothing to adopt, or if the current version is not the expected one. It is safe to repeat
-    /// after a failure at any point.
-    pub async fn adopt(&self, adoption: Adoption<'_>) -> Result<bool, SealError> {
-        let Self { catalog, tenant, .. } = self;
-        let Some(Found { mut manifest, version, keys }) = catalog.find_newest(tenant).await? else { return Ok(false) };
-        // Without this, the head would acknowledge samples in a block that has a file, and later drop them as sealed.
-        if let Some(until_ms) = sealed_until_ms(&manifest, adoption.block_ms) {
-            // A floor applies only to a head that exists, and an append without samples creates one.
-            let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
-            adoption.log.propose(catalog.partition, AppendRecordBuilder::new(tenant.clone(), limits).finish()).await?;
-            adoption.log.propose(catalog.partition, record::drop_covered(tenant, until_ms)).await?;
-        }
-        let owner = WriterTerm { node: adoption.node, term: NO_TERM };
-        manifest.version = version.max(adoption.expected) + VERSION_GAP;
+    /// Returns the tenant and the partition whose manifest is being changed.
+    pub(crate) fn subject(&self) -> (&TenantId, PartitionId) {
+        (&self.tenant, self.catalog.partition)
+    }
+
+    pub(crate) async fn find_adoptable(&self) -> Result<Option<Adoptable>, CommitError> {
+        self.catalog.find_newest(&self.tenant).await
+    }
+
+    /// Commits `found` as a new version. Returns false if the current version is not `expected`.
+    pub(crate) async fn commit_adopted(
+        &self,
+        found: Adoptable,
+        node: u64,
+        expected: u64,
+        now_ms: TimestampMs,
+    ) -> Result<bool, CommitError> {
+        let (Self { catalog, tenant, .. }, Adoptable { mut manifest, version, keys }) = (self, found);
+        let owner = WriterTerm { node, term: NO_TERM };
+        manifest.version = version.max(expected) + VERSION_GAP;
         // A backup has no leader, which tells the next commit that its last blocks are incomplete.
         manifest.leader = manifest.leader.map(|_| owner);
         let retired: HashSet<String> = manifest.retired.iter().map(|retired| retired.key.clone()).collect();
         let obsolete = keys.into_iter().filter(|key| !retired.contains(key));
-        manifest.retired.extend(obsolete.map(|key| Retired { key, since_ms: adoption.now_ms }));
-        if self.make_current(adoption.expected, manifest, owner, adoption.now_ms).await?.is_none() {
+        manifest.retired.extend(obsolete.map(|key| Retired { key, since_ms: now_ms }));
+        if self.make_current(expected, manifest, owner, now_ms).await?.is_none() {
             return Ok(false);
         }
-        catalog.publish(tenant, adoption.now_ms).await;
+        catalog.publish(tenant, now_ms).await;
         Ok(true)
     }
 }
 
 impl Catalog {
-    async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Found>, CommitError> {
+    async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
         let published = self.recover_pointer(tenant).await?;
         let mut keys = Vec::new();
         for part in ["manifests", "copies", "pointers"] {
@@ -91,7 +87,7 @@ impl Catalog {
         let (mut older, mut is_lost) = (None, false);
         for Candidate { pointer, is_committed } in &candidates {
             match self.read(pointer).await {
-                Ok(manifest) if !is_lost => return Ok(Some(Found { manifest, version, keys })),
+                Ok(manifest) if !is_lost => return Ok(Some(Adoptable { manifest, version, keys })),
                 Ok(manifest) => {
                     older = Some(manifest);
                     break;
@@ -112,7 +108,7 @@ impl Catalog {
         if let Some(older) = older {
             keep_deletions(&mut manifest, older);
         }
-        Ok(Some(Found { manifest, version, keys }))
+        Ok(Some(Adoptable { manifest, version, keys }))
     }
 }
 

@@ -1,0 +1,40 @@
+//! Takes over the newest manifest in the store, together with the head that continues after it.
+
+use pharos_model::TimestampMs;
+
+use crate::manifest::Change;
+use crate::record::{self, AppendLimits, AppendRecordBuilder};
+use crate::seal::{HeadLog, SealError};
+
+/// The parameters of [`Change::adopt`].
+#[derive(Clone, Copy, Debug)]
+pub struct Adoption<'a> {
+    /// The Raft log of the partition.
+    pub log: &'a dyn HeadLog,
+    /// The node that adopts the manifest. It need not lead the partition.
+    pub node: u64,
+    /// The version that the metadata has now, or 0 if it has no pointer.
+    pub expected: u64,
+    /// The width of a sealed block.
+    pub block_ms: i64,
+    pub now_ms: TimestampMs,
+}
+
+impl Change<'_> {
+    /// Commits the store's newest manifest as a new version, and closes the head for the blocks that it covers. Returns
+    /// false if the store has nothing to adopt, or if the current version is not the expected one. It is safe to repeat
+    /// after a failure at any point.
+    pub async fn adopt(&self, adoption: Adoption<'_>) -> Result<bool, SealError> {
+        let Adoption { log, node, expected, block_ms, now_ms } = adoption;
+        let Some(found) = self.find_adoptable().await? else { return Ok(false) };
+        // Without this, the head would acknowledge samples in a block that has a file, and later drop them as sealed.
+        if let Some(until_ms) = found.sealed_until_ms(block_ms) {
+            let (tenant, partition) = self.subject();
+            // A floor applies only to a head that exists, and an append without samples creates one.
+            let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
+            log.propose(partition, AppendRecordBuilder::new(tenant.clone(), limits).finish()).await?;
+            log.propose(partition, record::drop_covered(tenant, until_ms)).await?;
+        }
+        Ok(self.commit_adopted(found, node, expected, now_ms).await?)
+    }
+}

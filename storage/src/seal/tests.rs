@@ -49,6 +49,18 @@ async fn sealed_blocks_leave_the_head_and_read_the_same() {
     assert_eq!(again.files, 0);
 }
 
+#[tokio::test]
+async fn a_first_file_that_an_earlier_leader_never_committed_is_deleted() {
+    let node = TestNode::new();
+    fill(&node);
+    let orphan = crate::manifest::data_key(&tenant(), PARTITION, BlockSpan::new(0, BLOCK_MS), 0, owner(1));
+    node.bucket.put(&orphan, Bytes::from_static(b"never committed")).await.unwrap();
+    for run in 0..3 {
+        node.sealer().run(&tenant(), owner(2), run * 2 * GRACE_MS).await.unwrap();
+    }
+    assert!(!node.bucket.list("v1").await.unwrap().contains(&orphan));
+}
+
 /// Crashes the process at each of its writes in turn, with or without that write taking effect. A new process completes
 /// the seal in a later term. At every point a query reads every sample exactly once.
 #[tokio::test]

@@ -88,11 +88,12 @@ impl Change<'_> {
         };
         // There is nothing to fence before the first file, and writing a manifest for every tenant would be wasteful.
         let is_new = manifest.version > 0 && manifest.leader != Some(owner);
-        let writer = leadership.update(tenant, |writer| writer.unswept |= is_new);
+        // An earlier leader may have written a first file without committing it. The sweep waits for the first commit.
+        let writer = leadership.update(tenant, |writer| writer.unswept |= is_new || manifest.version == 0);
         if is_new || writer.in_doubt {
             self.commit(&Edit::Fence, owner, now_ms).await?;
         }
-        if writer.unswept && leadership.unlisted.is_due(tenant, now_ms) {
+        if writer.unswept && manifest.version > 0 && leadership.unlisted.is_due(tenant, now_ms) {
             match self.find_leftovers(owner).await {
                 Ok(keys) => {
                     leadership.unlisted.record_success(tenant);

@@ -106,12 +106,13 @@ long)
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"
 		cluster "sealing-$round" --seconds=180 --quiet-ms=8000 --faults=kill,terminate,power-loss,replace "${often[@]}" "${sealing[@]}"
 		cluster "accidents-$round" --seconds=180 --faults="$accidents,damaged-manifests,kill-leader,power-loss" "${often[@]}" "${listing[@]}"
-		cluster "lasting-$round" --seconds=300 --quiet-ms=3000 --faults="$lasting"
 		upgrade "upgrade-$round" --seconds=120 --faults="upgrade,$deaths,partition"
 		run "alone-$round" --seconds=180 --quiet-ms=2500 --faults=kill,power-loss,full-restart,hung-disk "${often[@]}"
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"
 	done
 	if [ "${#isolated[@]}" -gt 0 ]; then troubles; fi
+	# This is the last run, because it has a known failure (see README.md) and a failure ends the script.
+	cluster lasting --seconds=300 --quiet-ms=3000 --faults="$lasting"
 	;;
 alerts)
 	troubles

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
@@ -11,11 +11,10 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use super::group::Group;
 
 /// The storage that rules query and write.
-#[async_trait]
 pub trait Store: fmt::Debug + Send + Sync {
     /// Evaluates an expression. The query must see everything that was written before the call, or fail. A scalar is
     /// returned as an element without labels.
-    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String>;
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>>;
 
     /// Returns a view for a batch of independent rules, which may share reads between them. The view sees everything
     /// that was written before the call, but not necessarily later writes. Returns `None` if there is no benefit.
@@ -31,12 +30,12 @@ pub trait Store: fmt::Debug + Send + Sync {
 
     /// Writes samples and returns those that were rejected, once the others are visible to queries. After an error,
     /// some samples may have been written.
-    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String>;
+    fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>>;
 
     /// Returns the newest sample of each matching series that is not stale. The default returns none, which suits a
     /// store that starts empty.
-    async fn newest(&self, _: Vec<Matcher>, _: TimeRange) -> Result<Vec<NewSample>, String> {
-        Ok(Vec::new())
+    fn newest(&self, _: Vec<Matcher>, _: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
     /// Returns whether recent samples may be missing, because they cannot be stored or could not until a moment ago. A
@@ -46,8 +45,8 @@ pub trait Store: fmt::Debug + Send + Sync {
     }
 
     /// Marks series as stale at `ts`. A series that has newer samples is not affected.
-    async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
-        self.write(markers(series, ts)).await.map(drop)
+    fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.write(markers(series, ts)).await.map(drop) })
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pharos_model::matcher::all_match;
 use pharos_model::sample::is_stale;
 use pharos_model::vector::{Element, Point};
@@ -58,27 +59,28 @@ impl Metrics {
     }
 }
 
-#[async_trait]
 impl Store for Metrics {
     /// Returns the newest sample of each series that is not stale.
-    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
-        match expression {
-            "broken" => return Err("no such thing".to_owned()),
-            "fatal" => panic!("a mistake"),
-            _ => {}
-        }
-        let (after, failure) = *self.answers.lock().unwrap();
-        if !after.is_zero() {
-            tokio::time::sleep(after).await;
-        }
-        if let Some(reason) = failure {
-            return Err(reason.to_owned());
-        }
-        let all = self.series.lock().unwrap();
-        let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(expression));
-        let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
-        let there = newest.filter(|(_, point)| !is_stale(point.float()));
-        Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+        Box::pin(async move {
+            match expression {
+                "broken" => return Err("no such thing".to_owned()),
+                "fatal" => panic!("a mistake"),
+                _ => {}
+            }
+            let (after, failure) = *self.answers.lock().unwrap();
+            if !after.is_zero() {
+                tokio::time::sleep(after).await;
+            }
+            if let Some(reason) = failure {
+                return Err(reason.to_owned());
+            }
+            let all = self.series.lock().unwrap();
+            let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(expression));
+            let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
+            let there = newest.filter(|(_, point)| !is_stale(point.float()));
+            Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
+        })
     }
 
     fn lacks_recent_samples(&self) -> bool {
@@ -92,38 +94,43 @@ impl Store for Metrics {
         Some(Box::new(Self { series, answers, ..Self::default() }))
     }
 
-    async fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<Vec<NewSample>, String> {
-        let all = self.series.lock().unwrap();
-        let selected = all.iter().filter(|(labels, _)| all_match(&matchers, labels));
-        let newest = selected
-            .filter_map(|(labels, samples)| Some((labels, samples.range(range.start_ms..=range.end_ms).next_back()?)));
-        let there = newest.filter(|(_, (_, point))| !is_stale(point.float()));
-        Ok(there
-            .map(|(labels, (ts, point))| NewSample { labels: labels.clone(), ts: *ts, point: point.clone() })
-            .collect())
+    fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move {
+            let all = self.series.lock().unwrap();
+            let selected = all.iter().filter(|(labels, _)| all_match(&matchers, labels));
+            let newest = selected.filter_map(|(labels, samples)| {
+                Some((labels, samples.range(range.start_ms..=range.end_ms).next_back()?))
+            });
+            let there = newest.filter(|(_, (_, point))| !is_stale(point.float()));
+            Ok(there
+                .map(|(labels, (ts, point))| NewSample { labels: labels.clone(), ts: *ts, point: point.clone() })
+                .collect())
+        })
     }
 
     /// Rejects out-of-order samples, and different values for the same timestamp. Any write to the metric `unwritable`
     /// fails.
-    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
-        self.writes.fetch_add(1, Ordering::SeqCst);
-        if samples.iter().any(|sample| sample.labels.metric_name() == Some("unwritable")) {
-            return Err("there is no leader".to_owned());
-        }
-        let mut all = self.series.lock().unwrap();
-        let mut rejected = Vec::new();
-        for (position, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
-            let series = all.entry(labels).or_default();
-            let is_other = |there: &Point| !is_stale(there.float()) && there.float() != point.float();
-            if series.last_key_value().is_some_and(|(newest, _)| *newest > ts) {
-                rejected.push(RejectedSample { position, reason: "out of order sample".to_owned() });
-            } else if !is_stale(point.float()) && series.get(&ts).is_some_and(is_other) {
-                rejected.push(RejectedSample { position, reason: "duplicate sample for timestamp".to_owned() });
-            } else {
-                series.insert(ts, point);
+    fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
+        Box::pin(async move {
+            self.writes.fetch_add(1, Ordering::SeqCst);
+            if samples.iter().any(|sample| sample.labels.metric_name() == Some("unwritable")) {
+                return Err("there is no leader".to_owned());
             }
-        }
-        Ok(rejected)
+            let mut all = self.series.lock().unwrap();
+            let mut rejected = Vec::new();
+            for (position, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+                let series = all.entry(labels).or_default();
+                let is_other = |there: &Point| !is_stale(there.float()) && there.float() != point.float();
+                if series.last_key_value().is_some_and(|(newest, _)| *newest > ts) {
+                    rejected.push(RejectedSample { position, reason: "out of order sample".to_owned() });
+                } else if !is_stale(point.float()) && series.get(&ts).is_some_and(is_other) {
+                    rejected.push(RejectedSample { position, reason: "duplicate sample for timestamp".to_owned() });
+                } else {
+                    series.insert(ts, point);
+                }
+            }
+            Ok(rejected)
+        })
     }
 }
 

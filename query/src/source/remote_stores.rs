@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::execution::memory_pool::MemoryReservation;
+use futures::future::BoxFuture;
 use pharos_model::{Matcher, TenantId, TimeRange};
 
 use crate::error::QueryError;
@@ -29,18 +29,17 @@ pub struct RemoteSeries {
 }
 
 /// A client for the remote stores. The node that received the query asks each store once per selector.
-#[async_trait]
 pub trait RemoteStores: fmt::Debug + Send + Sync {
     /// Returns whether no stores are configured, so that the query can skip preparing remote reads.
     fn is_empty(&self) -> bool;
     /// Reads the selectors from all stores. `read_path` comes from [`crate::QueryOptions`].
-    async fn read(
-        &self,
-        tenant: &TenantId,
-        read_path: &str,
-        selectors: &[RemoteSelector],
-        memory: &RemoteMemory,
-    ) -> Result<RemoteSeries, QueryError>;
+    fn read<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        read_path: &'a str,
+        selectors: &'a [RemoteSelector],
+        memory: &'a RemoteMemory,
+    ) -> BoxFuture<'a, Result<RemoteSeries, QueryError>>;
 }
 
 /// A reservation that charges the data from remote stores to the query's memory.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_model::clock::SystemClock;
 use pharos_model::number::format_g;
@@ -35,33 +35,34 @@ impl MemoryStore {
     }
 }
 
-#[async_trait]
 impl Store for MemoryStore {
-    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
-        elements(self.value(expression, at).await.map_err(|error| error.to_string())?)
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+        Box::pin(async move { elements(self.value(expression, at).await.map_err(|error| error.to_string())?) })
     }
 
-    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
-        let (mut rejected, mut newest) = (Vec::new(), self.newest.lock());
-        for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
-            if let Point::Histogram(histogram) = &point
-                && let Err(error) = histogram.validate()
-            {
-                rejected.push(RejectedSample { position: index, reason: error.to_string() });
-                continue;
+    fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
+        Box::pin(async move {
+            let (mut rejected, mut newest) = (Vec::new(), self.newest.lock());
+            for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+                if let Point::Histogram(histogram) = &point
+                    && let Err(error) = histogram.validate()
+                {
+                    rejected.push(RejectedSample { position: index, reason: error.to_string() });
+                    continue;
+                }
+                if let Some(reason) = newest.get(&labels).and_then(|newest| conflict(newest, ts, &point)) {
+                    rejected.push(RejectedSample { position: index, reason });
+                    continue;
+                }
+                let stored = match &point {
+                    Point::Float(value) => (*value).into(),
+                    Point::Histogram(histogram) => Arc::clone(histogram).into(),
+                };
+                self.series.append_points(&labels, [MemorySample { ts, start_ts: 0, point: stored }]);
+                newest.insert(labels, (ts, point));
             }
-            if let Some(reason) = newest.get(&labels).and_then(|newest| conflict(newest, ts, &point)) {
-                rejected.push(RejectedSample { position: index, reason });
-                continue;
-            }
-            let stored = match &point {
-                Point::Float(value) => (*value).into(),
-                Point::Histogram(histogram) => Arc::clone(histogram).into(),
-            };
-            self.series.append_points(&labels, [MemorySample { ts, start_ts: 0, point: stored }]);
-            newest.insert(labels, (ts, point));
-        }
-        Ok(rejected)
+            Ok(rejected)
+        })
     }
 }
 

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use pharos_model::{Clock, LabelSet, TenantId, TimeRange, TimestampMs};
@@ -35,29 +34,30 @@ pub struct RemoteReadClients {
 /// For each selector, the series of each endpoint, plus warnings about the endpoints that did not respond.
 type Answers = (Vec<Vec<Vec<Series>>>, Vec<String>);
 
-#[async_trait]
 impl RemoteStores for RemoteReadClients {
     fn is_empty(&self) -> bool {
         self.stores.stores().is_empty()
     }
 
-    async fn read(
-        &self,
-        tenant: &TenantId,
-        read_path: &str,
-        selectors: &[RemoteSelector],
-        memory: &RemoteMemory,
-    ) -> Result<RemoteSeries, QueryError> {
-        let own = self.node.cluster_id();
-        // The request has already passed through this cluster, which read the other endpoints then. Using only local
-        // data breaks the loop.
-        if read_path.split(',').any(|cluster| cluster == own) {
-            return Ok(RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() });
-        }
-        let path = if read_path.is_empty() { own.to_owned() } else { format!("{read_path},{own}") };
-        let with_path = |query: &StoreQuery| query.clone().through(&path);
-        let (series, warnings) = self.ask(tenant, selectors, with_path, &OfQuery(memory)).await?;
-        Ok(RemoteSeries { series, warnings })
+    fn read<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        read_path: &'a str,
+        selectors: &'a [RemoteSelector],
+        memory: &'a RemoteMemory,
+    ) -> BoxFuture<'a, Result<RemoteSeries, QueryError>> {
+        Box::pin(async move {
+            let own = self.node.cluster_id();
+            // The request has already passed through this cluster, which read the other endpoints then. Using only local
+            // data breaks the loop.
+            if read_path.split(',').any(|cluster| cluster == own) {
+                return Ok(RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() });
+            }
+            let path = if read_path.is_empty() { own.to_owned() } else { format!("{read_path},{own}") };
+            let with_path = |query: &StoreQuery| query.clone().through(&path);
+            let (series, warnings) = self.ask(tenant, selectors, with_path, &OfQuery(memory)).await?;
+            Ok(RemoteSeries { series, warnings })
+        })
     }
 }
 

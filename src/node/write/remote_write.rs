@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::RegexError;
@@ -35,7 +36,6 @@ impl Node {
     }
 }
 
-#[async_trait]
 impl Source for LedPartitions {
     fn is_in_force(&self) -> bool {
         self.0.cluster.protocol() >= RECORDS_SINCE
@@ -45,10 +45,16 @@ impl Source for LedPartitions {
         self.0.cluster.led_partitions()
     }
 
-    async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError> {
-        // This returns once the local replica has applied everything that was acknowledged.
-        self.0.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
-        Ok(self.0.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+    fn position<'a>(
+        &'a self,
+        partition: PartitionId,
+        of: &'a Recipient,
+    ) -> BoxFuture<'a, Result<Option<Position>, SourceError>> {
+        Box::pin(async move {
+            // This returns once the local replica has applied everything that was acknowledged.
+            self.0.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
+            Ok(self.0.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+        })
     }
 
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient> {
@@ -63,40 +69,48 @@ impl Source for LedPartitions {
         self.0.stores.get(partition)?.extent(tenant)?.max_ts
     }
 
-    async fn exemplars(&self, partition: PartitionId, tenant: &TenantId) -> Vec<SeriesExemplars> {
-        let Some(store) = self.0.stores.get(partition) else { return Vec::new() };
-        let tenant = tenant.clone();
-        let found = tokio::task::spawn_blocking(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
-        let found = found.unwrap_or_default().into_iter();
-        found.map(|of| SeriesExemplars { labels: of.labels.as_bytes().to_vec(), exemplars: of.exemplars }).collect()
+    fn exemplars<'a>(&'a self, partition: PartitionId, tenant: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>> {
+        Box::pin(async move {
+            let Some(store) = self.0.stores.get(partition) else { return Vec::new() };
+            let tenant = tenant.clone();
+            let found =
+                tokio::task::spawn_blocking(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
+            let found = found.unwrap_or_default().into_iter();
+            found.map(|of| SeriesExemplars { labels: of.labels.as_bytes().to_vec(), exemplars: of.exemplars }).collect()
+        })
     }
 
-    async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError> {
-        // A retry is safe, because a duplicate record is detected as outdated.
-        let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let answer = self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
-        Verdict::decode(&answer)
-            .ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
+    fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>> {
+        Box::pin(async move {
+            // A retry is safe, because a duplicate record is detected as outdated.
+            let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+            let answer =
+                self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
+            Verdict::decode(&answer)
+                .ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
+        })
     }
 
-    async fn select(
-        &self,
+    fn select<'a>(
+        &'a self,
         partition: PartitionId,
-        tenant: &TenantId,
+        tenant: &'a TenantId,
         range: TimeRange,
-        metrics: &[String],
-    ) -> Result<Box<dyn Selection>, SourceError> {
-        let (reader, _) = self.0.led_partition(partition).ok_or_else(|| gone(partition))?;
-        let request = SelectRequest {
-            tenant: tenant.clone(),
-            matchers: named(metrics).map_err(failed)?.into_iter().collect(),
-            range,
-            newest_only: false,
-            totals_only: false,
-            start_timestamps: true,
-            downsampling: None,
-        };
-        Ok(Box::new(Selected(reader.select(&request).await.map_err(failed)?)))
+        metrics: &'a [String],
+    ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>> {
+        Box::pin(async move {
+            let (reader, _) = self.0.led_partition(partition).ok_or_else(|| gone(partition))?;
+            let request = SelectRequest {
+                tenant: tenant.clone(),
+                matchers: named(metrics).map_err(failed)?.into_iter().collect(),
+                range,
+                newest_only: false,
+                totals_only: false,
+                start_timestamps: true,
+                downsampling: None,
+            };
+            Ok(Box::new(Selected(reader.select(&request).await.map_err(failed)?)) as Box<dyn Selection>)
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pharos_model::{Exemplar, FloatHistogram, PartitionId, TenantId, TimeRange, TimestampMs};
 
 use crate::position::{Behind, Position, Recipient, Record, Verdict};
@@ -16,7 +17,6 @@ use crate::position::{Behind, Position, Recipient, Record, Verdict};
 pub struct SourceError(pub String);
 
 /// The partitions that this node leads. Implemented by the node, and by tests in memory.
-#[async_trait]
 pub trait Source: fmt::Debug + Send + Sync {
     /// Returns whether every node supports this crate's Raft log records.
     fn is_in_force(&self) -> bool;
@@ -25,7 +25,11 @@ pub trait Source: fmt::Debug + Send + Sync {
 
     /// Returns how far the partition has been sent to a destination. On return, everything that was acknowledged before
     /// the call has been applied and can be selected.
-    async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError>;
+    fn position<'a>(
+        &'a self,
+        partition: PartitionId,
+        of: &'a Recipient,
+    ) -> BoxFuture<'a, Result<Option<Position>, SourceError>>;
 
     /// Returns each tenant and destination for which the partition records sending progress.
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient>;
@@ -39,20 +43,20 @@ pub trait Source: fmt::Debug + Send + Sync {
     fn newest_ms(&self, partition: PartitionId, tenant: &TenantId) -> Option<TimestampMs>;
 
     /// Returns the tenant's newest exemplars.
-    async fn exemplars(&self, partition: PartitionId, tenant: &TenantId) -> Vec<SeriesExemplars>;
+    fn exemplars<'a>(&'a self, partition: PartitionId, tenant: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>>;
 
     /// Commits a record to the partition's Raft log.
-    async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError>;
+    fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>>;
 
     /// Selects the tenant's samples in a range, grouped by series. If `metrics` is not empty, only metrics with those
     /// names are selected.
-    async fn select(
-        &self,
+    fn select<'a>(
+        &'a self,
         partition: PartitionId,
-        tenant: &TenantId,
+        tenant: &'a TenantId,
         range: TimeRange,
-        metrics: &[String],
-    ) -> Result<Box<dyn Selection>, SourceError>;
+        metrics: &'a [String],
+    ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>>;
 }
 
 /// The exemplars of one series, in strictly ascending time order.

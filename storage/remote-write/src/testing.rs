@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use pharos_config::Config;
@@ -67,7 +68,6 @@ impl Memory {
     }
 }
 
-#[async_trait]
 impl Source for Memory {
     fn is_in_force(&self) -> bool {
         true
@@ -77,8 +77,12 @@ impl Source for Memory {
         self.led.lock().clone()
     }
 
-    async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError> {
-        Ok(self.partition(partition).lock().positions.get(of))
+    fn position<'a>(
+        &'a self,
+        partition: PartitionId,
+        of: &'a Recipient,
+    ) -> BoxFuture<'a, Result<Option<Position>, SourceError>> {
+        Box::pin(async move { Ok(self.partition(partition).lock().positions.get(of)) })
     }
 
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient> {
@@ -94,35 +98,37 @@ impl Source for Memory {
         partition.samples.values().filter_map(|samples| samples.keys().next_back().copied()).max()
     }
 
-    async fn exemplars(&self, _: PartitionId, _: &TenantId) -> Vec<SeriesExemplars> {
-        Vec::new()
+    fn exemplars<'a>(&'a self, _: PartitionId, _: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>> {
+        Box::pin(async move { Vec::new() })
     }
 
-    async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError> {
-        Ok(self.partition(partition).lock().positions.apply(&record.encode()))
+    fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>> {
+        Box::pin(async move { Ok(self.partition(partition).lock().positions.apply(&record.encode())) })
     }
 
-    async fn select(
-        &self,
+    fn select<'a>(
+        &'a self,
         partition: PartitionId,
-        _: &TenantId,
+        _: &'a TenantId,
         range: TimeRange,
-        metrics: &[String],
-    ) -> Result<Box<dyn Selection>, SourceError> {
-        let is_asked = |labels: &Vec<u8>| {
-            metrics.is_empty() || iter_canonical(labels).any(|label| metrics.contains(&label.value.to_owned()))
-        };
-        let samples =
-            self.partition(partition).lock().samples.clone().into_iter().filter(|(labels, _)| is_asked(labels));
-        let of_series = |(labels, samples): (_, BTreeMap<_, _>)| {
-            let (ts, values) = samples
-                .into_iter()
-                .filter(|(ts, _)| range.contains(*ts))
-                .map(|(ts, bits)| (ts, f64::from_bits(bits)))
-                .unzip();
-            (labels, ts, values)
-        };
-        Ok(Box::new(Selected(Some(Batch(samples.map(of_series).collect())))))
+        metrics: &'a [String],
+    ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>> {
+        Box::pin(async move {
+            let is_asked = |labels: &Vec<u8>| {
+                metrics.is_empty() || iter_canonical(labels).any(|label| metrics.contains(&label.value.to_owned()))
+            };
+            let samples =
+                self.partition(partition).lock().samples.clone().into_iter().filter(|(labels, _)| is_asked(labels));
+            let of_series = |(labels, samples): (_, BTreeMap<_, _>)| {
+                let (ts, values) = samples
+                    .into_iter()
+                    .filter(|(ts, _)| range.contains(*ts))
+                    .map(|(ts, bits)| (ts, f64::from_bits(bits)))
+                    .unzip();
+                (labels, ts, values)
+            };
+            Ok(Box::new(Selected(Some(Batch(samples.map(of_series).collect())))) as Box<dyn Selection>)
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::vector::{Element, Point};
@@ -35,16 +35,17 @@ pub struct ClusterStore {
     pub parsed: Arc<HashMap<String, (String, Expr)>>,
 }
 
-#[async_trait]
 impl Store for ClusterStore {
-    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
-        let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
-        let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
-        let outcome = match self.parsed.get(expression) {
-            Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
-            None => self.engine.instant(&self.tenant, expression, at, options).await,
-        };
-        elements(outcome.map_err(|error| error.to_string())?.value)
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+        Box::pin(async move {
+            let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
+            let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
+            let outcome = match self.parsed.get(expression) {
+                Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
+                None => self.engine.instant(&self.tenant, expression, at, options).await,
+            };
+            elements(outcome.map_err(|error| error.to_string())?.value)
+        })
     }
 
     fn together(&self) -> Option<Box<dyn Store>> {
@@ -62,32 +63,34 @@ impl Store for ClusterStore {
         Some(Arc::new(Self { origin: Some(Arc::new(origin)), parsed: Arc::new(parsed.collect()), ..self.clone() }))
     }
 
-    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
-        self.append(samples, false).await
+    fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
+        Box::pin(async move { self.append(samples, false).await })
     }
 
-    async fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<Vec<NewSample>, String> {
-        let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
-        let matcher_sets = vec![matchers];
-        let asked = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
-        let found = self.node.newest(asked).await.map_err(|error| error.to_string())?;
-        let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
-            labels,
-            ts: newest.ts,
-            point: match newest.value {
-                NewestValue::Float(value) => Point::Float(value),
-                NewestValue::Histogram(histogram) => Point::Histogram(histogram),
-            },
-        };
-        Ok(found.into_iter().map(sample).collect())
+    fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move {
+            let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
+            let matcher_sets = vec![matchers];
+            let asked = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
+            let found = self.node.newest(asked).await.map_err(|error| error.to_string())?;
+            let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
+                labels,
+                ts: newest.ts,
+                point: match newest.value {
+                    NewestValue::Float(value) => Point::Float(value),
+                    NewestValue::Histogram(histogram) => Point::Histogram(histogram),
+                },
+            };
+            Ok(found.into_iter().map(sample).collect())
+        })
     }
 
     fn lacks_recent_samples(&self) -> bool {
         self.node.lacks_recent_samples()
     }
 
-    async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
-        self.append(markers(series, ts), true).await.map(drop)
+    fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.append(markers(series, ts), true).await.map(drop) })
     }
 }
 

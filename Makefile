@@ -9,7 +9,7 @@
 #   make test             Installs the test tools that it can, then runs verify, test-workspace and simulate. It ends with a list of the
 #                         tests that were skipped because an input is missing. PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
 #   make verify           Checks formatting, lints, doc comments, the fuzz targets, the dependencies between crates and the manual.
-#   make test-workspace   Runs the tests of all crates.
+#   make test-workspace   Runs the tests of all crates. make test-build only builds them.
 #   make t CRATE=storage  Runs the tests of one crate. ONLY=compact selects the tests that have this word in their names.
 #   make quick CRATE=storage   Does the same without the slow tests.
 #   make fix              Formats the code and applies clippy's fixes.
@@ -31,7 +31,7 @@
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
 #   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about nine minutes.
-#   make jepsen           Does the same for about an hour.
+#   make jepsen           Does the same for about an hour. With PROGRAMS=target/debug RATE=60, both use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
 #   make bench            Runs the micro-benchmarks.
 #   make versus           Benchmarks Pharos beside the peers that are installed.
@@ -43,10 +43,8 @@ REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 FUZZ_SECONDS ?= 60
 DIFFERENTIAL_SECONDS ?= 60
 SEEDS ?= 300
-# `dev` reuses the build of `make test`. Naming a test target gives the dependencies the same features. Debug nodes need a smaller RATE.
-JEPSEN_PROFILE ?= release
-JEPSEN_BUILD = $(if $(filter dev,$(JEPSEN_PROFILE)),--test arrows,--profile=$(JEPSEN_PROFILE))
-JEPSEN_PROGRAMS = $(TARGET)/$(if $(filter dev,$(JEPSEN_PROFILE)),debug,$(JEPSEN_PROFILE))
+# Tests of real nodes spend much of their time waiting, so one more test runs than there are cores.
+export RUST_TEST_THREADS ?= $(shell expr $$(nproc) + 1)
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Cross-compiling for arm64 needs `rustup target add aarch64-unknown-linux-gnu` and Debian's gcc-aarch64-linux-gnu.
 ifeq ($(ARCH),arm64)
@@ -69,7 +67,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -97,10 +95,11 @@ check-deploy: $(if $(PHAROS),,release)
 test: export PHAROS_SKIP_LOG ?= $(abspath $(TARGET))/skipped-tests.log
 test: peers
 	@mkdir -p $(TARGET) && : >$(PHAROS_SKIP_LOG)
-	@for step in verify test-workspace simulate; do \
-		started=$$(date +%s); $(MAKE) $$step || exit; echo "== make $$step took $$(($$(date +%s) - started)) s"; \
-	done
+	@tests/run.sh
 	@. tests/skip.sh && print_skips
+
+test-build:
+	$(CARGO) build --workspace --bins --tests --examples
 
 test-workspace:
 	$(CARGO) test --workspace --no-fail-fast
@@ -166,8 +165,9 @@ simulate-alerts:
 		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-alertmanager --lib simulation -- --nocapture
 
 jepsen jepsen-short:
-	$(CARGO) build $(JEPSEN_BUILD) --workspace --bin pharos --bin jepsen
-	PHAROS=$(JEPSEN_PROGRAMS)/pharos JEPSEN=$(JEPSEN_PROGRAMS)/jepsen OUT=$(TARGET)/jepsen jepsen/run.sh $(if $(findstring short,$@),short,long)
+	$(if $(PROGRAMS),,$(CARGO) build --release --workspace --bin pharos --bin jepsen)
+	PHAROS=$(or $(PROGRAMS),$(TARGET)/release)/pharos JEPSEN=$(or $(PROGRAMS),$(TARGET)/release)/jepsen OUT=$(TARGET)/jepsen \
+		jepsen/run.sh $(if $(findstring short,$@),short,long)
 
 jepsen-bugs:
 	$(CARGO) run --release --workspace --bin jepsen -- bugs --work=$(TARGET)/jepsen-bugs

@@ -5,7 +5,10 @@
 //! waits for a leader to add it.
 
 mod backlog;
+mod closing;
+mod error;
 mod leader_transfer;
+mod log_trimming;
 mod membership;
 mod opening;
 mod replay;
@@ -19,29 +22,29 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use openraft::Raft;
 use parking_lot::Mutex;
 use pharos_model::{Clock, NodeId};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
-use pharos_wal::{GroupLog, Log, LogError};
-use tokio::sync::{Semaphore, oneshot};
+use pharos_wal::{GroupLog, Log};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tracing::{error, info, warn};
 
 use crate::disk_speed::SharedDiskHealth;
 use crate::generation::Generation;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, Checkpoints, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers,
-    StateMachineDriver, TypeConfig, to_log_id,
+    AppliedState, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers, StateMachineDriver,
+    TypeConfig,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
 pub use backlog::Backlog;
 use backlog::BacklogTracker;
+pub(crate) use closing::{drop_log, stop};
+pub use error::GroupError;
 pub use leader_transfer::LeaderTransferError;
 pub use membership::{ConfigPosition, MembershipChange, MembershipError, RemovedVoters};
 pub use report::GroupReport;
@@ -50,12 +53,6 @@ pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
 
 type RaftLogId = openraft::LogId<NodeId>;
-
-/// Timeout for openraft to report a checkpoint or a purge, which takes one iteration of its main loop.
-const CORE_ROUND_MAX: Duration = Duration::from_secs(10);
-
-/// Raft log entries are not retained for a snapshot receiver that has been silent for this long.
-const SNAPSHOT_RECEIVER_SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// A state machine restored from disk.
 pub struct RestoredStateMachine {
@@ -102,46 +99,6 @@ pub(crate) struct GroupContext {
     pub clock: Arc<dyn Clock>,
     /// Limits concurrent replays. Each uses one CPU core, so more of them would only use more memory.
     pub replays: Arc<Semaphore>,
-}
-
-/// The reason why a group could not be opened or why its Raft core stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum GroupError {
-    #[error("the checkpoint of {group} is damaged: its position in the log cannot be read")]
-    Position { group: GroupId },
-    #[error(
-        "the checkpoint of {group} is missing or too old: {}, and the log starts after entry {purged}. See \
-         docs/manual/troubleshooting.md#a-checkpoint-is-missing",
-        applied.map_or("there is none".to_owned(), |index| format!("it ends at entry {index}"))
-    )]
-    CheckpointLost { group: GroupId, purged: u64, applied: Option<u64> },
-    #[error("cannot read the log of {group}")]
-    Replay { group: GroupId, source: LogError },
-    #[error("cannot replay the log of {group}: {reason}")]
-    Apply { group: GroupId, reason: String },
-    #[error("Raft of {group} stopped: {reason}")]
-    Core { group: GroupId, reason: String },
-    #[error("{group} has no leader after {waited:?}")]
-    NoLeader { group: GroupId, waited: Duration },
-    #[error(
-        "the replica of {group} lost log entries or votes: it stays offline until it is copied again from another node"
-    )]
-    DataLost { group: GroupId },
-    #[error("cannot restart {group}: {reason}")]
-    Restart { group: GroupId, reason: String },
-    #[error("cannot remove {group} from the log")]
-    Drop { group: GroupId, source: LogError },
-}
-
-impl GroupError {
-    /// Returns whether the replica should be rebuilt from other nodes. A standalone node has none to rebuild from.
-    pub(crate) fn is_damage(&self, start: StartMode) -> bool {
-        match self {
-            Self::DataLost { .. } => true,
-            Self::CheckpointLost { .. } => start == StartMode::Join,
-            _ => false,
-        }
-    }
 }
 
 /// A running group.
@@ -300,144 +257,6 @@ impl Group {
         }
         self.proposer.propose_within(command, linger, timeout).await
     }
-
-    /// Returns the bytes of Raft log that no checkpoint covers.
-    pub fn log_bytes(&self) -> u64 {
-        self.log.live_bytes()
-    }
-
-    /// Returns whether a checkpoint would shorten the Raft log, even if the state is unchanged.
-    pub(crate) fn has_log_to_cover(&self) -> bool {
-        let Checkpoints { older, newest } = self.machine.checkpoints();
-        self.log_bytes() > 0 || older != newest
-    }
-
-    /// Returns the index of the newest purged entry.
-    pub fn log_begins_after(&self) -> Option<u64> {
-        self.log.gone().map(|gone| gone.index)
-    }
-
-    /// Returns the oldest WAL segment that the group needs.
-    pub fn oldest_segment(&self) -> Option<u64> {
-        self.log.oldest_segment()
-    }
-
-    /// Makes everything that has been applied durable in the state machine. The Raft log before the previous checkpoint
-    /// may then be purged (see `trim_log`). If the new checkpoint turns out to be corrupt, the previous one and the
-    /// Raft log still have everything.
-    pub async fn checkpoint(&self) -> Result<(), CheckpointError> {
-        let Checkpoints { older, newest } = self.machine.checkpoints();
-        // Unchanged state is saved again if the Raft log is retained only for an older checkpoint. If the process
-        // exited between saving a checkpoint and recording it in the WAL, nothing is saved and only the record is
-        // written.
-        let is_covered = self.log_bytes() == 0;
-        let saves = self.machine.applied() != newest || (is_covered && older != newest);
-        let upto = if saves { self.save_checkpoint().await? } else { newest };
-        // The checkpoint is saved at this point, so a failure to trim loses no data and only leaves more Raft log than
-        // is needed.
-        if let Some(upto) = upto
-            && let Err(reason) = self.cover_log(upto).await
-        {
-            info!(group = %self.id, %reason, "cannot trim the Raft log after a checkpoint, retrying at the next one");
-        }
-        Ok(())
-    }
-
-    async fn save_checkpoint(&self) -> Result<Option<RaftLogId>, CheckpointError> {
-        let machine = Arc::clone(&self.machine);
-        let done = crate::blocking::spawn(move || machine.checkpoint()).await;
-        done.map_err(|panicked| CheckpointError::Store(panicked.into()))?
-    }
-
-    /// Informs openraft of a checkpoint, then records in the WAL which entries it covers.
-    async fn cover_log(&self, upto: RaftLogId) -> Result<(), String> {
-        let known = self.raft.metrics().borrow().snapshot;
-        if known < Some(upto) {
-            self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string())?;
-            let wait = self.raft.wait(Some(CORE_ROUND_MAX));
-            let known = wait.metrics(|metrics| metrics.snapshot >= Some(upto), "checkpoint known").await;
-            known.map_err(|error| error.to_string())?;
-        }
-        let (done, covered) = oneshot::channel();
-        self.log.cover(to_log_id(&upto), Box::new(|outcome| drop(done.send(outcome))));
-        covered.await.unwrap_or(Err(LogError::Stopped)).map_err(|error| error.to_string())
-    }
-
-    /// Purges the Raft log before the older of the two checkpoints, except for entries that other members may need.
-    /// Entries in segments from `window` on are retained for members that were down. Entries after snapshots in flight
-    /// are retained too, unless the disk is low on space (`is_short`).
-    pub(crate) async fn trim_log(&self, window: u64, is_short: bool) {
-        let Some(older) = self.machine.checkpoints().older else { return };
-        let mut upto = older.index;
-        if !self.status().is_alone(self.node_id) {
-            let Some(before) = self.log.last_before(window) else { return };
-            upto = upto.min(before.index);
-            if !is_short {
-                upto = self.copies.spare(upto, |member| self.reached(member));
-            }
-        }
-        if self.log.gone().is_none_or(|gone| gone.index < upto)
-            && let Err(error) = self.raft.trigger().purge_log(upto).await
-        {
-            info!(group = %self.id, %error, "cannot trim the Raft log after a checkpoint, retrying at the next one");
-        }
-    }
-
-    /// Returns the match index of a snapshot receiver, or `None` if it is unreachable or this node is no longer the
-    /// leader.
-    fn reached(&self, member: NodeId) -> Option<u64> {
-        let waits = self.status().is_leader && self.peers.is_reachable(member, SNAPSHOT_RECEIVER_SILENCE_MAX);
-        waits.then(|| self.matched(member).map_or(0, |matched| matched.index))
-    }
-
-    /// Returns whether Raft log entries are being retained for snapshot receivers.
-    pub(crate) fn has_snapshot_receivers(&self) -> bool {
-        !self.copies.is_empty()
-    }
-
-    /// Waits until the Raft core has stopped, because of a failure or a shutdown, and returns the reason.
-    pub async fn ended(&self) -> String {
-        // The status channel closes when the core stops. Openraft's metrics channel would show that too, but it would
-        // wake the waiter ten times per entry.
-        let mut statuses = self.watch_status();
-        while statuses.next().await {}
-        let metrics = self.raft.metrics();
-        let reason = metrics.borrow().running_state.as_ref().err().map(ToString::to_string);
-        reason.unwrap_or_else(|| "the core is gone".to_owned())
-    }
-
-    pub(crate) fn is_ended(&self) -> bool {
-        self.raft.metrics().borrow().running_state.is_err()
-    }
-
-    /// Stops accepting commands and waits for the queued ones to finish.
-    async fn finish_proposals(&self) {
-        self.proposer.close();
-        let worker = self.worker.lock().take();
-        if let Some(worker) = worker {
-            // The result is ignored, because the proposer's task catches and reports its own panics.
-            drop(worker.await);
-        }
-    }
-
-    /// Finishes the queued commands. Returns whether that completed within `most`.
-    async fn finish_proposals_within(&self, most: Duration) -> bool {
-        tokio::time::timeout(most, self.finish_proposals()).await.is_ok()
-    }
-
-    /// Finishes pending proposals, stops the Raft core and waits for writes to the state machine to end. The WAL stays
-    /// open for the other groups.
-    pub(crate) async fn close(&self, drain_max: Duration) {
-        if !self.finish_proposals_within(drain_max).await {
-            info!(group = %self.id, waited = ?drain_max, "replica closed before all writes to it were confirmed: senders retry them");
-        }
-        stop_core(&self.raft).await;
-        let machine = Arc::clone(&self.machine);
-        if crate::blocking::spawn(move || machine.close()).await.is_err() {
-            error!(group = %self.id, "closing the data of a replica panicked");
-        }
-        self.metrics.groups.dec();
-    }
 }
 
 /// A guard that marks a group as installing a Raft snapshot until it is dropped; see [`Group::begin_install`].
@@ -446,51 +265,6 @@ pub(crate) struct Installing<'a>(&'a Group);
 impl Drop for Installing<'_> {
     fn drop(&mut self) {
         self.0.installing.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-/// Deletes the Raft log of a closed group. Only the vote and `config`, the configuration index at the drop, are
-/// retained.
-pub(crate) async fn drop_log(log: &GroupLog, config: u64) -> Result<(), GroupError> {
-    let (done, dropped) = oneshot::channel();
-    log.drop_group(config, Box::new(|outcome| drop(done.send(outcome))));
-    let dropped = dropped.await.unwrap_or(Err(LogError::Stopped));
-    dropped.map_err(|source| GroupError::Drop { group: log.id(), source })
-}
-
-/// Stops the groups and their shared WAL: rejects new commands, finishes the queued ones, closes the WAL and stops the
-/// Raft cores.
-pub(crate) async fn stop(groups: &[Arc<Group>], log: &Arc<Log>, drain_max: Duration) {
-    let drained = groups.iter().map(async |group| (group.id, group.finish_proposals_within(drain_max).await));
-    let unconfirmed: Vec<String> =
-        join_all(drained).await.into_iter().filter(|(_, drained)| !drained).map(|(id, _)| id.to_string()).collect();
-    if !unconfirmed.is_empty() {
-        let groups = unconfirmed.join(", ");
-        match log.space().check() {
-            Err(reason) => {
-                error!(groups, %reason, "stopping with writes that are not stored because the WAL cannot be written: senders retry them")
-            }
-            Ok(()) => warn!(
-                groups,
-                waited = ?drain_max,
-                "stopping with writes that no quorum confirmed in time: senders retry them, which is safe"
-            ),
-        }
-    }
-    stop_log(log).await;
-    join_all(groups.iter().map(|group| stop_core(&group.raft))).await;
-}
-
-async fn stop_log(log: &Arc<Log>) {
-    let log = Arc::clone(log);
-    if crate::blocking::spawn(move || log.stop()).await.is_err() {
-        error!("closing the write-ahead log panicked");
-    }
-}
-
-async fn stop_core(raft: &Raft<TypeConfig>) {
-    if let Err(error) = raft.shutdown().await {
-        error!(%error, "Raft of a replica did not stop cleanly");
     }
 }
 

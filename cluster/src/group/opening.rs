@@ -13,9 +13,10 @@ use pharos_wal::GroupLog;
 use pharos_wal::entry::{GroupId, LogId};
 use tracing::error;
 
+use super::closing::{stop_core, stop_log};
 use super::{
     Group, GroupContext, GroupError, GroupStatus, LeaderTerm, RestoredStateMachine, StartMode, has_applied_own_entry,
-    is_vote_suspended, replay, stop_core, stop_log,
+    is_vote_suspended, replay,
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{

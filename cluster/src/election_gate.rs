@@ -5,10 +5,7 @@
 //! once it reconnects. A group therefore starts an election only while this node is in contact with a quorum of its
 //! voters. After contact is restored, it waits so that the current leader can reach it first.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
-
-use pharos_model::NodeId;
 
 use crate::raft::RaftTimes;
 
@@ -74,34 +71,12 @@ impl FollowerView {
     }
 }
 
-/// Returns whether the voters for which `counts` is true form a quorum of every voter set.
-pub(crate) fn has_quorum(voters: &[BTreeSet<NodeId>], counts: impl Fn(NodeId) -> bool) -> bool {
-    let majority = |voters: &BTreeSet<NodeId>| voters.iter().filter(|&&voter| counts(voter)).count() > voters.len() / 2;
-    !voters.is_empty() && voters.iter().all(majority)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const TIMES: ElectionGateTimes =
         ElectionGateTimes { silence_max: Duration::from_secs(1), stable_for: Duration::from_secs(2) };
-
-    fn voters(sets: &[&[u64]]) -> Vec<BTreeSet<NodeId>> {
-        sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect()
-    }
-
-    #[test]
-    fn a_majority_is_one_of_every_configuration() {
-        let alive = |nodes: &'static [u64]| move |node: NodeId| nodes.contains(&node.0);
-        assert!(has_quorum(&voters(&[&[1]]), alive(&[1])));
-        assert!(has_quorum(&voters(&[&[1, 2, 3]]), alive(&[1, 3])));
-        assert!(!has_quorum(&voters(&[&[1, 2, 3]]), alive(&[1, 4, 5])));
-        assert!(!has_quorum(&voters(&[&[1, 2]]), alive(&[1])));
-        assert!(!has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 2, 3])));
-        assert!(has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 3, 4])));
-        assert!(!has_quorum(&[], |_| true));
-    }
 
     #[test]
     fn a_follower_waits_if_it_cannot_win_or_is_as_slow_as_its_leader() {

@@ -18,9 +18,10 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use crate::disk_speed::SharedDiskHealth;
-use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView, has_quorum};
+use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
+use crate::majority::has_quorum;
 use crate::metrics::RaftMetrics;
 
 /// The status of every open group.

@@ -39,13 +39,14 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::checkpoint::CheckpointPolicy;
-use crate::election_gate::{ElectionGateTimes, has_quorum};
+use crate::election_gate::ElectionGateTimes;
 use crate::generation::Generation;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
 use crate::health::NodeHealth;
 use crate::leader_router::{LeaderRouter, Replicas, SendOptions};
+use crate::majority::has_quorum;
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
 use crate::metrics::Metrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};

@@ -12,7 +12,7 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::entry::GroupId;
 use tokio::time::Instant;
 
-use crate::election_gate::has_quorum;
+use crate::majority::has_quorum;
 
 /// A node that has been silent for this long does not count towards a quorum. Idle nodes are pinged twice per second.
 pub const QUORUM_SILENCE_MAX: Duration = Duration::from_secs(2);

@@ -24,10 +24,10 @@ use pharos_rpc::peers::CallError;
 use pharos_wal::entry::GroupId;
 
 use crate::call_batcher::CallBatcher;
-use crate::election_gate::has_quorum;
 use crate::group::{Group, GroupStatus};
 use crate::group_messages::{self, ConfirmLeadership};
 use crate::leader_router::LeaderRouter;
+use crate::majority::has_quorum;
 use crate::method;
 use crate::read_error::ReadError;
 

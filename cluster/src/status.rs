@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
 use crate::group::Backlog;
 use crate::health::NodeHealth;
+use crate::majority::is_majority;
 use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
 use crate::placement::replication_factor;
 
@@ -335,8 +336,7 @@ impl View<'_> {
 
     /// Returns whether a quorum of the report's voters is alive. A leader that has been cut off does not know it.
     fn has_live_quorum(self, report: &GroupReport) -> bool {
-        let alive_voters = report.voters.iter().filter(|node| self.observed.is_alive(**node, self.limits)).count();
-        alive_voters > report.voters.len() / 2
+        is_majority(&report.voters, |node| self.observed.is_alive(node, self.limits))
     }
 
     fn works(self, report: &GroupReport, node: NodeId) -> bool {

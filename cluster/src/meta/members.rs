@@ -4,6 +4,7 @@ use pharos_model::NodeId;
 
 use super::member::{MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX};
 use super::topology::{PartitionPlacement, Topology};
+use crate::majority::is_majority;
 
 /// The reason why a change is rejected, which is returned to the caller.
 type RejectReason = String;
@@ -150,8 +151,7 @@ impl Topology {
 
     /// Returns whether more than half of `nodes` are still members without `gone`.
     fn has_majority(&self, nodes: &[NodeId], gone: Option<NodeId>) -> bool {
-        let stays = |node: &&NodeId| Some(**node) != gone && !self.is_tombstone(**node);
-        nodes.iter().filter(stays).count() > nodes.len() / 2
+        is_majority(nodes, |node| Some(node) != gone && !self.is_tombstone(node))
     }
 
     fn is_tombstone(&self, id: NodeId) -> bool {

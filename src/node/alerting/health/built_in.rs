@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pharos_cluster::majority::is_majority;
 use pharos_cluster::meta::{NodeSpec, Topology};
 use pharos_model::{LabelSet, NodeId};
 
@@ -10,9 +11,8 @@ pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
 /// Returns the number of partitions that have no quorum among the nodes in `alive`.
 pub(super) fn partitions_without_quorum(topology: &Topology, alive: &BTreeSet<NodeId>) -> usize {
-    let lacks_quorum = |replicas: &[NodeId]| {
-        !replicas.is_empty() && replicas.iter().filter(|node| alive.contains(*node)).count() * 2 <= replicas.len()
-    };
+    let lacks_quorum =
+        |replicas: &[NodeId]| !replicas.is_empty() && !is_majority(replicas, |node| alive.contains(&node));
     topology.placement.iter().filter(|placed| lacks_quorum(&placed.replicas)).count()
 }
 

@@ -16,7 +16,7 @@ mod report;
 mod restart;
 mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -33,6 +33,7 @@ use tokio::task::JoinHandle;
 
 use crate::disk_speed::SharedDiskHealth;
 use crate::generation::Generation;
+use crate::links::SharedLinks;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
@@ -91,6 +92,7 @@ pub(crate) struct GroupContext {
     /// Limits the appends that are in flight to each node.
     pub windows: Arc<SendWindows>,
     pub disk: SharedDiskHealth,
+    pub links: SharedLinks,
     /// The protocol version in effect, as recorded in the node's directory.
     pub protocol: Arc<AtomicU32>,
     pub proposer: ProposerOptions,
@@ -195,6 +197,19 @@ impl Group {
         self.switches.yielding.load(Ordering::Relaxed)
     }
 
+    /// Sets the nodes that may not lead this group because of their network; see [`crate::links`].
+    pub(crate) fn set_excluded(&self, nodes: BTreeSet<NodeId>) {
+        *self.switches.excluded.lock() = nodes;
+    }
+
+    pub(crate) fn excluded(&self) -> BTreeSet<NodeId> {
+        self.switches.excluded.lock().clone()
+    }
+
+    pub(crate) fn excludes(&self, node: NodeId) -> bool {
+        self.switches.excludes(node)
+    }
+
     /// Enables or disables automatic elections. They stay disabled while a recreated replica may not vote; see
     /// `is_vote_suspended`.
     pub(crate) fn set_elections(&self, elects: bool) {
@@ -214,10 +229,14 @@ impl Group {
         config(&self.raft)
     }
 
+    /// Returns whether this replica has a newer vote than one for `node` in `term`.
+    pub(crate) fn has_newer_vote(&self, node: NodeId, term: u64) -> bool {
+        self.log.hard_state().vote.is_some_and(|own| (own.term, own.node) > (term, node))
+    }
+
     /// Records that an append has arrived, unless its sender has been deposed.
     pub(crate) fn record_leader_contact(&self, vote: &openraft::Vote<NodeId>, committed: Option<RaftLogId>) {
-        let sender = (vote.leader_id.term, vote.leader_id.node_id);
-        if self.log.hard_state().vote.is_none_or(|own| (own.term, own.node) <= sender) {
+        if !self.has_newer_vote(vote.leader_id.node_id, vote.leader_id.term) {
             let committed = committed.map(|id| id.index);
             *self.leader_contact.lock() = Some(LeaderContact { at: self.clock.monotonic(), committed });
         }

@@ -1,5 +1,6 @@
 //! Monitors all groups of a node. It publishes their statuses, allows elections while a quorum is in contact, and gives
-//! up leaderships while the WAL cannot be written or its disk is much slower than those of the other voters.
+//! up leaderships while the WAL cannot be written or its disk is much slower than those of the other voters. It also
+//! tells each group which nodes [`crate::links`] excludes from leading it.
 //!
 //! Each node runs one monitor task. The decision about elections is in [`crate::election_gate`].
 
@@ -21,6 +22,7 @@ use crate::disk_speed::SharedDiskHealth;
 use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
+use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::metrics::RaftMetrics;
 
@@ -38,6 +40,7 @@ pub(crate) struct GroupMonitor {
     /// Reports whether the WAL can be written.
     pub space: Arc<LogSpace>,
     pub disk: SharedDiskHealth,
+    pub links: SharedLinks,
     pub statuses: watch::Sender<GroupStatuses>,
     pub metrics: RaftMetrics,
 }
@@ -102,6 +105,7 @@ impl GroupMonitor {
         for group in groups {
             let status = group.status();
             group.sample_backlogs(&status, now);
+            group.set_excluded(self.links.lock().excluded(&status.voters));
             let yields = has_quorum(&status.voters, |voter| disk.faster_nodes.contains(&voter) && self.is_alive(voter));
             if group.set_yielding(yields) {
                 self.publish_status(&group);
@@ -116,7 +120,9 @@ impl GroupMonitor {
                 .into_iter()
                 .filter(|voter| *voter != self.own)
                 .for_each(|voter| self.peers.keep_alive(voter));
-            let majority = has_quorum(&status.voters, |voter| voter == self.own || self.is_alive(voter));
+            self.links.lock().watch(status.all_voters());
+            let could_vote = |voter| self.is_alive(voter) && !self.links.lock().is_stalled(voter);
+            let majority = has_quorum(&status.voters, |voter| voter == self.own || could_vote(voter));
             let gate = gates.entry(group.id()).or_default();
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;

@@ -1,4 +1,4 @@
-//! Faults that a node detects in itself and reports to the others.
+//! The faults of a node. It detects most of them in itself and reports them to the others.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,9 @@ pub struct NodeHealth {
     /// The latency of the slowest recent write to the WAL, including its wait in the queue.
     #[serde(default)]
     pub disk_latency_ms: u64,
+    /// Whether other nodes report that their links to this one are slow or lossy. Such a node does not lead.
+    #[serde(default)]
+    pub network_slow: bool,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,

@@ -2,9 +2,9 @@
 //!
 //! No source knows the leader for certain. The router tries the local replica's view, then the last hint from another
 //! node, then the placement, until it reaches the leader, finds that no quorum is reachable, or the caller's timeout
-//! expires.
+//! expires. It skips the nodes that may not lead because their network is slow or lossy.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use crate::generation::Generation;
 use crate::group::Group;
 use crate::group_messages::{self, Propose};
 use crate::groups::Groups;
+use crate::links::{SAMPLE_INTERVAL, SharedLinks};
 use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
@@ -63,6 +64,7 @@ pub struct SendOptions {
 /// The router's means of finding and calling other nodes.
 pub(crate) struct Routes {
     pub peers: Arc<dyn Peers>,
+    pub links: SharedLinks,
     pub replicas: Replicas,
     /// Looks up the current generation of a partition.
     pub generation: Box<dyn Fn(PartitionId) -> Generation + Send + Sync>,
@@ -120,6 +122,9 @@ impl LeaderSearch<'_> {
                 self.candidates.retain(|node| *node != leader);
                 self.candidates.push_front(leader);
             }
+            self.router.routes.links.lock().watch(self.candidates.iter().copied());
+            let excluded = self.router.excluded(self.group);
+            self.candidates.retain(|node| !excluded.contains(node));
         }
         self.candidates.pop_front()
     }
@@ -155,7 +160,7 @@ impl std::fmt::Debug for LeaderRouter {
 impl LeaderRouter {
     pub(crate) fn new(own: NodeId, groups: Arc<Groups>, routes: Routes, metrics: RaftMetrics) -> Self {
         let forwarding = Semaphore::new(FORWARD_BYTES_MAX);
-        let quorum = QuorumWatch::new(own, Arc::clone(&routes.peers));
+        let quorum = QuorumWatch::new(own, Arc::clone(&routes.peers), Arc::clone(&routes.links));
         Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding, quorum }
     }
 
@@ -169,6 +174,36 @@ impl LeaderRouter {
         }
         let by_placement = self.quorum.check(group, &[(self.routes.replicas)(group).into_iter().collect()]);
         if voters.is_empty() { by_placement } else { by_placement.or(by_replica) }
+    }
+
+    /// Returns the nodes that may not lead the group because of their network.
+    fn excluded(&self, group: GroupId) -> BTreeSet<NodeId> {
+        if !self.routes.links.lock().has_suspects() {
+            return BTreeSet::new();
+        }
+        let voters = self.groups.get(group).map(|group| group.status().voters).filter(|voters| !voters.is_empty());
+        let voters = voters.unwrap_or_else(|| vec![(self.routes.replicas)(group).into_iter().collect()]);
+        self.routes.links.lock().excluded(&voters)
+    }
+
+    /// Waits for a call to `node` as the leader of `group`. Abandons it if the node becomes excluded, so that the caller
+    /// can use its remaining time to find the next leader.
+    pub(crate) async fn unless_excluded<T>(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let is_excluded = async {
+            while !self.excluded(group).contains(&node) {
+                sleep(SAMPLE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            response = call => response,
+            () = is_excluded => Err(CallError::NoAnswer { node, reason: "its network is slow or lossy".to_owned() }),
+        }
     }
 
     /// Waits for `work`, which needs this node to lead `group` and takes at least `delay`. Returns the reason if the
@@ -381,7 +416,8 @@ impl LeaderRouter {
         })?;
         self.metrics.proposals_forwarded.inc();
         let request = Propose { group, generation, linger, timeout, command: command.clone() };
-        match self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN).await {
+        let call = self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN);
+        match self.unless_excluded(node, group, call).await {
             Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {
                     reason: format!("cannot decode the response of node {node}: {error}"),

@@ -21,6 +21,7 @@ mod disk_speed;
 mod election_gate;
 mod group_monitor;
 mod groups;
+mod links;
 pub mod majority;
 pub mod quorum;
 pub mod read_error;

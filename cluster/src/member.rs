@@ -6,6 +6,7 @@
 //!     replicas         opens the replicas that the placement assigns to this node
 //!     controller_loop  runs on the leader of the metadata group
 //!     handover         gives up leaderships while the disk is full or slow
+//!     link_monitor     probes the links to other nodes
 //!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
 //!     clocks           compares this node's clock with those of other nodes
 //!     gossip           exchanges liveness and load
@@ -19,6 +20,7 @@ mod announce;
 mod clocks;
 mod controller_loop;
 mod handover;
+mod link_monitor;
 mod messages;
 mod options;
 mod peer_service;
@@ -55,6 +57,7 @@ use crate::status::ClusterStatus;
 use address_book::{AddressBook, addresses};
 use clocks::ClockPoller;
 use handover::Handover;
+use link_monitor::LinkMonitor;
 use report_collector::ReportCollector;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
@@ -170,6 +173,13 @@ impl Member {
         let peers = Arc::clone(network) as _;
         let comparison = ClockPoller { node: Arc::clone(node), peers, clock: Arc::clone(&self.clock) };
         self.spawn(supervisor.run("clocks", Need::Optional, move || comparison.clone().run()));
+        let links = LinkMonitor {
+            node: Arc::clone(node),
+            peers: Arc::clone(network) as _,
+            clock: Arc::clone(&options.node.clock),
+            degraded: options.node.metrics.raft.links_degraded.clone(),
+        };
+        self.spawn(supervisor.run("links", Need::Vital, move || links.clone().run()));
         let refresher = Arc::new(announce::AddressRefresher {
             node: Arc::clone(node),
             network: Arc::clone(network),

@@ -20,3 +20,5 @@ pub(crate) const STEP: Method = Method(9);
 pub(crate) const LOG_ENDS: Method = Method(12);
 /// Reads the node's clock.
 pub(crate) const TIME: Method = Method(10);
+/// Measures the round trip to the node, and requests its view of its links; see [`crate::links`].
+pub(crate) const PROBE_LINK: Method = Method(13);

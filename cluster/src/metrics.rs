@@ -47,6 +47,7 @@ pub struct RaftMetrics {
     pub transfers: IntCounter,
     pub damaged_dropped: IntCounter,
     pub elections_blocked: IntGauge,
+    pub links_degraded: IntGauge,
     pub proposals_forwarded: IntCounter,
     pub read_indexes: IntCounter,
     pub read_points_unconfirmed: IntCounter,
@@ -140,6 +141,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_elections_barred",
                 "Groups in which this node does not stand for election, because it is not in contact with a quorum of the voters.",
+            )?,
+            links_degraded: gauge(
+                registry,
+                "pharos_raft_links_degraded",
+                "Nodes to which this node's link is slow or lossy.",
             )?,
             proposals_forwarded: counter(
                 registry,

@@ -46,6 +46,7 @@ use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
 use crate::health::NodeHealth;
 use crate::leader_router::{LeaderRouter, Replicas, SendOptions};
+use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
 use crate::metrics::Metrics;
@@ -340,7 +341,10 @@ impl RaftNode {
     /// because an isolated leader keeps its role until it hears of a newer term, even if another node has been elected.
     pub fn led_partitions(&self) -> BTreeSet<PartitionId> {
         let silence_max = ElectionGateTimes::of(self.context.times).silence_max;
-        let is_alive = |voter: NodeId| voter == self.node_id || self.context.peers.is_reachable(voter, silence_max);
+        let is_alive = |voter: NodeId| {
+            voter == self.node_id
+                || self.context.peers.is_reachable(voter, silence_max) && !self.links().lock().is_unresponsive(voter)
+        };
         let leads = |group: &Arc<Group>| {
             let status = group.status();
             status.is_leader && has_quorum(&status.voters, is_alive)
@@ -398,8 +402,14 @@ impl RaftNode {
             disk_error: self.context.log.space().shortage().or(disk.low_space),
             disk_slow: disk.speed.is_slow(),
             disk_latency_ms: u64::try_from(disk.speed.peak().as_millis()).unwrap_or(u64::MAX),
+            // Only the other nodes can tell.
+            network_slow: false,
             object_store_error: self.object_store_error.lock().clone(),
         }
+    }
+
+    pub(crate) fn links(&self) -> &SharedLinks {
+        &self.context.links
     }
 
     /// Compares this node's disk with those of the `others`. It yields in each group that has a much faster quorum.

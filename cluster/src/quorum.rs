@@ -12,6 +12,7 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::entry::GroupId;
 use tokio::time::Instant;
 
+use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 
 /// A node that has been silent for this long does not count towards a quorum. Idle nodes are pinged twice per second.
@@ -37,13 +38,14 @@ fn node_list(nodes: &[NodeId]) -> String {
 pub(crate) struct QuorumWatch {
     own: NodeId,
     peers: Arc<dyn Peers>,
+    links: SharedLinks,
     /// The time at which each silent node was first found to be silent.
     suspects: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl QuorumWatch {
-    pub(crate) fn new(own: NodeId, peers: Arc<dyn Peers>) -> Self {
-        Self { own, peers, suspects: Mutex::default() }
+    pub(crate) fn new(own: NodeId, peers: Arc<dyn Peers>, links: SharedLinks) -> Self {
+        Self { own, peers, links, suspects: Mutex::default() }
     }
 
     /// Returns whether an earlier check found a silent node. It lets the write path skip the check.
@@ -64,6 +66,9 @@ impl QuorumWatch {
     fn is_unreachable(&self, node: NodeId) -> bool {
         if node == self.own {
             return false;
+        }
+        if self.links.lock().is_unresponsive(node) {
+            return true;
         }
         let silence = self.peers.since_last_message(node);
         if silence.is_some_and(|silence| silence <= QUORUM_SILENCE_MAX) {

@@ -119,7 +119,7 @@ impl ReadIndexer {
                 .map_err(|_| CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
         };
         let points = self.shared.lock().entry(node).or_default().read_indexes.clone();
-        match points.submit(group, ask).await {
+        match self.router.unless_excluded(node, group, points.submit(group, ask)).await {
             Ok(point) => point.unwrap_or(Err(ReadError::NotLeader { group, leader: None })),
             Err(error) => Err(ReadError::LeadershipUnconfirmed { group, reason: error.to_string() }),
         }

@@ -110,6 +110,7 @@ impl Serving {
         let (group, request) = readable(decode_append(body))?;
         check_sender(from, request.vote.leader_id.node_id)?;
         let group = self.group(group)?;
+        check_not_excluded(&group, from, request.vote.leader_id.term)?;
         group.record_leader_contact(&request.vote, request.leader_commit);
         let answer = group.raft().append_entries(request).await;
         answer.map(|answer| encode_append_answer(&answer)).map_err(|error| rejected(error.to_string()))
@@ -119,6 +120,7 @@ impl Serving {
         let (group, request) = readable(decode_vote(body))?;
         check_sender(from, request.vote.leader_id.node_id)?;
         let group = self.group(group)?;
+        check_not_excluded(&group, from, request.vote.leader_id.term)?;
         if group.is_vote_suspended() {
             return Err(rejected(format!(
                 "the replica of {} on this node is still being copied and cannot vote",
@@ -176,6 +178,15 @@ fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
     } else {
         Err(rejected(format!("node {from} sent a message on behalf of node {local_node}")))
     }
+}
+
+/// Rejects a leader or candidate that is excluded, so that the others hold an election without it. For Raft, this is
+/// only a lost message. An outdated vote passes, because the response tells its sender that it has been replaced.
+fn check_not_excluded(group: &Group, node: NodeId, term: u64) -> Result<(), CallError> {
+    if group.excludes(node) && !group.has_newer_vote(node, term) {
+        return Err(rejected(format!("node {node} may not lead {}: its network is slow or lossy", group.id())));
+    }
+    Ok(())
 }
 
 /// Writes a snapshot to disk alongside the store, piece by piece. An aborted transfer leaves nothing behind.

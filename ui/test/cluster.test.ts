@@ -37,6 +37,7 @@ test("the banner names each problem, and the cluster page lists it too", () => {
     [status([{ alive: false }, { alive: false }, {}]), "warning: 2 nodes are down."],
     [status([{ unresponsive: true }]), "warning: 1 node does not report its status."],
     [status([{ disk_slow: true, disk_latency_ms: 900 }]), "warning: 1 node has a slow disk."],
+    [status([{ network_slow: true }]), "warning: 1 node has a slow or lossy network."],
     [status([{ replicas_damaged: 1 }]), "warning: 1 node has damaged replicas."],
     [status([{ replicas_stalled: 3 }]), "warning: 1 node has replicas that make no progress."],
     [status([{ replicas_catching_up: 3 }]), "warning: 1 node is catching up."],

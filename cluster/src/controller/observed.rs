@@ -30,8 +30,8 @@ pub struct NodeReport {
     pub replicas: BTreeSet<PartitionId>,
     /// The replicas that have lost data that other nodes rely on. They do not participate in their groups.
     pub damaged: BTreeSet<PartitionId>,
-    /// The node is transferring its leaderships and accepts none, because it is shutting down or its disk is full
-    /// or slow.
+    /// The node is transferring its leaderships and accepts none, because it is shutting down, its disk is full or
+    /// slow, or its network is slow.
     pub leaving: bool,
     /// The newest protocol version that the node supports. `None` if it has not reported.
     pub protocol: Option<u32>,

@@ -95,6 +95,7 @@ impl Handover {
         let placed = partition_of(group.id()).and_then(|at| topology.placement.get(usize::from(at.0)));
         let preferred = placed.into_iter().flat_map(|placed| placed.replicas.iter().copied());
         let own = self.node.node_id();
-        preferred.chain(status.all_voters()).filter(|&node| node != own && status.is_voter(node)).collect()
+        let may_lead = |&node: &NodeId| node != own && status.is_voter(node) && !group.excludes(node);
+        preferred.chain(status.all_voters()).filter(may_lead).collect()
     }
 }

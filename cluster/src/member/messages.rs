@@ -36,6 +36,9 @@ pub(super) struct Report {
     pub clock_ahead_ms: Option<i64>,
     #[serde(default)]
     pub health: NodeHealth,
+    /// The nodes that may not lead one of this node's groups because of their network; see [`crate::links`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded: Vec<NodeId>,
 }
 
 fn first_protocol() -> u32 {

@@ -14,7 +14,7 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
 use super::messages::{self, JoinRequest, JoinResponse, rejected};
-use super::{report_collector, step_executor};
+use super::{link_monitor, report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
 use crate::meta::{MemberChange, NodeSpec};
@@ -85,6 +85,7 @@ impl Service for PeerService {
         match method {
             method::REPORT => Ok(messages::encode(&report_collector::report(&*self.node()?, &self.clock))),
             method::TIME => Ok(messages::encode(&Time::of(&self.clock))),
+            method::PROBE_LINK => Ok(link_monitor::respond(&*self.node()?, from, &body)),
             method::LOG_ENDS => Ok(self.node()?.encode_log_ends()),
             method::STEP => {
                 let done = step_executor::carry_out(&*self.node()?, messages::decode(&body)?, self.lead_silence).await;

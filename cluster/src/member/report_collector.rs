@@ -1,5 +1,6 @@
 //! Collects the reports of all nodes, with one call per node.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use super::messages::{self, Report};
 use crate::agreed_clock::AgreedClock;
 use crate::controller::{GroupReport, NodeReport, Observed};
 use crate::generation::Generation;
+use crate::health::NodeHealth;
 use crate::meta::Topology;
 use crate::method;
 use crate::node::RaftNode;
@@ -45,7 +47,9 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     // Controllers of older releases do not know `health`, but they transfer no leadership to a node that is leaving.
     let is_yielding = node.groups().iter().any(|group| group.is_yielding());
     let leaving = node.is_leaving() || health.disk_error.is_some() || is_yielding;
-    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health }
+    let excluded: BTreeSet<NodeId> = node.groups().iter().flat_map(|group| group.excluded()).collect();
+    let excluded = excluded.into_iter().collect();
+    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded }
 }
 
 impl ReportCollector {
@@ -53,6 +57,8 @@ impl ReportCollector {
         let nodes: Vec<NodeId> = topology.current_members().map(|member| member.spec.id).collect();
         let asked = stream::iter(nodes.into_iter().map(|node| async move { (node, self.request_report(node).await) }));
         let reports: Vec<(NodeId, Option<Report>)> = asked.buffer_unordered(ASKED_AT_ONCE).collect().await;
+        let excluded: BTreeSet<NodeId> =
+            reports.iter().flat_map(|(_, report)| report).flat_map(|report| &report.excluded).copied().collect();
         let mut observed = Observed::default();
         for (node, report) in reports {
             let protocol = report.as_ref().map(|report| report.protocol);
@@ -60,6 +66,7 @@ impl ReportCollector {
             for (group, report) in report.leads {
                 add(&mut observed, GroupId(group), report);
             }
+            let network_slow = excluded.contains(&node);
             let partitions = |reported: Vec<u16>| reported.into_iter().map(PartitionId).collect();
             observed.nodes.insert(
                 node,
@@ -68,10 +75,10 @@ impl ReportCollector {
                     revision: report.revision,
                     replicas: partitions(report.replicas),
                     damaged: partitions(report.damaged),
-                    leaving: report.leaving,
+                    leaving: report.leaving || network_slow,
                     protocol,
                     clock_ahead_ms: report.clock_ahead_ms,
-                    health: report.health,
+                    health: NodeHealth { network_slow, ..report.health },
                 },
             );
         }

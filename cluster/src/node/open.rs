@@ -24,6 +24,7 @@ use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartM
 use crate::group_monitor::{GroupMonitor, GroupStatuses};
 use crate::groups::Groups;
 use crate::leader_router::{LeaderRouter, Routes};
+use crate::links::Links;
 use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
 use crate::raft::SendWindows;
 use crate::read_index::ReadIndexer;
@@ -46,6 +47,7 @@ impl RaftNode {
         let topology = options.cluster.topology.clone();
         let routes = Routes {
             peers: Arc::clone(&options.cluster.peers),
+            links: Arc::clone(&context.links),
             replicas: Arc::clone(&options.cluster.replicas),
             generation: Box::new(move |partition| {
                 topology.get().map(|it| it.generation(partition)).unwrap_or_default()
@@ -161,6 +163,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
             options.metrics.raft.window_waits.clone(),
         )),
         disk: Arc::default(),
+        links: Arc::new(Mutex::new(Links::new(node_id))),
         protocol: Arc::new(AtomicU32::new(PROTOCOL_OLDEST)),
         proposer: options.proposer,
         leader_wait_max: options.leader_wait_max,
@@ -186,6 +189,7 @@ fn monitor(
         clock: Arc::clone(&context.clock),
         space: Arc::clone(context.log.space()),
         disk: Arc::clone(&context.disk),
+        links: Arc::clone(&context.links),
         statuses,
         metrics: context.metrics.clone(),
     });

@@ -4,6 +4,7 @@
 //! flight here, and the next attempt waits for it instead of sending it twice. Heartbeats are sent in the meantime.
 //! Large appends first find out which of their entries the member lacks, and then wait for the node's [`SendWindow`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use futures::{FutureExt, StreamExt};
 use openraft::error::Unreachable;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{AnyError, Entry, EntryPayload, LogId, Vote};
+use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::GroupId;
@@ -32,13 +34,21 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a heartbeat. It bounds how many are in flight, because one is sent per heartbeat interval.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Switches with which a leader that has a sick disk lets its followers elect another.
+/// Switches that move the leadership away from a node with a sick disk or network.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderSwitches {
     /// No heartbeats are sent while an append or a snapshot is in flight.
     pub without_heartbeats: AtomicBool,
     /// No appends are sent at all.
     pub yielding: AtomicBool,
+    /// The nodes that may not lead; see [`crate::links`].
+    pub excluded: Mutex<BTreeSet<NodeId>>,
+}
+
+impl LeaderSwitches {
+    pub(crate) fn excludes(&self, node: NodeId) -> bool {
+        self.excluded.lock().contains(&node)
+    }
 }
 
 /// The route from a group's leader to one member.
@@ -156,7 +166,7 @@ impl Appender {
 
     /// Starts a heartbeat that makes no claim about the member's Raft log.
     fn keep_alive(&mut self, vote: Vote<NodeId>, leader_commit: Option<LogId<NodeId>>) {
-        let LeaderSwitches { without_heartbeats, yielding } = &*self.link.switches;
+        let LeaderSwitches { without_heartbeats, yielding, .. } = &*self.link.switches;
         if !without_heartbeats.load(Ordering::Relaxed) && !yielding.load(Ordering::Relaxed) {
             self.begin_heartbeat(Request { vote, prev_log_id: None, entries: Vec::new(), leader_commit });
         }
@@ -219,7 +229,14 @@ impl Link {
         let body = wire::encode_append(self.group, request);
         let answer = self.peers.call(self.to, method::APPEND, body, timeout).await;
         let answer = answer.map_err(|error| Unreachable::new(&error))?;
-        wire::decode_append_answer(&answer).map_err(|_| unreachable("cannot decode the response to an append"))
+        let response = wire::decode_append_answer(&answer);
+        match response.map_err(|_| unreachable("cannot decode the response to an append"))? {
+            // A member that misses heartbeats may campaign in vain. If it has really seen a newer leader, so have others.
+            Response::HigherVote(_) if self.switches.excludes(self.to) => {
+                Err(unreachable("a member with a slow or lossy network has a newer term"))
+            }
+            response => Ok(response),
+        }
     }
 }
 

@@ -154,6 +154,7 @@ fn each_fault_of_a_node_is_a_problem() {
         of_node(|node| node.health.disk_error = Some("no space".into())),
         ["Node 2 reports that its disk is full or failing: no space."]
     );
+    assert_eq!(of_node(|node| node.health.network_slow = true), ["Node 2 has a slow or lossy network."]);
     assert_eq!(
         of_node(|node| (node.health.disk_slow, node.health.disk_latency_ms) = (true, 900)),
         ["Node 2 has a slow disk: recent writes took up to 900 ms."]

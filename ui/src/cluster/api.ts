@@ -27,6 +27,8 @@ export interface Node {
   disk_slow?: boolean;
   /** The latency of the slowest recent write to the WAL. */
   disk_latency_ms?: number;
+  /** Other nodes report that their links to this one are slow or lossy. */
+  network_slow?: boolean;
   /** The node did not respond to the request for its status. */
   unresponsive?: boolean;
   replicas_catching_up?: number;

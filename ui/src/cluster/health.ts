@@ -23,6 +23,7 @@ export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster
     ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down"),
     ...sentence("warning", liveNodesWhere((node) => node.unresponsive), "node", "does not report its status", "do not report their status"),
     ...sentence("warning", nodesWhere(hasSlowDisk), "node", "has a slow disk", "have a slow disk"),
+    ...sentence("warning", liveNodesWhere((node) => node.network_slow), "node", "has a slow or lossy network", "have a slow or lossy network"),
     ...sentence("warning", nodesWhere((node) => node.replicas_damaged), "node", "has damaged replicas", "have damaged replicas"),
     ...sentence("warning", liveNodesWhere((node) => node.replicas_stalled), "node", "has replicas that make no progress", "have replicas that make no progress"),
     ...sentence("warning", liveNodesWhere((node) => node.replicas_catching_up), "node", "is catching up", "are catching up"),

@@ -30,11 +30,12 @@ function OwnFreeDisk() {
 }
 
 function State({ node }: { node: Node }) {
-  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error && !node.disk_slow && !node.replicas_stalled;
+  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error && !node.disk_slow && !node.network_slow && !node.replicas_stalled;
   return <div class="row">
     {node.alive ? <Pill tone={isWell ? "good" : "warn"}>{node.state}</Pill> : <Pill tone="bad">down</Pill>}
     {node.disk_error && <span title={node.disk_error}><Pill tone="bad">disk error</Pill></span>}
     {hasSlowDisk(node) && <Pill tone="warn">slow disk</Pill>}
+    {node.alive && node.network_slow && <Pill tone="warn">slow network</Pill>}
     {node.alive && Boolean(node.replicas_stalled) && <Pill tone="warn">no progress</Pill>}
     {node.object_store_error && <span title={node.object_store_error}><Pill tone="warn">object store error</Pill></span>}
   </div>;

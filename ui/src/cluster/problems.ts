@@ -27,6 +27,8 @@ export function problems(status: Cluster): Problem[] {
     ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${short(node.id)}: ${node.disk_error}`)),
     ...downNodes(status, short).map(warning),
     ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${short(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
+    ...status.nodes.filter((node) => node.alive && node.network_slow).map((node) =>
+      warning(`Node ${short(node.id)} has a slow or lossy network, and leads nothing until it has recovered.`)),
     ...status.nodes.filter((node) => node.alive && node.replicas_stalled).map((node) =>
       warning(`Node ${short(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
     ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${short(node.id)}: ${node.object_store_error}`)),

@@ -1,5 +1,7 @@
 //! Tests of slow links, slow disks and lost quorums, with the timeouts and sizes of production, on simulated time.
 
+mod broken_links;
+
 use pharos_wal::LogOptions;
 use pharos_wal::entry::{GroupId, group_of};
 use tokio::runtime::Handle;
@@ -42,6 +44,11 @@ struct Scene {
 
 impl Scene {
     async fn start(partitions: u16) -> Self {
+        Self::with_links(partitions, Vec::new()).await
+    }
+
+    /// Starts a cluster in which `others` can be slowed down in addition to the link of the sick node.
+    async fn with_links(partitions: u16, others: Vec<SlowLink>) -> Self {
         let simulated = Running::with_seed(1);
         let link = SlowLink { address: address(SICK), ..SlowLink::default() };
         let (shared, clock) = (link.clone(), Arc::new(PausedClock(Instant::now(), Handle::current())));
@@ -54,8 +61,10 @@ impl Scene {
             options.node.proposer = ProposerOptions::default();
             options.node.cluster.times = RaftTimes::default();
             options.times = MemberTimes::default();
-            let (own, inner) = (options.listen.clone(), Arc::clone(&options.transport));
-            options.transport = Arc::new(LinkTransport { own, link: shared.clone(), inner });
+            for link in others.iter().chain([&shared]).cloned() {
+                let (own, inner) = (options.listen.clone(), Arc::clone(&options.transport));
+                options.transport = Arc::new(LinkTransport { own, link, inner });
+            }
         };
         let mut cluster = TestCluster { adjust: Some(Box::new(adjust)), ..TestCluster::default() };
         cluster.start(PORTS.map(|port| listed(port, &PORTS)).into()).await;

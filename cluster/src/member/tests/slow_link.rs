@@ -1,4 +1,4 @@
-//! A transport in which all connections of one node share a link that can be made slow.
+//! A transport in which all connections of one node share a link that can be made slow, starved or lossy.
 
 use std::io;
 
@@ -10,28 +10,64 @@ use tokio::time::{Instant, sleep_until};
 use super::*;
 
 const PACKET_BYTES: usize = 16 << 10;
+/// The size of packets on an impaired link. They are small, so that some data keeps arriving at any rate.
+const SMALL_PACKET_BYTES: usize = 512;
+/// TCP's first retransmission timeout. It doubles with each further loss of the same packet.
+const RETRANSMISSION: Duration = Duration::from_millis(200);
+
+/// A fault that delays each connection by itself, as TCP does when packets are dropped.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Impairment {
+    /// The connections share this rate.
+    Starved {
+        bytes_per_second: u64,
+    },
+    Lossy {
+        percent: u8,
+    },
+}
 
 /// One direction of the link. Its queue is unbounded, which is the worst case for heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Direction {
     /// Bits per second and the one-way delay. `None` means unlimited.
     pub limit: Option<(u64, Duration)>,
+    pub impairment: Option<Impairment>,
     pub bytes: u64,
     busy_until: Option<Instant>,
+    packets: u64,
 }
 
 pub(super) type SharedDirection = Arc<Mutex<Direction>>;
 
 impl Direction {
+    /// Returns the time until which the impairment holds up a packet and all later ones of its connection.
+    fn hold(&mut self, bytes: usize) -> Instant {
+        let now = Instant::now();
+        match self.impairment {
+            None => now,
+            Some(Impairment::Starved { bytes_per_second }) => self.transmit(bytes, bytes_per_second * 8),
+            Some(Impairment::Lossy { percent }) => {
+                self.packets += 1;
+                let mut random = fastrand::Rng::with_seed(self.packets);
+                let losses = (0..6).take_while(|_| random.u8(..100) < percent).count();
+                now + RETRANSMISSION * ((1 << losses) - 1)
+            }
+        }
+    }
+
+    /// Returns the time at which the link has sent a packet after all earlier ones.
+    fn transmit(&mut self, bytes: usize, bits_per_second: u64) -> Instant {
+        let now = Instant::now();
+        let takes = Duration::from_secs_f64(bytes as f64 * 8.0 / bits_per_second as f64);
+        *self.busy_until.insert(self.busy_until.map_or(now, |busy| busy.max(now)) + takes)
+    }
+
     /// Queues a packet and returns the time of its arrival.
     fn send(&mut self, bytes: usize) -> Instant {
         self.bytes += bytes as u64;
-        let now = Instant::now();
-        let Some((bits_per_second, delay)) = self.limit else { return now };
-        let takes = Duration::from_secs_f64(bytes as f64 * 8.0 / bits_per_second as f64);
-        let sent = self.busy_until.map_or(now, |busy| busy.max(now)) + takes;
-        self.busy_until = Some(sent);
-        sent + delay
+        let Some((bits_per_second, delay)) = self.limit else { return Instant::now() };
+        self.transmit(bytes, bits_per_second) + delay
     }
 }
 
@@ -79,9 +115,16 @@ fn forward(mut from: ReadHalf<Box<dyn Io>>, mut to: WriteHalf<Box<dyn Io>>, dire
     tokio::spawn(async move {
         let mut buffer = vec![0; PACKET_BYTES];
         while let Ok(read @ 1..) = from.read(&mut buffer).await {
-            let arrives = direction.lock().send(read);
-            if packets.send((arrives, buffer[..read].to_vec())).is_err() {
-                break;
+            let is_impaired = direction.lock().impairment.is_some();
+            for packet in buffer[..read].chunks(if is_impaired { SMALL_PACKET_BYTES } else { PACKET_BYTES }) {
+                if is_impaired {
+                    let held_until = direction.lock().hold(packet.len());
+                    sleep_until(held_until).await;
+                }
+                let arrives = direction.lock().send(packet.len());
+                if packets.send((arrives, packet.to_vec())).is_err() {
+                    return;
+                }
             }
         }
     });

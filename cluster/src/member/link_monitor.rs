@@ -1,0 +1,91 @@
+//! Probes the links to other nodes, and responds to their probes. The decisions are in [`crate::links`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use pharos_model::{Clock, NodeId};
+use pharos_rpc::peers::{CallError, Peers};
+use prometheus::IntGauge;
+use tokio::time::{MissedTickBehavior, interval};
+use tracing::{info, warn};
+
+use super::messages;
+use crate::links::{LinkReport, SAMPLE_INTERVAL};
+use crate::method;
+use crate::node::RaftNode;
+use crate::quorum::QUORUM_SILENCE_MAX;
+
+/// The first protocol version in which nodes respond to probes.
+const PROBES_SINCE: u32 = 7;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The size of a probe of an excluded node, and of its response. Such a node may have little other traffic, and a
+/// starved link passes small probes.
+const PADDED_BYTES: usize = 32 << 10;
+
+#[derive(Clone)]
+pub(super) struct LinkMonitor {
+    pub(super) node: Arc<RaftNode>,
+    pub(super) peers: Arc<dyn Peers>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) degraded: IntGauge,
+}
+
+impl LinkMonitor {
+    pub(super) async fn run(self) {
+        let links = self.node.links();
+        let mut tick = interval(SAMPLE_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut probes = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some((node, report)) = probes.next() => links.lock().finish_probe(node, report, self.clock.monotonic()),
+                _ = tick.tick() => if self.node.protocol() >= PROBES_SINCE {
+                    for node in self.sample() {
+                        probes.push(self.probe(node));
+                    }
+                },
+            }
+        }
+    }
+
+    /// Judges all links, and returns the nodes to probe.
+    fn sample(&self) -> Vec<NodeId> {
+        let mut links = self.node.links().lock();
+        let before: BTreeSet<NodeId> = links.degraded().collect();
+        let due = links.sample(self.clock.monotonic(), |node| self.peers.is_reachable(node, QUORUM_SILENCE_MAX));
+        let after: BTreeSet<NodeId> = links.degraded().collect();
+        drop(links);
+        for node in after.difference(&before) {
+            warn!(%node, "the link to another node is slow or lossy: check the network and the load of both nodes");
+        }
+        for node in before.difference(&after) {
+            info!(%node, "the link to another node no longer counts as slow or lossy");
+        }
+        self.degraded.set(after.len() as i64);
+        due
+    }
+
+    async fn probe(&self, node: NodeId) -> (NodeId, Option<LinkReport>) {
+        let padding = if self.node.links().lock().is_suspect(node) { PADDED_BYTES } else { 0 };
+        let report = match self.peers.call(node, method::PROBE_LINK, vec![b' '; padding].into(), PROBE_TIMEOUT).await {
+            Ok(response) => Some(messages::decode(&response).unwrap_or_default()),
+            // A node that is starting rejects probes, which also shows that the link works.
+            Err(CallError::Rejected { .. }) => Some(LinkReport::default()),
+            Err(CallError::Unreachable { .. } | CallError::NoAnswer { .. }) => None,
+        };
+        (node, report)
+    }
+}
+
+/// Responds to a probe. The response is padded with spaces to the size of the request.
+pub(super) fn respond(node: &RaftNode, caller: NodeId, request: &[u8]) -> Bytes {
+    let report = node.links().lock().report_for(caller);
+    let mut response = Vec::from(messages::encode(&report));
+    response.resize(response.len().max(request.len().min(PADDED_BYTES)), b' ');
+    response.into()
+}

@@ -111,7 +111,6 @@ long)
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"
 	done
 	if [ "${#isolated[@]}" -gt 0 ]; then troubles; fi
-	# This is the last run, because it has a known failure (see README.md) and a failure ends the script.
 	cluster lasting --seconds=300 --quiet-ms=3000 --faults="$lasting"
 	;;
 alerts)

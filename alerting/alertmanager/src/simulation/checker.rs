@@ -59,12 +59,7 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
             if goes_on && !is_of_earlier && holds_throughout(firing, notification.at - LAG, notification.at) {
                 violations.push(format!("{alert} fires, but was told to be over: {notification:?}"));
             }
-            // An alert that was muted until it ended may be listed in a notification about other alerts.
-            let was_muted = overlaps(&view.muted[alert], *started, notification.begun_at)
-                && notification.firing.len() + notification.resolved.len() > 1;
-            let may_know =
-                view.may_know_of(*alert, notification.begun_at) || view.is_in_doubt(*alert, 0..notification.at);
-            if !may_know && !was_muted {
+            if !view.may_believe(*alert, notification) && !may_list_unsent(view, *alert, notification) {
                 violations
                     .push(format!("{alert} was told to be over, but nobody had said that it fires: {notification:?}"));
             }
@@ -72,6 +67,28 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
         believed.extend(&notification.firing);
     }
     violations
+}
+
+/// Returns whether a notification may list an alert as resolved although the receiver was never told that it fires. As
+/// in the Alertmanager, that is so only for the first flush after an alert has ended while it was silenced or inhibited,
+/// only if it is no longer muted, and only if another alert is the reason for the notification.
+fn may_list_unsent(view: &View<'_>, alert: usize, notification: &ReceivedNotification) -> bool {
+    let at = notification.begun_at;
+    // An attempt begins up to a group interval after its flush, because of retries.
+    let flushed_since = at - if view.cluster.plan.is_healthy { DELAY } else { GROUP_INTERVAL + DELAY };
+    let previous_flush_since = view.known_since(flushed_since - GROUP_INTERVAL - DELAY, at);
+    let muted = view.silenced_or_inhibited(alert);
+    let ended_muted = |(start, end): &(Ms, Ms)| {
+        // A node that has not learned of the end may see the alert muted later than that.
+        let seen_until = if view.cluster.plan.is_healthy { end.saturating_add(DELAY) } else { at };
+        (previous_flush_since..=at).contains(end) && overlaps(&muted, previous_flush_since.max(*start), seen_until)
+    };
+    // With faults, a node may not have received the inhibiting alert.
+    let is_still_muted = holds_throughout(&view.cluster.silenced[alert], flushed_since, at)
+        || view.cluster.plan.is_healthy && holds_throughout(view.inhibited(alert), flushed_since - DELAY, at);
+    let has_other_reason =
+        !notification.firing.is_empty() || notification.resolved.keys().any(|it| view.may_believe(*it, notification));
+    view.cluster.firing[alert].iter().any(ended_muted) && !is_still_muted && has_other_reason
 }
 
 fn notified_though_muted(view: &View<'_>) -> Vec<String> {

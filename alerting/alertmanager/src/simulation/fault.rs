@@ -7,6 +7,7 @@ use super::cluster::Cluster;
 use super::node::{RECEIVERS, key};
 use super::plan::Plan;
 use super::rules::{RULE_GROUPS, rule_group};
+use super::{GROUP_INTERVAL, Ms};
 use crate::alerts::store::AsOfEvaluation;
 use crate::deliver::claim::{Claim, LeaseMessage};
 use crate::deliver::notification_log::{Entry, LogKey};
@@ -43,6 +44,10 @@ pub(super) enum Fault {
     EndsDroppedByReload,
     /// A receiver is sent the resolution of an alert that started and ended between two flushes.
     UnsentAlertResolved,
+    /// A resolved alert that was silenced at some time is listed in all later notifications, not only in the next one.
+    OnceSilencedAlertListed,
+    /// An alert that ended during a silence is listed as resolved although the silence still applies.
+    SilencedAlertListed,
     /// An alert that was resolved and fires again is treated as the same firing period.
     AnotherStartMissed,
     /// A node that starts or was disconnected treats alerts that it has not received yet as resolved.
@@ -54,7 +59,7 @@ use Fault::*;
 type PlanOfSeed = fn(u64) -> Plan;
 
 /// Each fault, with the kind of plan that exposes it and the number of seeds within which it must be detected.
-pub(super) const ALL: [(Fault, PlanOfSeed, u64); 16] = [
+pub(super) const ALL: [(Fault, PlanOfSeed, u64); 18] = [
     (EntryNotPushed, Plan::faulty, 400),
     (AlertsNotFetched, Plan::faulty, 400),
     (DecisionNotRenewed, Plan::faulty, 400),
@@ -69,6 +74,8 @@ pub(super) const ALL: [(Fault, PlanOfSeed, u64); 16] = [
     (ObjectionsIgnored, Plan::faulty, 400),
     (EndsDroppedByReload, Plan::faulty, 400),
     (UnsentAlertResolved, Plan::healthy, 400),
+    (OnceSilencedAlertListed, Plan::healthy, 400),
+    (SilencedAlertListed, Plan::healthy, 400),
     (AnotherStartMissed, Plan::healthy, 400),
     (RuleAlertsNotAwaited, Plan::faulty, 400),
 ];
@@ -174,6 +181,26 @@ impl Cluster {
                 Vec::new()
             });
         }
+    }
+
+    /// Returns the alerts that the injected fault lists as resolved in a notification of `group`, each with its start.
+    /// Each ended during a silence and was never sent.
+    pub(super) fn planted_resolutions(&self, group: usize) -> Vec<(usize, Ms)> {
+        if !matches!(self.fault, Some(OnceSilencedAlertListed | SilencedAlertListed)) {
+            return Vec::new();
+        }
+        let is_unsent = |alert: &usize| self.send_attempts.iter().all(|attempt| !attempt.firing.contains(alert));
+        let planted = |alert: usize| {
+            let (start, end) = self.firing[alert].last().filter(|(_, end)| *end <= self.now)?;
+            let (_, unsilenced) = self.silenced[alert].iter().find(|(from, until)| from < end && end < until)?;
+            let is_listed = match self.fault {
+                Some(SilencedAlertListed) => self.now < *unsilenced && self.now - end < GROUP_INTERVAL,
+                _ => *unsilenced < self.now,
+            };
+            is_listed.then_some((alert, *start))
+        };
+        let of_group = (0..self.plan.alerts).filter(|alert| self.plan.group_of(*alert) == group);
+        of_group.filter(is_unsent).filter_map(planted).collect()
     }
 
     /// Returns an alert to silence, which imitates inhibition by a resolved alert.

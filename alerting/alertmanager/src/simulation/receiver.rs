@@ -110,6 +110,7 @@ impl Cluster {
                 };
                 resolved.extend((0..self.plan.alerts).filter(came_and_went).map(|alert| (alert, 0)));
             }
+            resolved.extend(self.planted_resolutions(group));
             let at = self.now + after;
             let attempt = self.send_attempts.len() - 1;
             let (begun_at, is_from_minority) = (self.now, !self.has_quorum(node));

@@ -45,18 +45,34 @@ impl<'a> View<'a> {
         if alert == target { &self.cluster.firing[source] } else { &[] }
     }
 
+    /// Returns the periods in which `alert` is silenced or inhibited, or in which nodes may believe that it is.
+    pub(super) fn silenced_or_inhibited(&self, alert: usize) -> Spans {
+        let longer = |(from, until): &(Ms, Ms)| (*from, until.saturating_add(2 * EVALUATION_INTERVAL));
+        self.cluster.silenced[alert].iter().copied().chain(self.inhibited(alert).iter().map(longer)).collect()
+    }
+
     fn muted(&self, alert: usize) -> Spans {
-        let longer = |by: Ms| move |(from, until): &(Ms, Ms)| (*from, until.saturating_add(by));
-        let inhibited = self.inhibited(alert).iter().map(longer(2 * EVALUATION_INTERVAL));
         let routes = &self.cluster.routes;
         let ends = routes.iter().skip(1).map(|(at, _)| *at).chain([Ms::MAX]);
         let elsewhere = routes.iter().zip(ends).filter(|((_, receiver), _)| *receiver != self.receiver);
         let elsewhere = elsewhere.map(|((from, _), until)| (*from, until.saturating_add(RELOAD_MAX + GROUP_INTERVAL)));
-        self.cluster.silenced[alert].iter().copied().chain(inhibited).chain(elsewhere).collect()
+        self.silenced_or_inhibited(alert).into_iter().chain(elsewhere).collect()
+    }
+
+    /// Returns the earliest time whose state a node may have acted on between `from` and `until`. It is before `from`
+    /// if a fault has kept the node from learning of changes.
+    pub(super) fn known_since(&self, from: Ms, until: Ms) -> Ms {
+        let faults = self.cluster.causes.iter().filter(|(start, end)| *start <= until && from <= *end);
+        faults.map(|(start, _)| start - GROUP_INTERVAL - EVALUATION_INTERVAL).fold(from, Ms::min)
+    }
+
+    /// Returns whether the receiver may have been told before `notification` that `alert` fires.
+    pub(super) fn may_believe(&self, alert: usize, notification: &ReceivedNotification) -> bool {
+        self.may_know_of(alert, notification.begun_at) || self.is_in_doubt(alert, 0..notification.at)
     }
 
     /// Returns whether a node has attempted to send `alert` as firing, and does not know that the attempt failed.
-    pub(super) fn may_know_of(&self, alert: usize, before: Ms) -> bool {
+    fn may_know_of(&self, alert: usize, before: Ms) -> bool {
         let send_attempts = self.cluster.send_attempts.iter().take_while(|it| it.begun_at < before);
         send_attempts.filter(|it| it.receiver == self.receiver && !it.has_failed).any(|it| it.firing.contains(&alert))
     }

@@ -11,6 +11,7 @@
 //! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 
 mod catalog;
+mod format;
 mod imports;
 mod lost;
 mod pointer;
@@ -18,12 +19,13 @@ mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
+pub use format::ManifestFormat;
 pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;
 pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use pharos_model::regex::RegexError;
 use pharos_model::{BlockSpan, MatchOp, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
@@ -31,14 +33,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
 
-/// The format version that this code writes, and the only one that it reads.
-const FORMAT: u32 = 1;
-
 /// One version of the list of data files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    format: u32,
+    /// The format that this version is stored in.
+    format: ManifestFormat,
     pub tenant: String,
     pub partition: u16,
     /// The version number. It is 0 before the first change, and version 0 has no object.
@@ -54,6 +54,12 @@ pub struct Manifest {
     pub tombstones: Vec<Tombstone>,
     /// Objects that are no longer in use and await deletion, oldest first.
     pub retired: Vec<Retired>,
+    /// The progress of each imported block, by block name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    imports: BTreeMap<String, ImportPosition>,
+    /// The samples of data files that were removed because they were unreadable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    lost: Vec<LostSamples>,
 }
 
 /// One data file and its index.
@@ -120,8 +126,7 @@ pub struct Retired {
 }
 
 impl Retired {
-    /// A `since_ms` for entries that are never deleted: corrupt data files that may still be partly readable, and the
-    /// progress markers of [`imports`].
+    /// A `since_ms` for entries that are never deleted: corrupt data files that may still be partly readable.
     pub(crate) const NEVER_DELETED: TimestampMs = TimestampMs::MAX;
 }
 
@@ -168,7 +173,10 @@ pub enum Edit {
 pub enum ManifestError {
     #[error("manifest")]
     Json(#[from] serde_json::Error),
-    #[error("manifest has format {0}, this release knows {FORMAT}: run the newer release on all nodes")]
+    #[error(
+        "manifest has format {0}, this release knows {newest}: run the newer release on all nodes",
+        newest = u32::from(ManifestFormat::NEWEST)
+    )]
     Format(u32),
     #[error("manifest checksum is {found:08x}, not {expected:08x}")]
     Checksum { expected: u32, found: u32 },
@@ -182,7 +190,7 @@ impl Manifest {
     /// Returns the manifest before the first change.
     pub fn empty(tenant: &TenantId, partition: PartitionId) -> Self {
         Self {
-            format: FORMAT,
+            format: ManifestFormat::NEWEST,
             tenant: tenant.as_str().to_owned(),
             partition: partition.0,
             version: 0,
@@ -191,6 +199,8 @@ impl Manifest {
             downsampled: Vec::new(),
             tombstones: Vec::new(),
             retired: Vec::new(),
+            imports: BTreeMap::new(),
+            lost: Vec::new(),
         }
     }
 
@@ -235,7 +245,7 @@ impl Manifest {
                     return None;
                 }
                 file.iter().for_each(|file| next.insert(file));
-                next.record_imported(block, *to);
+                next.imports.insert(block.clone(), *to);
             }
             Edit::Delete { matchers, range } => next.tombstones.push(Tombstone {
                 matchers: matchers.iter().map(MatcherText::from).collect(),
@@ -362,23 +372,6 @@ impl Manifest {
     /// Returns the total size of all files and their indexes, in bytes.
     pub fn bytes(&self) -> u64 {
         self.all_files().map(|file| file.bytes + file.index_bytes).sum()
-    }
-
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a manifest is plain data")
-    }
-
-    /// Decodes a manifest and verifies it against the checksum from its pointer.
-    pub(crate) fn decode(bytes: &[u8], expected: u32) -> Result<Self, ManifestError> {
-        let found = crc32fast::hash(bytes);
-        if found != expected {
-            return Err(ManifestError::Checksum { expected, found });
-        }
-        let manifest: Self = serde_json::from_slice(bytes)?;
-        if manifest.format != FORMAT {
-            return Err(ManifestError::Format(manifest.format));
-        }
-        Ok(manifest)
     }
 }
 

@@ -75,6 +75,8 @@ impl DataSnapshot<'_> {
             copy(self.catalog.bucket(), target, &file.index_key(), file.index_bytes).await?;
         }
         let pointers = Arc::new(MemoryPointers::default());
+        // Every release in the cluster must be able to restore the backup.
+        pointers.set_manifest_format(self.catalog.manifest_format());
         let made = Catalog::new(self.catalog.partition(), target.clone(), pointers, i64::MAX);
         Ok(made.begin_change(tenant).await.install(copied, self.owner).await?)
     }

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use pharos_cluster::meta::{self, MetaClient, SwapError};
 use pharos_model::{PartitionId, TenantId};
-use pharos_storage::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
+use pharos_storage::manifest::{ManifestFormat, ManifestPointer, PointerError, PointerStore, SwapOutcome};
 
 /// A pointer store on the metadata group. Each pointer is a version and a string with the checksum and the key.
 #[derive(Debug)]
@@ -46,6 +46,10 @@ impl PointerStore for MetaPointers {
             Err(SwapError::Conflict { .. }) => Ok(SwapOutcome::Conflict),
             Err(SwapError::Meta(error)) => Err(pointer_error(error)),
         }
+    }
+
+    fn manifest_format(&self) -> ManifestFormat {
+        ManifestFormat::of_protocol(self.0.topology().borrow().protocol())
     }
 }
 

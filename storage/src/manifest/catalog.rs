@@ -25,7 +25,7 @@ use self::garbage::Garbage;
 use self::local_cache::LocalCache;
 use self::orphan_gc::Leadership;
 use self::publish::Published;
-use super::{Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
+use super::{Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::object::{Bucket, ObjectError};
 use crate::read::ReadError;
@@ -135,6 +135,11 @@ impl Catalog {
 
     pub fn bucket(&self) -> &Bucket {
         &self.bucket
+    }
+
+    /// Returns the format in which new versions are written.
+    pub(crate) fn manifest_format(&self) -> ManifestFormat {
+        self.pointers.manifest_format()
     }
 
     /// Returns the tenants that have a manifest in this partition.

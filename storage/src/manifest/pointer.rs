@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
+use super::ManifestFormat;
 use crate::keys::{WriterTerm, owner_of};
 
 /// A reference to one version of a manifest.
@@ -64,11 +65,24 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError>;
+
+    /// Returns the newest format that every reader of these pointers understands.
+    fn manifest_format(&self) -> ManifestFormat;
 }
 
 /// A pointer store in the memory of one process.
 #[derive(Debug, Default)]
-pub struct MemoryPointers(Mutex<BTreeMap<(PartitionId, TenantId), ManifestPointer>>);
+pub struct MemoryPointers {
+    pointers: Mutex<BTreeMap<(PartitionId, TenantId), ManifestPointer>>,
+    format: Mutex<ManifestFormat>,
+}
+
+impl MemoryPointers {
+    /// Sets the format of the manifests that are committed from now on. The default is the newest.
+    pub(crate) fn set_manifest_format(&self, format: ManifestFormat) {
+        *self.format.lock() = format;
+    }
+}
 
 #[async_trait]
 impl PointerStore for MemoryPointers {
@@ -77,12 +91,12 @@ impl PointerStore for MemoryPointers {
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, PointerError> {
-        let pointers = self.0.lock();
+        let pointers = self.pointers.lock();
         Ok(partitions.iter().map(|partition| pointers.get(&(*partition, tenant.clone())).cloned()).collect())
     }
 
     async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError> {
-        Ok(self.0.lock().keys().filter(|(of, _)| *of == partition).map(|(_, tenant)| tenant.clone()).collect())
+        Ok(self.pointers.lock().keys().filter(|(of, _)| *of == partition).map(|(_, tenant)| tenant.clone()).collect())
     }
 
     async fn compare_and_swap(
@@ -92,12 +106,16 @@ impl PointerStore for MemoryPointers {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError> {
-        let mut pointers = self.0.lock();
+        let mut pointers = self.pointers.lock();
         let head_key = (partition, tenant.clone());
         if pointers.get(&head_key).map_or(0, |pointer| pointer.version) != expected {
             return Ok(SwapOutcome::Conflict);
         }
         pointers.insert(head_key, next);
         Ok(SwapOutcome::Done)
+    }
+
+    fn manifest_format(&self) -> ManifestFormat {
+        *self.format.lock()
     }
 }

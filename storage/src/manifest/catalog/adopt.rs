@@ -141,7 +141,8 @@ fn candidates(keys: &[String], published: Option<ManifestPointer>) -> Vec<Candid
     candidates
 }
 
-/// Carries the deletions that an older version knows over to a manifest that was rebuilt from the data files.
+/// Carries the deletions, import progress and losses that an older version knows over to a manifest that was rebuilt
+/// from the data files.
 fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     for files in [&mut rebuilt.files, &mut rebuilt.downsampled] {
         files.retain(|file| older.retired.iter().all(|retired| retired.key != file.key));
@@ -153,6 +154,7 @@ fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     }
     rebuilt.tombstones = older.tombstones;
     rebuilt.retired.extend(older.retired);
+    (rebuilt.imports, rebuilt.lost) = (older.imports, older.lost);
 }
 
 /// Returns the end of the last block that a file covers completely.

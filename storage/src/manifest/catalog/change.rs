@@ -80,12 +80,13 @@ impl<'a> Change<'a> {
     pub(super) async fn make_current(
         &self,
         expected: u64,
-        next: Manifest,
+        mut next: Manifest,
         owner: WriterTerm,
         now_ms: TimestampMs,
     ) -> Result<Option<Arc<Manifest>>, CommitError> {
         let Self { catalog, tenant, .. } = self;
         catalog.bucket.ensure_owned().await?;
+        next.format = catalog.manifest_format();
         let bytes = Bytes::from(next.encode());
         let checksum = crc32fast::hash(&bytes);
         let key = manifest_key(tenant, catalog.partition, next.version, checksum, owner);

@@ -56,15 +56,27 @@ impl Catalog {
         if self.published.versions.lock().get(tenant) == Some(&pointer.version) {
             return Ok(());
         }
-        let copy = Bytes::from(manifest.encode());
-        // A manifest from another serializer may re-encode to different bytes. In that case no copy is written.
-        if crc32fast::hash(&copy) == pointer.checksum {
+        if let Some(copy) = self.stored_bytes(&manifest, &pointer).await? {
             self.write_once(&copy_key(&pointer.key), copy).await?;
         }
         let text = Bytes::from(serde_json::to_vec(&pointer).expect("a pointer is plain data"));
         self.write_once(&pointer_key(tenant, self.partition, pointer.version), text).await?;
         self.published.versions.lock().insert(tenant.clone(), pointer.version);
         Ok(())
+    }
+
+    /// Returns the bytes that `pointer` refers to. They are read from the store if an earlier release encoded the
+    /// manifest differently, and the result is `None` if that object is lost.
+    async fn stored_bytes(&self, manifest: &Manifest, pointer: &ManifestPointer) -> Result<Option<Bytes>, CommitError> {
+        let encoded = Bytes::from(manifest.encode());
+        if crc32fast::hash(&encoded) == pointer.checksum {
+            return Ok(Some(encoded));
+        }
+        match self.read_object(&pointer.key, pointer.checksum).await {
+            Ok((_, bytes)) => Ok(Some(bytes)),
+            Err(error) if is_loss(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Writes an object whose key determines its content. An existing object with different content was torn by a power

@@ -1,6 +1,7 @@
 //! The choice between raw and downsampled data files for a query. See [`accuracy`] for the effect on each function.
 
 pub mod accuracy;
+pub(crate) mod lookback;
 
 use std::str::FromStr;
 

@@ -13,7 +13,7 @@ use pharos_model::{TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
-pub use pharos_storage::select::{Estimate, ReadError, ResolutionRead, SampleColumns, SelectRequest};
+pub use pharos_storage::select::{Estimate, PastRawSpan, ReadError, ResolutionRead, SampleColumns, SelectRequest};
 
 pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
@@ -34,6 +34,10 @@ pub trait SeriesBatch: fmt::Debug + Send + Sync {
     /// Returns the samples of series `i` within the request's range, including staleness markers and any known start
     /// timestamps. Samples that are not decoded yet are decoded into `scratch`. This uses CPU but does no I/O.
     fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError>;
+    /// Returns the time ranges in which only downsampled samples of series `i` are left.
+    fn past_raw(&self, _i: usize) -> &[PastRawSpan] {
+        &[]
+    }
 }
 
 /// The matching series of one partition, each once, in no particular order.

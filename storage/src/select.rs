@@ -23,4 +23,4 @@ pub use batch::SeriesBatch;
 pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;
 pub use reader::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, PartitionReader, PartitionVersion, Selection};
-pub use resolution::ResolutionRead;
+pub use resolution::{PastRawSpan, ResolutionRead};

@@ -8,6 +8,7 @@ use pharos_model::{TimeRange, TimestampMs};
 use crate::functions::histogram::smoothed::at as smoothed_histogram;
 use crate::functions::{FunctionAnnotations, Grid, PointsOut, Samples, SeriesSamples, annotations};
 use crate::plan::TimeShift;
+use crate::resolution::lookback::WideLookback;
 use crate::source::SampleColumns;
 
 /// The value to extract from a series at each step.
@@ -26,16 +27,21 @@ pub(super) enum InstantRead {
 }
 
 impl InstantRead {
-    /// Returns the time range of the samples that the steps of a grid may need.
-    pub(super) fn range(&self, grid: &Grid, shift: &TimeShift) -> TimeRange {
-        let (first, last) = (shift.reference(grid.start_ms), shift.reference(grid.at(grid.n - 1)));
-        let (lookback_ms, ahead_ms) = match self {
+    pub(super) fn lookback_ms(&self) -> i64 {
+        match self {
             Self::Newest { lookback_ms }
             | Self::NewestTime { lookback_ms }
             | Self::FloatTime { lookback_ms }
-            | Self::NewestStart { lookback_ms } => (*lookback_ms, 0),
-            Self::Smoothed { lookback_ms } => (*lookback_ms, *lookback_ms),
-        };
+            | Self::NewestStart { lookback_ms }
+            | Self::Smoothed { lookback_ms } => *lookback_ms,
+        }
+    }
+
+    /// Returns the time range of the samples that the steps of a grid may need.
+    pub(super) fn range(&self, grid: &Grid, shift: &TimeShift) -> TimeRange {
+        let (first, last) = (shift.reference(grid.start_ms), shift.reference(grid.at(grid.n - 1)));
+        let lookback_ms = self.lookback_ms();
+        let ahead_ms = if matches!(self, Self::Smoothed { .. }) { lookback_ms } else { 0 };
         // A sample that is exactly as old as the lookback delta is excluded.
         TimeRange::new(first.saturating_sub(lookback_ms - 1), last.saturating_add(ahead_ms))
     }
@@ -48,6 +54,7 @@ pub(super) struct InstantSeries<'a> {
     pub samples: SeriesSamples<'a>,
     /// The metric name, for use in annotations.
     pub metric_name: &'a str,
+    pub wide_lookback: WideLookback<'a>,
 }
 
 /// The reference time of each step of a grid, after applying `offset` and `@`.
@@ -75,22 +82,22 @@ pub(super) fn eval(
 ) {
     let SeriesSamples { floats, float_start_ts, histograms, .. } = series.samples;
     match read {
-        InstantRead::Newest { lookback_ms } => newest(series.samples, times, lookback_ms, |step, at| match at {
+        InstantRead::Newest { lookback_ms } => newest(series, times, lookback_ms, |step, at| match at {
             StepSample::Float(at) => out.set(step, floats.values[at]),
             StepSample::Histogram(at) => out.set(step, Arc::clone(&histograms.list[at])),
         }),
-        InstantRead::NewestTime { lookback_ms } => newest(series.samples, times, lookback_ms, |step, at| {
+        InstantRead::NewestTime { lookback_ms } => newest(series, times, lookback_ms, |step, at| {
             let ts = match at {
                 StepSample::Float(at) => floats.ts[at],
                 StepSample::Histogram(at) => histograms.ts[at],
             };
             out.set(step, ts as f64 / 1000.0);
         }),
-        InstantRead::FloatTime { lookback_ms } => newest(series.samples, times, lookback_ms, |step, at| match at {
+        InstantRead::FloatTime { lookback_ms } => newest(series, times, lookback_ms, |step, at| match at {
             StepSample::Float(at) => out.set(step, floats.ts[at] as f64 / 1000.0),
             StepSample::Histogram(at) => out.set(step, Arc::clone(&histograms.list[at])),
         }),
-        InstantRead::NewestStart { lookback_ms } => newest(series.samples, times, lookback_ms, |step, at| {
+        InstantRead::NewestStart { lookback_ms } => newest(series, times, lookback_ms, |step, at| {
             let start = match at {
                 StepSample::Float(at) => float_start_ts.get(at),
                 StepSample::Histogram(at) => histograms.start_ts.get(at),
@@ -111,8 +118,18 @@ enum StepSample {
     Histogram(usize),
 }
 
+impl StepSample {
+    /// Returns the timestamp of the sample, or `None` if it is a staleness marker.
+    fn live_ts(self, SeriesSamples { floats, histograms, .. }: &SeriesSamples<'_>) -> Option<TimestampMs> {
+        match self {
+            Self::Float(at) => (!is_stale(floats.values[at])).then(|| floats.ts[at]),
+            Self::Histogram(at) => (!histograms.is_stale(at)).then(|| histograms.ts[at]),
+        }
+    }
+}
+
 fn newest(
-    samples: SeriesSamples<'_>,
+    InstantSeries { samples, wide_lookback, .. }: InstantSeries<'_>,
     times: ReferenceTimes<'_>,
     lookback_ms: i64,
     mut found: impl FnMut(usize, StepSample),
@@ -120,27 +137,26 @@ fn newest(
     let SeriesSamples { floats, histograms, .. } = samples;
     let (mut next_float, mut next_histogram) = (0, 0);
     for (step, reference) in times.iter() {
-        let oldest = reference.saturating_sub(lookback_ms);
-        let float = last_until(floats.ts, &mut next_float, reference).filter(|at| floats.ts[*at] > oldest);
-        let histogram =
-            last_until(histograms.ts, &mut next_histogram, reference).filter(|at| histograms.ts[*at] > oldest);
-        match (float, histogram) {
-            (Some(float), Some(at)) if histograms.ts[at] < floats.ts[float] => {
-                if !is_stale(floats.values[float]) {
-                    found(step, StepSample::Float(float));
+        let float = last_until(floats.ts, &mut next_float, reference);
+        let sample = match (float, last_until(histograms.ts, &mut next_histogram, reference)) {
+            (Some(float), Some(at)) if histograms.ts[at] < floats.ts[float] => StepSample::Float(float),
+            (_, Some(at)) => StepSample::Histogram(at),
+            (Some(float), None) => StepSample::Float(float),
+            (None, None) => continue,
+        };
+        let Some(ts) = sample.live_ts(&samples) else { continue };
+        let reaches_next = || {
+            let next = match (floats.ts.get(next_float), histograms.ts.get(next_histogram)) {
+                (Some(float), histogram) if histogram.is_none_or(|histogram| float < histogram) => {
+                    StepSample::Float(next_float)
                 }
-            }
-            (_, Some(at)) => {
-                if !histograms.is_stale(at) {
-                    found(step, StepSample::Histogram(at));
-                }
-            }
-            (Some(float), None) => {
-                if !is_stale(floats.values[float]) {
-                    found(step, StepSample::Float(float));
-                }
-            }
-            (None, None) => {}
+                (_, Some(_)) => StepSample::Histogram(next_histogram),
+                (_, None) => return false,
+            };
+            next.live_ts(&samples).is_some_and(|next| wide_lookback.reaches(ts, next))
+        };
+        if ts > reference.saturating_sub(lookback_ms) || !wide_lookback.spans.is_empty() && reaches_next() {
+            found(step, sample);
         }
     }
 }
@@ -252,7 +268,8 @@ mod tests {
     fn points(read: InstantRead, shift: TimeShift, samples: &SampleColumns) -> [Option<Point>; 5] {
         let (mut present, mut values, mut histograms) = ([0], [0.0; 5], HistogramSteps::default());
         let mut out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
-        let series = InstantSeries { samples: samples.into(), metric_name: "m" };
+        let series =
+            InstantSeries { samples: samples.into(), metric_name: "m", wide_lookback: WideLookback::default() };
         let times = ReferenceTimes { grid: &GRID, shift: &shift };
         eval(read, series, times, &mut out, &mut FunctionAnnotations::default());
         std::array::from_fn(|step| {

@@ -15,6 +15,8 @@ use super::operator_metrics::Counters;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::function_annotation::rfc3339;
+use crate::plan::{Op, Read};
+use crate::resolution::lookback::with_neighbors;
 use crate::source::{Estimate, LostSamples, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
 
 /// A selection, with the memory reservation for it and for its most recent batch.
@@ -36,6 +38,7 @@ pub(super) fn selections(
     let (counters, clock) = (call.read.clone(), Arc::clone(call.query.clock()));
     let counters = counters.expect("a leaf counts what it reads");
     let (query, span) = (Arc::clone(&call.query), call.span);
+    let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
     let selects = futures::stream::try_unfold(own, move |mut left| {
         let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
         let (read, clock, query) = (counters.clone(), Arc::clone(&clock), Arc::clone(&query));
@@ -43,7 +46,16 @@ pub(super) fn selections(
             if left.is_empty() {
                 return Ok(None);
             }
-            let selections = read.waiting(&*clock, source.select(&left, &request)).await.map_err(fail)?;
+            let mut selections = read.waiting(&*clock, source.select(&left, &request)).await.map_err(fail)?;
+            // Only a selection shows whether raw samples have expired. Selecting again reads no samples, and leaves
+            // the queries over raw samples as cheap as they can be.
+            let resolutions = selections.iter().map(|selection| selection.resolution());
+            let resolution = resolutions.fold(ResolutionRead::default(), ResolutionRead::and);
+            if is_instant && let Some(wider) = with_neighbors(&request, resolution) {
+                let partitions = &left[..selections.len()];
+                selections.clear();
+                selections = read.waiting(&*clock, source.select(partitions, &wider)).await.map_err(fail)?;
+            }
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {
                 query.annotations.warn(missing(lost), span);

@@ -1,5 +1,7 @@
 //! Tests that compare queries over downsampled data files with the same queries over raw samples.
 
+mod past_raw;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -52,6 +54,7 @@ impl HeadLog for DirectLog {
 /// A store with a day of samples in one data file that has downsampled files, plus the following hours.
 struct Store {
     engine: Engine,
+    source: Arc<Local>,
     catalog: Arc<Catalog>,
     _dir: TempDir,
 }
@@ -138,10 +141,10 @@ fn fill(partition: &Partition) {
 
 impl Store {
     async fn new() -> Self {
-        Self::with_fetched_bytes_max(u64::MAX).await
+        Self::filled(fill, u64::MAX).await
     }
 
-    async fn with_fetched_bytes_max(bytes_max: u64) -> Self {
+    async fn filled(fill: fn(&Partition), fetched_bytes_max: u64) -> Self {
         let (registry, tenant) = (Registry::new(), TenantId::anonymous());
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::register(&registry).unwrap();
@@ -177,10 +180,10 @@ impl Store {
         compactor.run(&tenant, OWNER, BEGAN_MS + 24 * HOUR_MS).await.unwrap().unwrap();
         assert_eq!(catalog.current(&tenant).await.unwrap().downsampled.len(), 2);
         let source = Local::new(Arc::new(vec![PartitionReader::new(partition, catalog.clone(), cache)]));
-        let source = source.with_fetched_bytes_max(bytes_max);
+        let source = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
         let options = EngineOptions { parser: ParserOptions::ALL, ..EngineOptions::default() };
-        let engine = Engine::new(Arc::new(source), options, Arc::new(SystemClock::default())).unwrap();
-        Self { engine, catalog, _dir: dir }
+        let engine = Engine::new(source.clone(), options, Arc::new(SystemClock::default())).unwrap();
+        Self { engine, source, catalog, _dir: dir }
     }
 
     async fn ask(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {
@@ -386,7 +389,7 @@ async fn delta_differs_by_the_windows_at_the_ends() {
 
 #[tokio::test]
 async fn a_query_that_fetches_too_much_ends_and_says_what_to_ask_for() {
-    let store = Store::with_fetched_bytes_max(1).await;
+    let store = Store::filled(fill, 1).await;
     let error = store.try_ask("requests_total", HOUR_MS, 0, Resolution::Raw).await.unwrap_err();
     let QueryError::Execution(text) = error else { panic!("{error}") };
     assert!(text.starts_with("the query reads more than 1 bytes from the object store"), "{text}");

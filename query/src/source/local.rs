@@ -9,8 +9,8 @@ use pharos_model::{TimeRange, partition};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, SampleSlices};
 
 use super::{
-    ChangesSince, Estimate, HistogramSamples, LostSamples, ReadError, ResolutionRead, Revision, SampleColumns, Samples,
-    SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
+    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ResolutionRead, Revision,
+    SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// A provider of partition readers: either a node whose replicas change over time, or a list of all partitions in ID
@@ -147,6 +147,10 @@ impl SeriesBatch for select::SeriesBatch {
 
     fn memory_bytes(&self) -> usize {
         self.memory_bytes()
+    }
+
+    fn past_raw(&self, i: usize) -> &[PastRawSpan] {
+        self.past_raw(i)
     }
 
     fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError> {

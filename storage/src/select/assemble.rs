@@ -6,6 +6,7 @@ use super::batch::DecodedSeries;
 use super::file_samples::{FileSamples, RowSamples, merge_visible};
 use super::files::SelectedFile;
 use super::overlap::{Layer, merge_layers};
+use super::resolution::PastRawSpan;
 use super::series_sources::{HEAD, Source, labels_of};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;
@@ -98,7 +99,7 @@ impl Assembly<'_> {
             } else {
                 (0..sources.len()).try_for_each(|at| read(at, &mut batch))?;
             }
-            batch.end_series(&labels);
+            batch.end_series(&labels, sources.iter().filter_map(|source| self.past_raw_span(source)));
         }
         Ok(batch)
     }
@@ -137,6 +138,11 @@ impl Assembly<'_> {
             }
         }
         Ok(layers)
+    }
+
+    fn past_raw_span(&self, source: &Source) -> Option<PastRawSpan> {
+        let copy = self.past_raw(source)?;
+        Some(PastRawSpan { times: copy.file.index().row_range(source.row), resolution_ms: copy.resolution_ms })
     }
 
     fn past_raw(&self, source: &Source) -> Option<&SelectedFile> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimeRange};
 
+use super::resolution::PastRawSpan;
 use crate::head::HeadSelection;
 use crate::read::histograms::forget_before;
 use crate::read::{ReadError, SampleColumns, SampleSlices};
@@ -51,6 +52,14 @@ impl SeriesBatch {
         }
     }
 
+    /// Returns the time ranges in which series `i` was read from downsampled files whose raw files have expired.
+    pub fn past_raw(&self, i: usize) -> &[PastRawSpan] {
+        match self {
+            Self::Decoded(series) => &series.past_raw[series.start(i).past_raw..series.ends[i].past_raw],
+            Self::Head(_) => &[],
+        }
+    }
+
     /// Returns the memory usage in bytes, excluding the memory of the selection.
     pub fn memory_bytes(&self) -> usize {
         match self {
@@ -74,6 +83,7 @@ pub struct DecodedSeries {
     labels: Vec<u8>,
     ends: Vec<SeriesEnd>,
     samples: SampleColumns,
+    past_raw: Vec<PastRawSpan>,
 }
 
 /// The end offsets of a series in the columns of its batch.
@@ -82,6 +92,7 @@ struct SeriesEnd {
     labels: usize,
     floats: usize,
     histograms: usize,
+    past_raw: usize,
 }
 
 impl DecodedSeries {
@@ -110,6 +121,7 @@ impl DecodedSeries {
             + start_timestamps * 8
             + histograms
             + self.labels.len()
+            + size_of_val(self.past_raw.as_slice())
             + self.ends.len() * size_of::<SeriesEnd>()
     }
 
@@ -118,6 +130,7 @@ impl DecodedSeries {
         self.labels.clear();
         self.ends.clear();
         self.samples.clear();
+        self.past_raw.clear();
     }
 
     /// Returns the samples of the series being built, which must be the first series.
@@ -169,12 +182,13 @@ impl DecodedSeries {
     }
 
     /// Finishes the series being built. A series without samples is omitted.
-    pub(super) fn end_series(&mut self, labels: &LabelSet) {
+    pub(super) fn end_series(&mut self, labels: &LabelSet, past_raw: impl Iterator<Item = PastRawSpan>) {
         let start = self.open_start();
         let end = SeriesEnd { floats: self.samples.ts.len(), histograms: self.samples.histogram_ts.len(), ..start };
         if end.floats > start.floats || end.histograms > start.histograms {
             self.labels.extend_from_slice(labels.as_bytes());
-            self.ends.push(SeriesEnd { labels: self.labels.len(), ..end });
+            self.past_raw.extend(past_raw);
+            self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), ..end });
         }
     }
 }

@@ -32,6 +32,14 @@ impl ResolutionRead {
     }
 }
 
+/// A time range in which only downsampled samples of a series are left, all from one file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PastRawSpan {
+    /// The times of the series' first and last sample in the file.
+    pub times: TimeRange,
+    pub resolution_ms: i64,
+}
+
 /// Returns the files to read for a time range, oldest first, and whether part of the range has only downsampled files.
 ///
 /// A downsampled file replaces its raw file only if both give the same result. That is not the case if another file

@@ -239,10 +239,10 @@ fn merging_keeps_order_and_the_first_of_equal_times() {
     batch.merge(floats(&[10, 20, 30], &[1.0, 2.0, 3.0]));
     batch.merge(floats(&[40], &[4.0]));
     batch.merge(floats(&[5, 20, 35, 50], &[0.5, -2.0, 3.5, 5.0]));
-    batch.end_series(&LabelSet::empty());
-    batch.end_series(&labels(&[("gone", "x")]));
+    batch.end_series(&LabelSet::empty(), std::iter::empty());
+    batch.end_series(&labels(&[("gone", "x")]), std::iter::empty());
     batch.merge(floats(&[1], &[9.0]));
-    batch.end_series(&labels(&[("a", "b")]));
+    batch.end_series(&labels(&[("a", "b")]), std::iter::empty());
     let batch = SeriesBatch::Decoded(batch);
     assert_eq!(batch.len(), 2, "a series without samples is left out");
     let mut scratch = SampleColumns::default();
@@ -271,10 +271,10 @@ fn merged_histograms_forget_what_was_known_of_the_one_before() {
     let (two, one) = ([known(1), known(2)], [known(3)]);
     batch.merge(SampleSlices { histogram_ts: &[10, 20], histograms: &two, ..NOTHING });
     batch.merge(SampleSlices { histogram_ts: &[30], histograms: &one, ..NOTHING });
-    batch.end_series(&labels(&[("a", "behind")]));
+    batch.end_series(&labels(&[("a", "behind")]), std::iter::empty());
     batch.merge(SampleSlices { histogram_ts: &[10, 20], histograms: &two, ..NOTHING });
     batch.merge(SampleSlices { histogram_ts: &[15], histograms: &one, ..NOTHING });
-    batch.end_series(&labels(&[("a", "between")]));
+    batch.end_series(&labels(&[("a", "between")]), std::iter::empty());
     let read = |i| {
         let samples = batch.samples(i);
         let histograms = samples.histograms.iter().map(|h| (h.count as u32 / 4, h.counter_reset_hint));

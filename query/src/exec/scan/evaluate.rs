@@ -16,6 +16,7 @@ use crate::exec::range::{RangeEval, metric_name};
 use crate::functions::histogram::stats::reduce_to_totals;
 use crate::functions::{FunctionAnnotations, HistogramSamples, PointsOut};
 use crate::plan::{NameRule, Op, Read, Scan, TimeShift};
+use crate::resolution::lookback::WideLookback;
 use crate::source::{SampleColumns, SeriesBatch};
 
 /// An evaluator that processes series one at a time.
@@ -103,7 +104,9 @@ impl Evaluator {
         let evaluated = match &mut self.kernel {
             Kernel::Instant { read, shift } => self.builder.push_points(sent, marked, |mut out: PointsOut<'_>| {
                 let mut annotations = FunctionAnnotations::default();
-                let series = InstantSeries { samples, metric_name: metric_name(labels) };
+                let lookback_ms = read.lookback_ms().saturating_sub(query.resolution.window_ms());
+                let wide_lookback = WideLookback { spans: series.past_raw(i), lookback_ms };
+                let series = InstantSeries { samples, metric_name: metric_name(labels), wide_lookback };
                 instant::eval(*read, series, ReferenceTimes { grid, shift }, &mut out, &mut annotations);
                 self.call.add_annotations(annotations);
                 count_instant(&self.call, &out);

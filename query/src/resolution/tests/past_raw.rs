@@ -1,0 +1,109 @@
+//! Tests of instant selectors where only downsampled data is left.
+
+use std::time::Duration;
+
+use super::*;
+use crate::distributed::{FixedPlacement, InProcess, Worker, WorkerId};
+
+const MINUTE_MS: i64 = 60_000;
+
+/// Fills a partition with `up` for three instances, scraped every minute. The value is the minute of the scrape.
+fn fill_up(partition: &Partition) {
+    let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
+    let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
+    let up = |instance: &str| LabelSet::from_pairs([("__name__", "up"), ("instance", instance)]);
+    for minute in 0..30 * 60 {
+        let (ts, value) = (BEGAN_MS + minute * MINUTE_MS + 7_000, minute as f64);
+        // The gap is in the raw samples, which begin with the second day.
+        if !(25 * 60..25 * 60 + 30).contains(&minute) {
+            record.push_fresh(&up("steady"), ts, value);
+        }
+        if minute < 5 * 60 + 20 || (8 * 60..9 * 60).contains(&minute) {
+            record.push_fresh(&up("vanishes"), ts, value);
+        }
+        if minute <= 5 * 60 + 20 {
+            let value = if minute == 5 * 60 + 20 { f64::from_bits(STALE_NAN_BITS) } else { value };
+            record.push_fresh(&up("ends"), ts, value);
+        }
+    }
+    assert_eq!(AppendResponse::decode(&partition.apply(&record.finish())).unwrap().rejected, []);
+}
+
+/// Expires the files of the first day that are finer than `resolution_ms`.
+async fn keep_only(store: &Store, resolution_ms: i64) {
+    let tenant = TenantId::anonymous();
+    let manifest = store.catalog.current(&tenant).await.unwrap();
+    let finer = manifest.all_files().filter(|file| file.level > 0 && file.resolution_ms < resolution_ms);
+    let expire = Edit::RemoveRaw(finer.map(|file| file.key.clone()).collect());
+    store.catalog.begin_change(&tenant).await.commit(&expire, OWNER, 0).await.unwrap();
+}
+
+/// Runs a range query between two minutes, with a step in minutes.
+async fn range(engine: &Engine, query: &str, [first, last, step]: [i64; 3]) -> Value {
+    let (start_ms, end_ms) = (BEGAN_MS + first * MINUTE_MS, BEGAN_MS + last * MINUTE_MS);
+    let range = QueryRange { start_ms, end_ms, step: Duration::from_millis((step * MINUTE_MS) as u64) };
+    let options = QueryOptions { resolution: Resolution::Auto, ..QueryOptions::default() };
+    engine.range(&TenantId::anonymous(), query, range, options).await.unwrap().value
+}
+
+/// Returns the labels and the times of the points of each series.
+fn presence(value: &Value) -> Vec<(String, Vec<TimestampMs>)> {
+    let Value::Matrix(series) = value else { panic!("{value:?}") };
+    let times = |series: &Series| series.samples.iter().map(|sample| sample.ts).collect();
+    series.iter().map(|series| (series.labels.to_string(), times(series))).collect()
+}
+
+#[tokio::test]
+async fn a_series_is_present_at_the_same_steps_as_with_raw_samples() {
+    let store = Store::filled(fill_up, u64::MAX).await;
+    let all_steps = [[0, 26 * 60, 2], [30, 26 * 60, 60], [130, 140, 1], [150, 150, 1], [330, 330, 1]];
+    let mut raw = Vec::new();
+    for query in ["up", "timestamp(up offset 7m)"] {
+        for steps in all_steps {
+            raw.push((query, steps, presence(&range(&store.engine, query, steps).await)));
+        }
+    }
+    for resolution_ms in RESOLUTIONS_MS {
+        keep_only(&store, resolution_ms).await;
+        for (query, steps, expected) in &raw {
+            let found = presence(&range(&store.engine, query, *steps).await);
+            // The series that returns has no kept sample before the end of its first window.
+            let mut expected = expected.clone();
+            let offset_ms = if *query == "up" { 0 } else { 7 * MINUTE_MS };
+            let returns_ms = BEGAN_MS + 8 * HOUR_MS + offset_ms;
+            for (_, times) in expected.iter_mut().filter(|(labels, _)| labels.contains("vanishes")) {
+                times.retain(|ts| !(returns_ms..returns_ms + resolution_ms).contains(ts));
+            }
+            assert_eq!(found, expected, "{query} at {steps:?} with a resolution of {resolution_ms} ms");
+        }
+    }
+    let minutes = range(&store.engine, r#"up{instance="steady"}"#, [150, 270, 60]).await;
+    assert_eq!(numbers(&minutes).into_iter().map(|(_, value)| value[0]).collect::<Vec<_>>(), [119.0, 179.0, 239.0]);
+}
+
+#[tokio::test]
+async fn cached_and_distributed_queries_widen_the_lookback_in_the_same_way() {
+    let store = Store::filled(fill_up, u64::MAX).await;
+    let clock = Arc::new(ManualClock::at(BEGAN_MS + 100 * HOUR_MS));
+    let engine = |results_cache_bytes| {
+        let options = EngineOptions { results_cache_bytes, ..EngineOptions::default() };
+        Engine::new(store.source.clone(), options, clock.clone()).unwrap()
+    };
+    let id = WorkerId::new("a").unwrap();
+    let workers = InProcess::new([(id.clone(), Worker::new(store.source.clone(), clock.clone(), 1))]);
+    let placement = FixedPlacement { replicas: vec![vec![id]], local_worker: None };
+    let distributed = engine(1 << 20).with_workers(Arc::new(placement), Arc::new(workers)).unwrap();
+    let (plain, cached) = (engine(0), engine(1 << 20));
+
+    let (query, steps) = ("sum(up)", [20 * 60, 26 * 60, 2]);
+    // This fills the caches with results from raw samples.
+    let raw = range(&cached, query, steps).await;
+    assert_eq!(bits(&range(&distributed, query, steps).await), bits(&raw));
+    keep_only(&store, HOUR_MS).await;
+    let expected = range(&plain, query, steps).await;
+    assert_eq!(presence(&expected), presence(&raw));
+    assert_ne!(bits(&expected), bits(&raw));
+    for engine in [&cached, &distributed, &cached, &distributed] {
+        assert_eq!(bits(&range(engine, query, steps).await), bits(&expected));
+    }
+}

@@ -33,6 +33,22 @@ pub struct Alert {
     pub generator_url: Arc<str>,
     /// When a node of the cluster accepted this report of the alert. Of two reports, the newer wins.
     pub updated_at: TimestampMs,
+    /// Earlier releases ignore this field, and show the same times in UTC.
+    #[serde(default, skip_serializing_if = "UtcOffsets::is_utc")]
+    pub offsets: UtcOffsets,
+}
+
+/// The offsets from UTC with which a client wrote the times of an alert. They affect only how the times are shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UtcOffsets {
+    pub start_minutes: i16,
+    pub end_minutes: i16,
+}
+
+impl UtcOffsets {
+    fn is_utc(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// When an alert ends, and where that time came from.
@@ -106,12 +122,12 @@ impl Alert {
     }
 }
 
-/// Hashes a list of alerts, ignoring `updated_at`. The result is opaque, and the hash function may differ between
-/// versions.
+/// Hashes a list of alerts, ignoring `updated_at` and `offsets`. The result is opaque, and the hash function may differ
+/// between versions.
 pub fn digest(alerts: &[Arc<Alert>]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for alert in alerts {
-        let Alert { labels, annotations, starts_at, end, generator_url, updated_at: _ } = &**alert;
+        let Alert { labels, annotations, starts_at, end, generator_url, updated_at: _, offsets: _ } = &**alert;
         (labels, annotations, starts_at, end, generator_url).hash(&mut hasher);
     }
     hasher.finish()

@@ -78,6 +78,7 @@ fn post(dispatcher: &mut Dispatcher, second: i64) {
             starts_at: Some(1_000_000),
             ends_at: Some(second * 1000 + 300_000),
             generator_url: "http://prometheus.example.org/graph?g0.expr=up&g0.tab=1".to_owned(),
+            ..PostedAlert::default()
         };
         assert!(dispatcher.post(vec![alert], false, &context(second)).limited.is_empty());
     }

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
+use pharos_alertmanager::alerts::UtcOffsets;
 use pharos_alertmanager::alerts::merge::PostedAlert;
 use pharos_alertmanager::alerts::store::LimitReached;
 use pharos_alertmanager::api::{AlertFilter, Snapshot};
@@ -145,9 +146,13 @@ impl PostableAlert {
         Ok(PostedAlert {
             labels: texts(labels),
             annotations: texts(self.annotations.unwrap_or_default()),
-            starts_at: self.starts_at.map(|time| time.0),
-            ends_at: self.ends_at.map(|time| time.0),
+            starts_at: self.starts_at.map(|time| time.at),
+            ends_at: self.ends_at.map(|time| time.at),
             generator_url,
+            offsets: UtcOffsets {
+                start_minutes: self.starts_at.map_or(0, |time| time.offset_minutes),
+                end_minutes: self.ends_at.map_or(0, |time| time.offset_minutes),
+            },
         })
     }
 }

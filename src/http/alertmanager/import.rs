@@ -52,7 +52,7 @@ pub async fn silences(
 
 impl KnownSilence {
     pub(super) fn complete(self, grammar: Grammar) -> Result<Silence, Rejection> {
-        let updated_at = self.updated_at.ok_or_else(|| Rejection::missing("updatedAt"))?.0;
+        let updated_at = self.updated_at.ok_or_else(|| Rejection::missing("updatedAt"))?.at;
         let posted = self.silence.posted(grammar)?;
         Ok(Silence {
             id: posted.id.ok_or_else(|| Rejection::missing("id"))?,

@@ -141,7 +141,7 @@ impl PostableSilence {
     pub(super) fn posted(self, grammar: Grammar) -> Result<PostedSilence, Rejection> {
         let comment = self.comment.ok_or_else(|| Rejection::missing("comment"))?;
         let created_by = self.created_by.ok_or_else(|| Rejection::missing("createdBy"))?;
-        let ends_at = self.ends_at.ok_or_else(|| Rejection::missing("endsAt"))?.0;
+        let ends_at = self.ends_at.ok_or_else(|| Rejection::missing("endsAt"))?.at;
         let matchers = self.matchers.ok_or_else(|| Rejection::missing("matchers"))?;
         if matchers.is_empty() {
             let message = "matchers in body should have at least 1 items".to_owned();
@@ -149,7 +149,7 @@ impl PostableSilence {
         }
         let complete = |(at, one): (usize, Option<PostableMatcher>)| one.unwrap_or_default().complete(at);
         let matchers = matchers.into_iter().enumerate().map(complete).collect::<Result<Vec<_>, _>>()?;
-        let starts_at = self.starts_at.ok_or_else(|| Rejection::missing("startsAt"))?.0;
+        let starts_at = self.starts_at.ok_or_else(|| Rejection::missing("startsAt"))?.at;
         let compile = |(at, (op, name, value)): (usize, _)| compile(at, op, name, value, grammar);
         let matchers = matchers.into_iter().enumerate().map(compile).collect::<Result<_, _>>();
         Ok(PostedSilence {

@@ -164,6 +164,7 @@ fn keys_match_in_any_case_and_may_be_repeated() {
     let alert = alert.posted(0).unwrap();
     assert_eq!(alert.labels.keys().collect::<Vec<_>>(), ["Job", "alertname", "b"]);
     assert_eq!((alert.generator_url.as_str(), alert.starts_at), ("/b", Some(1000)));
+    assert_eq!((alert.offsets.start_minutes, alert.offsets.end_minutes), (60, 0));
     let body = r#"{"Matchers": [{"Name": "a", "Value": "b", "IsRegex": true}], "StartsAt": "2026-01-01T00:00:00Z",
         "EndsAt": "2027-01-01T00:00:00Z", "CreatedBy": "ann", "Comment": ""}"#;
     assert_eq!(silence(body).unwrap().matchers[0].to_string(), r#"a=~"b""#);

@@ -8,29 +8,37 @@ use serde::{Deserialize, Deserializer, de};
 /// Go's zero time, which clients send for an unset time.
 const UNKNOWN: TimestampMs = -62_135_596_800_000;
 
-/// A time in Unix milliseconds. An empty string parses as `UNKNOWN`.
+/// A time as a client wrote it. An empty string parses as `UNKNOWN`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Time(pub TimestampMs);
+pub struct Time {
+    pub at: TimestampMs,
+    /// The offset from UTC. It is 0 for `UNKNOWN`.
+    pub offset_minutes: i16,
+}
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        read(&text).map(Self).ok_or_else(|| de::Error::custom(format!("{} is not a valid date and time", quote(&text))))
+        read(&text).ok_or_else(|| de::Error::custom(format!("{} is not a valid date and time", quote(&text))))
     }
 }
 
 /// Parses RFC 3339 and the shorter ISO 8601 forms that the Alertmanager accepts. A time without a zone is in UTC.
-fn read(text: &str) -> Option<TimestampMs> {
+fn read(text: &str) -> Option<Time> {
+    let utc = |at| Time { at, offset_minutes: 0 };
     if text.is_empty() {
-        return Some(UNKNOWN);
+        return Some(utc(UNKNOWN));
     }
     let zoned = ["%Y-%m-%dT%H:%M:%S%.f%z", "%Y-%m-%dT%H:%M%#z"].into_iter();
     let mut zoned = zoned.filter_map(|form| DateTime::parse_from_str(text, form).ok());
     if let Some(time) = DateTime::parse_from_rfc3339(text).ok().or_else(|| zoned.next()) {
-        return Some(time.timestamp_millis());
+        let (at, offset_minutes) = (time.timestamp_millis(), (time.offset().local_minus_utc() / 60) as i16);
+        return Some(if at == UNKNOWN { utc(at) } else { Time { at, offset_minutes } });
     }
     let mut plain = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S"].into_iter();
-    plain.find_map(|form| NaiveDateTime::parse_from_str(text, form).ok()).map(|time| time.and_utc().timestamp_millis())
+    plain
+        .find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())
+        .map(|time| utc(time.and_utc().timestamp_millis()))
 }
 
 #[cfg(test)]
@@ -49,7 +57,7 @@ mod tests {
             "2026-12-24T00:30",
             "2026-12-24 00:30:00",
         ] {
-            assert_eq!(read(text), Some(1_798_072_200_000), "{text}");
+            assert_eq!(read(text).map(|time| time.at), Some(1_798_072_200_000), "{text}");
         }
         assert_eq!(read("0001-01-01T00:00:00Z"), read(""));
         for text in ["x", "2026-12-24", "1798072200", "24.12.2026 00:30"] {

@@ -197,7 +197,15 @@ mod tests {
         let labels = pharos_model::LabelSet::from_pairs([("job", job)]);
         let (annotations, generator_url) = Default::default();
         let end = End::ExpiresAt(9);
-        let alert = Arc::new(Alert { labels, annotations, starts_at: 1, end, generator_url, updated_at: 2 });
+        let alert = Arc::new(Alert {
+            labels,
+            annotations,
+            starts_at: 1,
+            end,
+            generator_url,
+            updated_at: 2,
+            offsets: Default::default(),
+        });
         Record::Alert(VersionedAlert { version: 1, alert })
     }
 

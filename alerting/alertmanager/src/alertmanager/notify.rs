@@ -52,6 +52,7 @@ impl AlertLabels {
                     .map_or(End::Open, |at| if at > now { End::ExpiresAt(at) } else { End::Resolved(at) }),
                 generator_url: alert.generator_url.clone(),
                 updated_at: batch.slot,
+                offsets: Default::default(),
             })
         };
         labelled.into_iter().map(alert).collect()

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pharos_model::labels::{is_legacy_label_name, push_label, quote};
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::{Alert, AsOf, End};
+use super::{Alert, AsOf, End, UtcOffsets};
 
 /// A source gives a new end with each report. The alert's validity counts as unchanged unless it grows by more than
 /// this.
@@ -27,6 +27,7 @@ pub struct PostedAlert {
     pub starts_at: Option<TimestampMs>,
     pub ends_at: Option<TimestampMs>,
     pub generator_url: String,
+    pub offsets: UtcOffsets,
 }
 
 /// Parameters for accepting posted alerts.
@@ -85,6 +86,7 @@ impl PostedAlert {
             end,
             generator_url: self.generator_url.into(),
             updated_at: accept_options.now,
+            offsets: self.offsets,
         })
     }
 
@@ -126,7 +128,9 @@ pub fn merge(one: &Alert, other: &Alert) -> Alert {
     let (older, newer) = if other.updated_at < one.updated_at { (other, one) } else { (one, other) };
     let mut merged = newer.clone();
     if overlap(older, newer) {
-        merged.starts_at = older.starts_at.min(newer.starts_at);
+        if older.starts_at < newer.starts_at {
+            (merged.starts_at, merged.offsets.start_minutes) = (older.starts_at, older.offsets.start_minutes);
+        }
         merged.end = merged_end(older.end, newer.end);
     }
     merged

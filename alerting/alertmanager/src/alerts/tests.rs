@@ -7,7 +7,7 @@ use pharos_model::LabelSet;
 
 use super::merge::{AcceptOptions, InvalidAlert, PostedAlert, merge};
 use super::store::{AsOfEvaluation, DigestMatch, Limits, RuleGroupAlerts, Store};
-use super::{Alert, Annotations, AsOf, End, digest};
+use super::{Alert, Annotations, AsOf, End, UtcOffsets, digest};
 
 const MINUTE: i64 = 60_000;
 const RESOLVE_TIMEOUT: i64 = 5;
@@ -48,6 +48,7 @@ fn of_rule(job: &str, start: i64, end: End) -> Arc<Alert> {
         end,
         generator_url: Arc::default(),
         updated_at: 0,
+        offsets: Default::default(),
     })
 }
 
@@ -270,4 +271,14 @@ fn alerts_of_a_rule_group_are_confirmed_by_their_digest() {
     assert_eq!(store.confirm_rule_group("g", at_slot(3), digest(&[])), DigestMatch::Outdated);
     assert!(store.replace_rule_group("g", &all(at_slot(3), [])).is_none(), "it is known up to there");
     assert_eq!(store.rule_group("g"), Some(&all(at_slot(3), [one])));
+}
+
+#[test]
+fn the_earlier_start_keeps_its_offset_in_a_merge() {
+    let report = |start, start_minutes| {
+        let offsets = UtcOffsets { start_minutes, end_minutes: start_minutes };
+        PostedAlert { offsets, ..posted(Some(start), Some(30)) }.accept(accept_options(start)).unwrap()
+    };
+    let merged = merge(&report(1, 60), &report(2, 120));
+    assert_eq!((merged.starts_at, merged.offsets), (MINUTE, UtcOffsets { start_minutes: 60, end_minutes: 120 }));
 }

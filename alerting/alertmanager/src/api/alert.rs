@@ -9,7 +9,7 @@ use super::filter::AlertFilter;
 use super::snapshot::{Firing, Snapshot};
 use super::status::{State, Status};
 use crate::alerts::{Alert, Annotations};
-use crate::rfc3339::shown;
+use crate::rfc3339::{shown, shown_with_offset};
 use crate::template::fingerprint;
 
 /// An alert as the API returns it.
@@ -76,10 +76,10 @@ impl Snapshot {
         let end = end.unwrap_or_else(|| self.as_of.now.saturating_add(resolve_timeout_ms));
         GettableAlert {
             annotations: alert.annotations.clone(),
-            ends_at: shown(end),
+            ends_at: shown_with_offset(end, alert.offsets.end_minutes),
             fingerprint: fingerprint(&alert.labels),
             receivers,
-            starts_at: shown(alert.starts_at),
+            starts_at: shown_with_offset(alert.starts_at, alert.offsets.start_minutes),
             status,
             updated_at: shown(alert.updated_at),
             generator_url: alert.generator_url.clone(),

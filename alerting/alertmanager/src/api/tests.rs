@@ -46,7 +46,15 @@ fn labels(text: &str) -> LabelSet {
 fn alert(text: &str, end: End) -> Alert {
     let annotations = (&BTreeMap::from([("summary", "s")])).into();
     let generator_url = "http://p/graph".into();
-    Alert { labels: labels(text), annotations, starts_at: 900_000, end, generator_url, updated_at: 950_000 }
+    Alert {
+        labels: labels(text),
+        annotations,
+        starts_at: 900_000,
+        end,
+        generator_url,
+        updated_at: 950_000,
+        offsets: Default::default(),
+    }
 }
 
 fn silenced(id: &str, matchers: Vec<Matcher>, start: i64, end: i64) -> Silence {

@@ -259,8 +259,15 @@ mod tests {
     fn notified(job: &str, starts_at: TimestampMs) -> (LabelSet, NotifiedAlert) {
         let labels = LabelSet::from_pairs([("job", job)]);
         let (annotations, generator_url) = Default::default();
-        let alert =
-            Alert { labels: labels.clone(), annotations, starts_at, end: End::Open, generator_url, updated_at: 0 };
+        let alert = Alert {
+            labels: labels.clone(),
+            annotations,
+            starts_at,
+            end: End::Open,
+            generator_url,
+            updated_at: 0,
+            offsets: Default::default(),
+        };
         (labels, NotifiedAlert { alert: Arc::new(alert), renotify: false })
     }
 

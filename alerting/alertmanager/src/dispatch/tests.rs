@@ -341,6 +341,7 @@ fn of_rule(second: i64) -> Arc<Alert> {
         end: End::Open,
         generator_url: Default::default(),
         updated_at: second * 1000,
+        offsets: Default::default(),
     })
 }
 

@@ -123,6 +123,7 @@ impl Dispatcher {
             end: End::Open,
             generator_url: Arc::default(),
             updated_at: ctx.now,
+            offsets: Default::default(),
         }
     }
 

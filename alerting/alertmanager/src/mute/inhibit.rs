@@ -116,7 +116,15 @@ mod tests {
 
     fn alert(text: &str, end: End) -> Arc<Alert> {
         let (annotations, generator_url) = Default::default();
-        Arc::new(Alert { labels: labels(text), annotations, starts_at: 0, end, generator_url, updated_at: 0 })
+        Arc::new(Alert {
+            labels: labels(text),
+            annotations,
+            starts_at: 0,
+            end,
+            generator_url,
+            updated_at: 0,
+            offsets: Default::default(),
+        })
     }
 
     fn inhibitor(rule: InhibitRule, firing: &[&str]) -> Inhibitor {

@@ -63,7 +63,15 @@ pub(super) fn message(firing: usize) -> Message {
         let labels = LabelSet::from_pairs([("alertname", "Down"), ("job", job)]);
         let annotations = (&BTreeMap::from([("summary", format!("{job} is down"))])).into();
         let generator_url = format!("http://prometheus/{job}").into();
-        Arc::new(Alert { labels, annotations, starts_at: 1_000, end, generator_url, updated_at: 1_000 })
+        Arc::new(Alert {
+            labels,
+            annotations,
+            starts_at: 1_000,
+            end,
+            generator_url,
+            updated_at: 1_000,
+            offsets: Default::default(),
+        })
     };
     let all = ["a", "b"].into_iter().enumerate();
     let (firing, resolved): (Vec<_>, Vec<_>) = all.partition(|(rank, _)| *rank < firing);

@@ -119,7 +119,15 @@ impl Cluster {
                 return None;
             }
             let (annotations, generator_url) = Default::default();
-            Some(Arc::new(Alert { labels, annotations, starts_at, end, generator_url, updated_at: slot }))
+            Some(Arc::new(Alert {
+                labels,
+                annotations,
+                starts_at,
+                end,
+                generator_url,
+                updated_at: slot,
+                offsets: Default::default(),
+            }))
         };
         mine.filter_map(of).collect()
     }

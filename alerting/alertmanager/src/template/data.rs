@@ -4,12 +4,13 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
-use pharos_template::time::Time;
+use pharos_template::time::{Time, Zone};
 use pharos_template::value::Value;
 use pharos_template::value::collection::{List, ListKind, Set, Shape, Struct};
 
 use crate::alerts::Alert;
 use crate::message::{Message, Reason};
+use crate::rfc3339::offset_at;
 
 static DATA: Shape = Shape { type_name: "*template.Data", fields: DATA_FIELDS, hidden: " true" };
 /// The shape of data that was read from JSON, in which route labels are still unrendered templates.
@@ -108,6 +109,21 @@ fn with_reason(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Se
     }))
 }
 
+pub(super) fn starts_at(alert: &Alert) -> Time {
+    time(alert.starts_at, alert.offsets.start_minutes)
+}
+
+pub(super) fn ends_at(alert: &Alert, ended: Option<TimestampMs>) -> Time {
+    ended.map_or_else(Time::zero, |at| time(at, alert.offsets.end_minutes))
+}
+
+fn time(at: TimestampMs, offset_minutes: i16) -> Time {
+    match offset_at(at, offset_minutes).local_minus_utc() {
+        0 => Time::from_milliseconds(at),
+        seconds => Time { zone: Zone::Offset { seconds, name: None }, ..Time::from_milliseconds(at) },
+    }
+}
+
 fn alert((alert, ended): &TemplateAlert<'_>) -> Value {
     Value::Struct(Arc::new(Struct {
         shape: &ALERT,
@@ -115,8 +131,8 @@ fn alert((alert, ended): &TemplateAlert<'_>) -> Value {
             Value::text(status(ended.is_none())),
             Value::Set(Arc::new(set(&alert.labels))),
             Value::Set(Arc::new(alert.annotations.to_map())),
-            Value::Time(Time::from_milliseconds(alert.starts_at)),
-            Value::Time(ended.map_or_else(Time::zero, Time::from_milliseconds)),
+            Value::Time(starts_at(alert)),
+            Value::Time(ends_at(alert, *ended)),
             Value::Text(alert.generator_url.clone()),
             Value::text(fingerprint(&alert.labels)),
         ],

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use pharos_model::LabelSet;
 
 use super::*;
-use crate::alerts::{Alert, End};
+use crate::alerts::{Alert, End, UtcOffsets};
 use crate::message::Reason;
 
 fn alert(labels: &[(&str, &str)], end: End) -> Arc<Alert> {
@@ -14,6 +14,7 @@ fn alert(labels: &[(&str, &str)], end: End) -> Arc<Alert> {
         end,
         generator_url: "http://p/graph?g0.expr=up".into(),
         updated_at: 0,
+        offsets: Default::default(),
     })
 }
 
@@ -34,6 +35,16 @@ fn message() -> Message {
         idempotency_key: String::new(),
         receiver_data: BTreeMap::new(),
     }
+}
+
+#[test]
+fn times_keep_the_offsets_that_the_client_wrote() {
+    let offsets = UtcOffsets { start_minutes: 540, end_minutes: -90 };
+    let alert = Alert { offsets, ..Alert::clone(&message().resolved[0]) };
+    let stored: Alert = serde_json::from_slice(&serde_json::to_vec(&alert).unwrap()).unwrap();
+    assert_eq!(data::starts_at(&stored).rfc3339(), "2026-01-01T09:00:00+09:00");
+    assert_eq!(data::ends_at(&stored, stored.end.at()).rfc3339(), "2025-12-31T22:31:00.5-01:30");
+    assert_eq!(data::ends_at(&stored, None).rfc3339(), "0001-01-01T00:00:00Z");
 }
 
 #[test]

@@ -88,6 +88,7 @@ impl RecordedAlert {
             end: if self.ends_at.starts_with("0001") { End::Open } else { End::Resolved(ms(&self.ends_at)) },
             generator_url: self.generator_url.as_str().into(),
             updated_at: 0,
+            offsets: Default::default(),
         })
     }
 }

@@ -2,11 +2,12 @@
 //! webhooks use no templates.
 
 use pharos_model::LabelSet;
-use pharos_template::time::Time;
 use pharos_template::value::collection::Set;
 use serde::{Serialize, Serializer};
 
-use super::data::{TemplateAlert, common_annotations, common_labels, escape_regex, fingerprint, reason, status};
+use super::data::{
+    TemplateAlert, common_annotations, common_labels, ends_at, escape_regex, fingerprint, reason, starts_at, status,
+};
 use crate::alerts::{Annotations, wire};
 use crate::message::Message;
 
@@ -79,8 +80,8 @@ impl<'a> Alert<'a> {
             status: status(ended.is_none()),
             labels: &alert.labels,
             annotations: &alert.annotations,
-            starts_at: Time::from_milliseconds(alert.starts_at).rfc3339(),
-            ends_at: ended.map_or_else(Time::zero, Time::from_milliseconds).rfc3339(),
+            starts_at: starts_at(alert).rfc3339(),
+            ends_at: ends_at(alert, *ended).rfc3339(),
             generator_url: &alert.generator_url,
             fingerprint: fingerprint(&alert.labels),
         }

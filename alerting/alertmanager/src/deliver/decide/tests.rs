@@ -52,7 +52,15 @@ fn alert(text: &str) -> GroupAlert {
     let (annotations, generator_url) = Default::default();
     let labels = LabelSet::from_pairs([("alertname", name)]);
     GroupAlert {
-        alert: Arc::new(Alert { labels, annotations, starts_at, end, generator_url, updated_at: 0 }),
+        alert: Arc::new(Alert {
+            labels,
+            annotations,
+            starts_at,
+            end,
+            generator_url,
+            updated_at: 0,
+            offsets: Default::default(),
+        }),
         is_muted,
         is_stale: false,
     }

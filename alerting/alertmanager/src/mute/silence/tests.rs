@@ -179,7 +179,15 @@ fn a_preview_has_the_firing_alerts() {
     let alert = |job: &str, end| {
         let labels = LabelSet::from_pairs([("job", job)]);
         let (annotations, generator_url) = Default::default();
-        Arc::new(Alert { labels, annotations, starts_at: 0, end, generator_url, updated_at: 0 })
+        Arc::new(Alert {
+            labels,
+            annotations,
+            starts_at: 0,
+            end,
+            generator_url,
+            updated_at: 0,
+            offsets: Default::default(),
+        })
     };
     let alerts = [alert("a", End::Open), alert("a", End::Resolved(5)), alert("b", End::Open)];
     let as_of = AsOf { now: 10, has_quorum: true };

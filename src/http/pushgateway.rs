@@ -14,8 +14,8 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use pharos_cluster::proposer::ProposeError;
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
 use pharos_pushgateway::{
-    Answer, Change, Command, GROUP_TOO_LARGE, Groups, Labels, MetricFamily, RequestError, as_json, as_protobuf,
-    as_text, check_readable, check_size, group_labels, parse_protobuf, parse_text,
+    Answer, Change, Command, Groups, InvalidPush, Labels, MetricFamily, RequestError, as_json, as_protobuf, as_text,
+    check_readable, check_size, group_labels, parse_protobuf, parse_text,
 };
 use serde_json::json;
 
@@ -70,7 +70,7 @@ impl IntoResponse for Rejection {
             Self::Request(RequestError::Invalid(text)) | Self::Invalid(text) => (StatusCode::BAD_REQUEST, text),
             Self::Body(error) => return error.into_response(),
             Self::Push(PushError::Propose(ProposeError::TooLarge { .. })) => {
-                (StatusCode::PAYLOAD_TOO_LARGE, GROUP_TOO_LARGE.to_owned())
+                (StatusCode::PAYLOAD_TOO_LARGE, InvalidPush::GroupTooLarge.to_string())
             }
             Self::Push(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };
@@ -188,10 +188,11 @@ fn checked_families(
     body.charge(unpacked.len() + PARSED_BYTES_MAX.min(PARSED_EXPANSION * unpacked.len())).map_err(Rejection::Body)?;
     match if is_protobuf(text(header::CONTENT_TYPE)) { parse_protobuf(&unpacked) } else { parse_text(&unpacked) } {
         Ok(families) => {
-            Ok(check_size(group, &families).and_then(|()| check_readable(group, &families)).map(|()| families))
+            let checked = check_size(group, &families).map_err(|error| error.to_string());
+            Ok(checked.and_then(|()| check_readable(group, &families)).map(|()| families))
         }
-        Err(reason) if reason == GROUP_TOO_LARGE => Ok(Err(reason)),
-        Err(reason) => Err(Rejection::Invalid(reason)),
+        Err(error @ InvalidPush::GroupTooLarge) => Ok(Err(error.to_string())),
+        Err(error) => Err(Rejection::Invalid(error.to_string())),
     }
 }
 

@@ -7,7 +7,7 @@ use pharos_model::histogram::Span;
 use pharos_model::histogram::integer::IntegerHistogram;
 use prost::Message;
 
-use crate::limits::{GROUP_TOO_LARGE, PROTOBUF_BYTES_MAX};
+use crate::limits::{InvalidPush, PROTOBUF_BYTES_MAX};
 
 /// The names of the metric types, indexed by the number in [`MetricFamily::type`].
 pub(crate) const TYPES: [&str; 6] = ["COUNTER", "GAUGE", "SUMMARY", "UNTYPED", "HISTOGRAM", "GAUGE_HISTOGRAM"];
@@ -218,14 +218,15 @@ impl LabelPair {
 }
 
 /// Parses length-delimited metric families. If two have the same name, the last one wins.
-pub fn parse_protobuf(mut body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
+pub fn parse_protobuf(mut body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, InvalidPush> {
     // An empty metric takes two bytes in the body and about a hundred in memory.
     if body.len() > PROTOBUF_BYTES_MAX {
-        return Err(GROUP_TOO_LARGE.into());
+        return Err(InvalidPush::GroupTooLarge);
     }
     let mut families = BTreeMap::new();
     while !body.is_empty() {
-        let family = MetricFamily::decode_length_delimited(&mut body).map_err(|error| format!("proto: {error}"))?;
+        let family = MetricFamily::decode_length_delimited(&mut body)
+            .map_err(|error| InvalidPush::Protobuf(error.to_string()))?;
         families.insert(family.name().to_owned(), family);
     }
     Ok(families)

@@ -27,7 +27,7 @@ mod readable;
 pub use readable::check_readable;
 
 mod limits;
-pub use limits::{GROUP_BYTES_MAX, GROUP_TOO_LARGE};
+pub use limits::{GROUP_BYTES_MAX, InvalidPush};
 
 mod size_check;
 pub use size_check::check_size;

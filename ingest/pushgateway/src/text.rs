@@ -15,13 +15,13 @@ use crate::family::{
     Bucket, COUNTER, Counter, GAUGE, GAUGE_HISTOGRAM, Gauge, HISTOGRAM, LabelPair, Metric, MetricFamily, Quantile,
     SUMMARY, TYPES, UNTYPED,
 };
-use crate::limits::{GROUP_BYTES_MAX, GROUP_TOO_LARGE, LABEL_FRAMING_BYTES, LABELS_MAX, too_many_labels};
+use crate::limits::{GROUP_BYTES_MAX, InvalidPush, LABEL_FRAMING_BYTES, LABELS_MAX, too_many_labels};
 
 /// The least that a stored family, metric, bucket or quantile takes, without names and labels.
 const ENTRY_BYTES_MIN: usize = 4;
 
 /// Reads a body in the text format.
-pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
+pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, InvalidPush> {
     let mut parser = Parser {
         tokens: Tokens::new(body),
         families: BTreeMap::new(),
@@ -41,7 +41,7 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
             break Err(error);
         }
         if parser.stored_bytes > GROUP_BYTES_MAX {
-            return Err(GROUP_TOO_LARGE.into());
+            return Err(InvalidPush::GroupTooLarge);
         }
     };
     let line = parser.line;
@@ -50,7 +50,7 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
             Stop::End => "unexpected end of input stream".to_owned(),
             Stop::Error(problem) => problem,
         };
-        format!("text format parsing error in line {line}: {problem}")
+        InvalidPush::Text { line, problem }
     })?;
     let mut families = parser.families;
     families.retain(|_, family| !family.metric.is_empty());

@@ -117,7 +117,7 @@ fn bodies_are_taken_and_refused_as_by_the_pushgateway() {
         let groups = Groups::default();
         let text = |of: &serde_json::Value| of.as_str().unwrap().to_owned();
         let body: Vec<u8> = text(&case["body"]).chars().map(|c| c as u8).collect();
-        let answer = text::parse(&body).and_then(|families| {
+        let answer = text::parse(&body).map_err(|error| error.to_string()).and_then(|families| {
             let change = Change::Push { group: group(&[("job", "j")]), families, replace: true };
             match groups.apply(&Command { at_ns: 1, change }.encode()) {
                 Answer::Done => Ok(()),

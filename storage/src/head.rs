@@ -3,6 +3,7 @@
 //! - `append` validates and stores samples, and `deltas` accumulates delta samples.
 //! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
 //! - `expiry` seals, drops and deletes.
+//! - `late` finds the samples that belong in a late head.
 //! - `memory` counts what the series cost.
 //! - [`selection`] reads.
 //! - `checkpoint` serializes and restores a head.
@@ -18,6 +19,7 @@ mod deltas;
 pub mod exemplars;
 mod expiry;
 mod histograms;
+mod late;
 mod lookup;
 mod memory;
 mod out_of_order;
@@ -46,6 +48,7 @@ pub use selection::HeadSelection;
 pub(crate) use selection::Loss;
 
 pub(crate) use append::AppendCounts;
+pub(crate) use late::LateSamples;
 
 use exemplars::ExemplarRing;
 use histograms::OutOfOrderHistograms;

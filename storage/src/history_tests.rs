@@ -1,6 +1,6 @@
-//! A model-based test of stored history. It applies random sequences of writes, imports, deletions, retention, sealing,
-//! compaction and downsampling to two partitions, with crashes, restarts and changed settings. After every step it
-//! compares the queries at every resolution with a plain model.
+//! A model-based test of stored history. It applies random sequences of writes, late samples, imports, deletions,
+//! retention, sealing, compaction and downsampling to two partitions, with crashes, restarts and changed settings.
+//! After every step it compares the queries at every resolution with a plain model.
 //!
 //! `PROPTEST_CASES=20000 make t CRATE=storage ONLY=history_tests` runs it for longer.
 

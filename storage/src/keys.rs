@@ -132,6 +132,26 @@ pub(crate) fn imported_key(
     )
 }
 
+/// The prefix of the block name in the key of a file with late samples, which is otherwise that of an imported file.
+const LATE_BLOCK: &str = "late_";
+
+/// Returns the key of a file with the late samples of one block. `head` tells the late heads of a tenant apart.
+pub(crate) fn late_key(
+    tenant: &TenantId,
+    partition: PartitionId,
+    block: BlockSpan,
+    head: &str,
+    owner: WriterTerm,
+    version: u64,
+) -> String {
+    imported_key(tenant, partition, block, 0, &format!("{LATE_BLOCK}{head}"), owner, version)
+}
+
+pub(crate) fn is_late(key: &str) -> bool {
+    let block = key.rsplit('/').next().and_then(|name| name.split_once("-i"));
+    block.is_some_and(|(_, block)| block.starts_with(LATE_BLOCK))
+}
+
 pub(crate) fn is_imported(key: &str) -> bool {
     key.rsplit('/').next().is_some_and(|name| name.contains("-i"))
 }

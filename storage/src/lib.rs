@@ -41,6 +41,8 @@ mod tenant_labels;
 #[cfg(test)]
 mod history_tests;
 #[cfg(test)]
+mod late_tests;
+#[cfg(test)]
 mod test_histograms;
 #[cfg(test)]
 mod test_node;

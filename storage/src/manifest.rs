@@ -134,6 +134,9 @@ impl Retired {
 #[derive(Clone, Debug)]
 pub enum Edit {
     AddFile(FileEntry),
+    /// Adds the files of a late head. They follow the existing files with the same start, which therefore keep
+    /// precedence for a timestamp that both have.
+    AddLateFiles(Vec<FileEntry>),
     /// Removes files by key, together with their downsampled files. Keys that are not listed are ignored.
     RemoveFiles(Vec<String>),
     /// Removes files by key but keeps their downsampled files, which have a longer retention.
@@ -218,6 +221,15 @@ impl Manifest {
                 }
                 next.insert(file);
             }
+            Edit::AddLateFiles(files) => {
+                if files.first().is_none_or(|first| self.files.contains(first)) {
+                    return None;
+                }
+                for file in files {
+                    let position = next.files.partition_point(|other| other.start_ms <= file.start_ms);
+                    next.files.insert(position, file.clone());
+                }
+            }
             Edit::RemoveFiles(keys) => {
                 if next.retire(&self.with_copies(keys), now_ms) == 0 {
                     return None;
@@ -295,7 +307,7 @@ impl Manifest {
     /// files that were left out because an existing file covers them.
     pub(crate) fn copied_with(&self, head_files: Vec<FileEntry>) -> (Self, Vec<FileEntry>) {
         let (left_over, kept): (Vec<_>, Vec<_>) =
-            head_files.into_iter().partition(|file| self.covers(file.span(), file.level));
+            head_files.into_iter().partition(|file| !file.is_imported() && self.covers(file.span(), file.level));
         let mut copy = Self { version: self.version + 1, leader: None, retired: Vec::new(), ..self.clone() };
         copy.files.extend(kept.into_iter().map(|file| FileEntry { read_at_version: self.version, ..file }));
         copy.files.sort_by_key(|file| (file.start_ms, file.level));

@@ -38,6 +38,9 @@ pub struct StorageMetrics {
     pub samples_sealed: IntCounter,
     /// The part of `samples_sealed` that was imported from blocks of other stores.
     pub samples_imported: IntCounter,
+    /// Data files written from late heads.
+    pub late_files: IntCounter,
+    pub late_flushes_failed: IntCounter,
     /// Data files dropped by retention, by time or by size.
     pub files_expired: IntCounter,
     /// See [`crate::retention::Notice`].
@@ -142,6 +145,11 @@ impl StorageMetrics {
             samples_imported: counter(
                 "pharos_storage_samples_imported_total",
                 "Samples imported into data files from blocks of other stores.",
+            )?,
+            late_files: counter("pharos_storage_late_files_total", "Data files written from late samples.")?,
+            late_flushes_failed: counter(
+                "pharos_storage_late_flushes_failed_total",
+                "Attempts to write late samples to data files that failed.",
             )?,
             files_expired: counter(
                 "pharos_storage_files_expired_total",

@@ -11,6 +11,8 @@ mod checkpoint;
 mod checkpoint_store;
 mod export;
 mod import;
+mod late;
+mod late_heads;
 mod memory;
 mod metrics;
 mod reading;
@@ -33,7 +35,7 @@ use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
 use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
-use crate::record::{Command, encode_delete_answer, encode_malformed_answer, may_scan_head};
+use crate::record::{Command, encode_delete_answer, encode_malformed_answer, encode_reference_time, may_scan_head};
 
 pub use export::Export;
 pub use import::Import;
@@ -242,7 +244,8 @@ impl Partition {
         }
         let answer = self.apply_decoded(command, &mut state, others_bytes);
         let behind = watched.and_then(|tenant| {
-            let samples = state.head_mut(&tenant)?.0.take_behind_watermark();
+            let numbers = state.head_numbers(&tenant);
+            let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
             (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
         });
         if has_ceiling && head_bytes.is_none() {
@@ -265,9 +268,13 @@ impl Partition {
         match command {
             Command::Append(record) => {
                 let (head, mut shared) = state.head_for_append(&record.tenant);
-                let (answer, counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
+                let late_from_ms = head.late_from_ms(&record);
+                let (mut answer, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
                     self.growth.lock().add(&record.tenant, series, bytes);
                 });
+                if let Some(from_ms) = late_from_ms.filter(|_| !answer.rejected.is_empty()) {
+                    state.append_late(&record, from_ms, &mut answer, &mut counts);
+                }
                 self.metrics.count_append(&answer, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());
@@ -293,6 +300,19 @@ impl Partition {
                 let (touched, removed) = state.delete(&command);
                 self.metrics.counters().series_removed.inc_by(removed);
                 encode_delete_answer(touched)
+            }
+            Command::FreezeLate { tenant, generation } => {
+                if let Some(heads) = state.late.get_mut(&tenant) {
+                    heads.freeze(generation);
+                }
+                Vec::new()
+            }
+            Command::DropLate { tenant, generation } => {
+                state.drop_late(&tenant, generation);
+                Vec::new()
+            }
+            Command::ReadReferenceTime { tenant } => {
+                encode_reference_time(state.head(&tenant).map_or(TimestampMs::MIN, Head::reference_ms))
             }
         }
     }

@@ -14,14 +14,15 @@ pub use append::{
     AppendLimits, AppendRecord, AppendRecordBuilder, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar,
 };
 pub use control::{
-    DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_and_remove_series, delete_series, drop_covered, seal_floor,
+    DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_and_remove_series, delete_series, drop_covered, drop_late,
+    freeze_late, read_reference_time, seal_floor,
 };
-pub use response::{AppendResponse, RejectedSample, decode_delete_answer};
+pub use response::{AppendResponse, RejectedSample, decode_delete_answer, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
 
 pub use crate::start_timestamps::StartTimestampMode;
 
-pub(crate) use response::{encode_delete_answer, encode_malformed_answer};
+pub(crate) use response::{encode_delete_answer, encode_malformed_answer, encode_reference_time};
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed};
 use pharos_model::{TenantId, TimestampMs};
@@ -59,6 +60,9 @@ const KIND_APPEND_DELTA: u8 = 8;
 const KIND_APPEND_CEILING: u8 = 9;
 const KIND_REMOVE_SERIES: u8 = 10;
 const KIND_APPEND_VERSION_7: u8 = 14;
+const KIND_FREEZE_LATE: u8 = 15;
+const KIND_DROP_LATE: u8 = 16;
+const KIND_READ_REFERENCE_TIME: u8 = 17;
 
 /// One decoded command.
 #[derive(Clone, Debug)]
@@ -77,6 +81,20 @@ pub enum Command {
         until_ms: TimestampMs,
     },
     DeleteSeries(DeleteCommand),
+    /// See [`freeze_late`].
+    FreezeLate {
+        tenant: TenantId,
+        generation: u64,
+    },
+    /// See [`drop_late`].
+    DropLate {
+        tenant: TenantId,
+        generation: u64,
+    },
+    /// See [`read_reference_time`].
+    ReadReferenceTime {
+        tenant: TenantId,
+    },
 }
 
 impl Command {
@@ -97,6 +115,9 @@ impl Command {
             KIND_DELETE_SERIES | KIND_REMOVE_SERIES => {
                 DeleteCommand::decode_body(kind, tenant, &mut reader).map(Self::DeleteSeries)
             }
+            KIND_FREEZE_LATE => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
+            KIND_DROP_LATE => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
+            KIND_READ_REFERENCE_TIME => Ok(Self::ReadReferenceTime { tenant }),
             other => Err(RecordError::UnknownKind(other)),
         }
     }
@@ -107,6 +128,9 @@ impl Command {
             Self::Append(AppendRecord { tenant, .. })
             | Self::SealFloor { tenant, .. }
             | Self::DropCovered { tenant, .. }
+            | Self::FreezeLate { tenant, .. }
+            | Self::DropLate { tenant, .. }
+            | Self::ReadReferenceTime { tenant }
             | Self::DeleteSeries(DeleteCommand { tenant, .. }) => tenant,
         }
     }
@@ -114,12 +138,12 @@ impl Command {
 
 /// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
 pub(crate) fn may_scan_head(command: &[u8]) -> bool {
-    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES)))
+    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES | KIND_DROP_LATE)))
 }
 
-/// Returns whether a command drops samples from the head because data files hold them.
+/// Returns whether a command drops samples from a head because data files hold them.
 pub(crate) fn is_drop_covered(command: &[u8]) -> bool {
-    command.first() == Some(&KIND_DROP_COVERED)
+    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DROP_LATE)))
 }
 
 fn begin(kind: u8, tenant: &TenantId) -> Vec<u8> {

@@ -4,15 +4,20 @@
 //! repeats the step. A file's key depends only on the block and the writer's term, the manifest accepts each block
 //! once, and the head drops only what a committed manifest covers.
 //!
+//! Samples that arrive after their block was closed are written to files of their own by the [`LateFlusher`].
+//!
 //! Invariant: readers see each sample exactly once throughout, because [`crate::select`] merges the head and the files
 //! by time.
 
 mod encode;
 mod error;
+mod late;
 mod sealer;
 
 pub use encode::{BlockFile, OnDamage};
 pub use error::{HeadLogError, SealError};
+pub(crate) use late::LateFiles;
+pub use late::LateFlusher;
 pub(crate) use sealer::file_entry;
 pub use sealer::{HeadLog, SealReport, Sealer};
 

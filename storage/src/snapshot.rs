@@ -10,11 +10,12 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TenantId, TimeRange};
 use tracing::info;
 
+use crate::keys::late_key;
 use crate::manifest::{Catalog, FileEntry, Manifest, MemoryPointers, WriterTerm, data_key};
 use crate::object::{Bucket, ObjectError};
 use crate::partition::Partition;
 use crate::read::run_blocking;
-use crate::seal::{BlockFile, OnDamage, SealError, file_entry};
+use crate::seal::{BlockFile, LateFiles, OnDamage, SealError, file_entry};
 
 /// Number of bytes of an object that are copied per request.
 const COPY_BYTES: u64 = 8 << 20;
@@ -63,6 +64,9 @@ impl DataSnapshot<'_> {
         for span in self.head_blocks(tenant).await? {
             head_files.extend(self.write_block(tenant, target, span).await?);
         }
+        if self.with_head {
+            head_files.extend(self.write_late_heads(tenant, target).await?);
+        }
         let manifest = self.catalog.current(tenant).await?;
         drop(change);
         let (copied, left_over) = manifest.copied_with(head_files);
@@ -91,6 +95,21 @@ impl DataSnapshot<'_> {
             return Err(SealError::TooManyBlocks { tenant: tenant.clone(), max: HEAD_BLOCKS_MAX });
         }
         Ok(blocks)
+    }
+
+    async fn write_late_heads(&self, tenant: &TenantId, target: &Bucket) -> Result<Vec<FileEntry>, SealError> {
+        let (partition, of) = (Arc::clone(self.partition), tenant.clone());
+        let mut files = Vec::new();
+        for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
+            let Self { partition, owner, .. } = *self;
+            let head = LateFiles { partition, tenant, generation, owner, version: 0, damage: OnDamage::Fail };
+            // The manifest may have files of the same head, so these get other keys.
+            let name = format!("{generation}_backup");
+            let key_of = |span| late_key(tenant, self.catalog.partition(), span, &name, owner, 0);
+            let blocks = head.blocks(self.block_ms, key_of).await?;
+            files.extend(head.write(&blocks, target).await?);
+        }
+        Ok(files)
     }
 
     async fn write_block(

@@ -24,7 +24,7 @@ use crate::partition::{Partition, PartitionOptions};
 use crate::read::{ReadError, SampleColumns, SampleSlices, SelectRequest};
 use crate::record::{AppendLimits, AppendRecordBuilder, AppendResponse, StartTimestampMode};
 use crate::retention::Keep;
-use crate::seal::{HeadLog, HeadLogError, OnDamage, Sealer};
+use crate::seal::{HeadLog, HeadLogError, LateFlusher, OnDamage, SealError, Sealer};
 use crate::select::PartitionReader;
 use crate::test_histograms::packed;
 
@@ -185,6 +185,14 @@ impl TestNode {
             retention: self.retention,
             damage: self.damage,
         }
+    }
+
+    /// Flushes the oldest late head, whether or not it is due. Returns whether there was one.
+    pub(crate) async fn flush_late(&self, block_ms: i64, owner: WriterTerm) -> Result<bool, SealError> {
+        let Some((tenant, generation)) = self.partition.due_late_heads(0, 0).pop() else { return Ok(false) };
+        let (partition, catalog, metrics) = (self.partition.clone(), self.catalog.clone(), self.metrics.clone());
+        let flusher = LateFlusher { partition, catalog, log: self.log(), metrics, block_ms, damage: self.damage };
+        flusher.run(&tenant, generation, owner, pharos_model::Clock::now_ms(&*self.clock)).await.map(|_| true)
     }
 
     pub(crate) fn compactor(&self) -> Compactor {

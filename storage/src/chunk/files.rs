@@ -187,6 +187,11 @@ impl ChunkFiles {
         result
     }
 
+    /// Records that a head no longer needs any of its chunks.
+    pub(crate) fn forget_head(&mut self, head: u32) {
+        self.coverage.iter_mut().for_each(|coverage| coverage.retain(|c| c.head != head));
+    }
+
     /// Removes the oldest segments as long as all their samples are before the floor of their tenant. The files stay on
     /// disk because checkpoints may still refer to them.
     pub(crate) fn remove_covered(&mut self, floor_of: impl Fn(u32) -> TimestampMs) {

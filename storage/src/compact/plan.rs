@@ -5,6 +5,7 @@ use std::ops::Range;
 use pharos_model::TimestampMs;
 
 use crate::datafile::FILE_SPAN_MS_MAX;
+use crate::keys::is_late;
 use crate::manifest::FileEntry;
 
 /// The window width of each level above level 0, in blocks. Windows are aligned to their width. With blocks of 2 h, the
@@ -50,7 +51,7 @@ pub struct Merge {
 /// of the head. A file is rewritten at most once per level. Files that overlap in time are compacted together or not at
 /// all, so that the same file keeps precedence for a timestamp that several of them contain.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
-    let groups = overlapping(files);
+    let groups = overlapping(files, 1);
     let widths = LEVEL_BLOCKS.iter().map(|blocks| blocks.saturating_mul(rule.block_ms));
     let widths = widths.take_while(|width_ms| *width_ms <= rule.span_ms_max.min(FILE_SPAN_MS_MAX));
     let mut found: Vec<Merge> = Vec::new();
@@ -79,17 +80,35 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
         }
         found.extend(of_level.into_iter().rev());
     }
+    found.extend(late_merges(files, closed_until_ms, rule));
     found
 }
 
+/// Returns the merges that take late samples into the files of their time, whatever the level of those. A file of late
+/// samples that is alone is rewritten too, because only compaction writes downsampled files.
+fn late_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
+    let of_group = |group: Range<usize>| {
+        let late = group.clone().find(|at| is_late(&files[*at].key))?;
+        let is_possible = |part: &Range<usize>| {
+            let part = &files[part.clone()];
+            fits(part, rule, u64::MAX) && part.iter().all(|file| file.end_ms <= closed_until_ms)
+        };
+        // If the group is too large, the merge takes as many adjacent files as it can, preferring the earlier ones.
+        let start = (group.start..=late).find(|start| is_possible(&(*start..late + 1)))?;
+        let part = (late + 1..=group.end).map(|end| start..end).take_while(is_possible).last()?;
+        Some(Merge { level: files[part.clone()].iter().map(|file| file.level).max()?, files: part })
+    };
+    overlapping(files, rule.block_ms).into_iter().rev().filter_map(of_group).collect()
+}
+
 /// Groups files whose spans overlap, directly or transitively, and returns the groups as index ranges. Most groups have
-/// one file.
-fn overlapping(files: &[FileEntry]) -> Vec<Range<usize>> {
+/// one file. Spans are first widened to multiples of `unit_ms`.
+fn overlapping(files: &[FileEntry], unit_ms: i64) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut end_ms = TimestampMs::MIN;
     for (at, file) in files.iter().enumerate() {
         match groups.last_mut() {
-            Some(last) if file.start_ms < end_ms => last.end = at + 1,
+            Some(last) if file.start_ms.saturating_sub(file.start_ms.rem_euclid(unit_ms)) < end_ms => last.end = at + 1,
             _ => groups.push(at..at + 1),
         }
         end_ms = end_ms.max(file.end_ms);
@@ -104,14 +123,7 @@ fn split<'a>(
     rule: &'a MergeRule,
     series_samples_max: u64,
 ) -> impl Iterator<Item = Range<usize>> + 'a {
-    let fits = move |part: &Range<usize>| {
-        let sum = |of: fn(&FileEntry) -> u64| files[part.clone()].iter().map(of).sum::<u64>();
-        let series = files[part.clone()].iter().map(|file| file.rows).max().unwrap_or_default();
-        part.len() <= INPUTS_MAX
-            && sum(|file| file.samples) <= series.saturating_mul(series_samples_max)
-            && sum(|file| file.rows) <= INPUT_ROWS_MAX
-            && sum(|file| file.bytes) <= INPUT_BYTES_MAX.min(rule.bytes_max)
-    };
+    let fits = move |part: &Range<usize>| fits(&files[part.clone()], rule, series_samples_max);
     let mut parts: Vec<Range<usize>> = Vec::new();
     for group in groups {
         let joined = parts.last().map(|part| part.start..group.end).filter(fits);
@@ -121,6 +133,18 @@ fn split<'a>(
         }
     }
     parts.into_iter().filter(move |part| part.len() > 1 && fits(part))
+}
+
+/// Returns whether the files are within the limits of one compaction.
+fn fits(files: &[FileEntry], rule: &MergeRule, series_samples_max: u64) -> bool {
+    let sum = |of: fn(&FileEntry) -> u64| files.iter().map(of).sum::<u64>();
+    let series = files.iter().map(|file| file.rows).max().unwrap_or_default();
+    let times = files.iter().map(|file| file.min_ts).min().zip(files.iter().map(|file| file.max_ts).max());
+    files.len() <= INPUTS_MAX
+        && times.is_some_and(|(min_ts, max_ts)| max_ts.saturating_sub(min_ts) <= FILE_SPAN_MS_MAX)
+        && sum(|file| file.samples) <= series.saturating_mul(series_samples_max)
+        && sum(|file| file.rows) <= INPUT_ROWS_MAX
+        && sum(|file| file.bytes) <= INPUT_BYTES_MAX.min(rule.bytes_max)
 }
 
 #[cfg(test)]
@@ -221,6 +245,24 @@ mod tests {
         };
         // These are scrape intervals of 60, 30 and 15 s.
         assert_eq!([joined(10_080), joined(20_160), joined(40_320)], [vec![(0, 4)], vec![(2, 4), (0, 2)], vec![]]);
+    }
+
+    #[test]
+    fn late_files_are_merged_into_the_files_of_their_block() {
+        // The files at the positions `late` have late samples. A block is 10 wide, and the levels are not in use.
+        let planned = |list: &str, late: &[usize], closed_until_ms| -> Vec<(Range<usize>, u8)> {
+            let mut files = files(list);
+            for &at in late {
+                files[at].key = crate::keys::late_key(&tenant(), PARTITION, files[at].span(), "0", owner(1), 1);
+            }
+            let rule = MergeRule { block_ms: 10, span_ms_max: 0, bytes_max: 10 };
+            merges(&files, closed_until_ms, &rule).into_iter().map(|merge| (merge.files, merge.level)).collect()
+        };
+        assert_eq!(planned("0-120/1 9-10/0 49-50/0 120-130/0", &[1, 2], 130), [(0..3, 1)]);
+        assert_eq!(planned("0-10/0 9-10/0 13-14/0 19-20/0 29-30/0", &[1, 3, 4], 30), [(4..5, 0), (2..4, 0), (0..2, 0)]);
+        assert_eq!(planned("0-10/0 9-10/0", &[1], 9), [], "the head still has the block");
+        assert_eq!(planned("0-120/1:9 9-10/0 9-10/0", &[1, 2], 130), [(0..2, 1)]);
+        assert_eq!(planned("0-120/1:10 9-10/0 9-10/0", &[1, 2], 130), [(1..3, 0)]);
     }
 
     #[test]

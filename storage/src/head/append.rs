@@ -25,6 +25,7 @@ pub(crate) struct AppendCounts {
     /// Number of stored samples, including out-of-order samples.
     pub(crate) samples: u64,
     pub(crate) out_of_order_samples: u64,
+    pub(crate) late_samples: u64,
     pub(crate) series_created: u64,
     pub(crate) exemplars: u64,
     pub(crate) exemplars_rejected: u64,

@@ -15,7 +15,7 @@ pub struct HeadExtent {
     pub min_ts: Option<TimestampMs>,
     /// The newest timestamp ever accepted.
     pub max_ts: Option<TimestampMs>,
-    /// The seal floor: earlier samples are rejected.
+    /// The seal floor: earlier samples go to a late head or are rejected.
     pub sealed_until_ms: TimestampMs,
     /// Earlier samples are stored in data files and were dropped from the head.
     pub dropped_until_ms: TimestampMs,
@@ -29,7 +29,7 @@ pub struct HeadExtent {
 pub struct SealRule {
     /// Width of a block; blocks are aligned to the epoch. Default 2 h.
     pub block_ms: i64,
-    /// The out-of-order window. Default 1 h.
+    /// The out-of-order window, if sealing has to wait for it because late heads cannot be used. Default 1 h.
     pub out_of_order_window_ms: i64,
     /// How far in-order samples may be behind, regardless of the out-of-order window. The default is what the head
     /// accepts, 1 h.

@@ -6,6 +6,7 @@
 
 mod copying;
 mod decoding;
+mod late;
 mod salvage;
 
 use std::collections::HashMap;
@@ -25,6 +26,7 @@ use crate::start_timestamps;
 pub(crate) use salvage::Loss;
 
 use decoding::{SelectedStartTimestamps, StoredChunk, decode_into, push};
+use late::LateSelections;
 
 /// Maximum number of series whose chunks are sampled to estimate the cost of a whole selection.
 const ESTIMATED_FROM_MAX: usize = 32;
@@ -54,6 +56,7 @@ pub struct HeadSelection {
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     /// The result of a full scan, computed only if a chunk is corrupt.
     found: OnceLock<RecoveredChunks>,
+    late: LateSelections,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +91,7 @@ impl HeadSelection {
             has_start_timestamps: false,
             tombstones: HashMap::new(),
             found: OnceLock::new(),
+            late: LateSelections::default(),
         }
     }
 
@@ -114,9 +118,9 @@ impl HeadSelection {
         LabelSet::from_canonical_trusted(self.label_bytes(i))
     }
 
-    /// Returns the time from which the head holds every sample. Earlier samples are only in data files.
+    /// Returns a time before which samples are only in data files.
     pub fn complete_from_ms(&self) -> TimestampMs {
-        self.complete_from_ms
+        if self.late.heads.is_empty() { self.complete_from_ms } else { TimestampMs::MIN }
     }
 
     /// Returns a lower bound on all timestamps, or `None` if no series was selected.
@@ -150,6 +154,7 @@ impl HeadSelection {
                 .map(|out_of_order| out_of_order.len() * OUT_OF_ORDER_HISTOGRAM_BYTES)
                 .sum::<usize>()
             + self.start_timestamps.values().map(SelectedStartTimestamps::memory_bytes).sum::<usize>()
+            + self.late.memory_bytes()
     }
 
     /// Estimates the cost of reading the whole selection from the chunks of evenly spaced series.
@@ -162,7 +167,12 @@ impl HeadSelection {
         }
         let all = self.series.len() as u64;
         let scaled = |figure: u64| figure.saturating_mul(all) / seen.series.max(1);
-        Estimate { series: all, samples: scaled(seen.samples), bytes: scaled(seen.bytes) }
+        let own = Estimate { series: all, samples: scaled(seen.samples), bytes: scaled(seen.bytes) };
+        self.late.heads.iter().map(Self::estimate).fold(own, |sum, late| Estimate {
+            samples: sum.samples + late.samples,
+            bytes: sum.bytes + late.bytes,
+            ..sum
+        })
     }
 
     /// Estimates the samples and bytes of one series. Counting stops at a corrupt chunk, which the actual read reports.
@@ -195,7 +205,8 @@ impl HeadSelection {
     /// ascending and unique, and deleted samples are omitted. A corrupt chunk causes an error, and the caller must then
     /// discard `out`.
     pub fn read(&self, i: usize, range: TimeRange, out: &mut SampleColumns) -> Result<(), ReadError> {
-        self.read_chunks(i, range, None, out)
+        self.read_chunks(i, range, None, out)?;
+        if self.late.heads.is_empty() { Ok(()) } else { self.late.read(self.series[i].series, range, out) }
     }
 
     /// Reads the samples of series `i`. If `found` is given, its chunks are read instead of following the linked list.
@@ -365,6 +376,10 @@ fn remove_deleted(out: &mut SampleColumns, deleted: &[TimeRange]) {
         let next = deleted.partition_point(|range| range.end_ms < ts);
         deleted.get(next).is_none_or(|range| !range.contains(ts))
     };
+    retain_samples(out, is_kept);
+}
+
+fn retain_samples(out: &mut SampleColumns, is_kept: impl Fn(TimestampMs) -> bool + Copy) {
     histograms::retain(out, is_kept);
     let SampleColumns { ts, values, start_ts, .. } = out;
     if start_ts.is_empty() {

@@ -35,6 +35,10 @@ impl Head {
         self.watermark.until_ms = until_ms;
     }
 
+    pub(crate) fn watermark_ms(&self) -> TimestampMs {
+        self.watermark.until_ms
+    }
+
     /// Returns the canonical labels and timestamps of the recorded samples in insertion order, and stops recording.
     pub(crate) fn take_behind_watermark(&mut self) -> Vec<(Vec<u8>, TimestampMs)> {
         let Watermark { behind, .. } = std::mem::take(&mut self.watermark);

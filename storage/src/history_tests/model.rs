@@ -17,6 +17,8 @@ use crate::manifest::{FileEntry, Manifest};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     Head,
+    /// The write with this number, before the seal floor.
+    Late(usize),
     /// The import with this number.
     Import(usize),
     Several,
@@ -28,6 +30,7 @@ struct Sample {
     source: Source,
     may_lose_raw: bool,
     is_downsampled: bool,
+    is_in_late_head: bool,
     may_lose_downsampled: bool,
     /// A deletion removes whole windows from downsampled files, so it can take undeleted samples with it.
     shares_window_with_deletion: bool,
@@ -39,7 +42,7 @@ impl Sample {
     }
 
     fn has_left_head(&self, ts: TimestampMs, dropped_until_ms: TimestampMs) -> bool {
-        ts < dropped_until_ms || matches!(self.source, Source::Import(_))
+        !self.is_in_late_head && (ts < dropped_until_ms || matches!(self.source, Source::Import(_)))
     }
 }
 
@@ -58,6 +61,7 @@ impl Model {
             source,
             may_lose_raw: false,
             is_downsampled: false,
+            is_in_late_head: false,
             may_lose_downsampled: false,
             shares_window_with_deletion: false,
         };
@@ -65,6 +69,12 @@ impl Model {
         if sample.source != source {
             sample.source = Source::Several;
         }
+        sample.is_in_late_head |= matches!(source, Source::Late(_));
+    }
+
+    /// Records that all late samples are in data files.
+    pub(super) fn note_flushed(&mut self) {
+        self.0.values_mut().for_each(|sample| sample.is_in_late_head = false);
     }
 
     pub(super) fn delete(&mut self, series: usize, range: TimeRange) {

@@ -69,6 +69,11 @@ pub(super) enum Operation {
         partition: usize,
         crash: Option<Crash>,
     },
+    /// Flushes the oldest late head. A crash can leave it frozen.
+    FlushLate {
+        partition: usize,
+        crash: Option<Crash>,
+    },
     Compact {
         partition: usize,
         crash: Option<Crash>,
@@ -88,7 +93,11 @@ pub(super) fn settings() -> impl Strategy<Value = Settings> {
     let days =
         |days: &[i64]| select(days.iter().map(|days| Some(days * DAY_MS).filter(|ms| *ms > 0)).collect::<Vec<_>>());
     let retention = (days(&[0, 2, 2, 4]), days(&[0, 0, 1, 500]), days(&[0, 6]), days(&[0, 12, 400, 400]));
-    let others = (prop::bool::weighted(0.9), select(vec![DAY_MS, 7 * DAY_MS]), select(vec![0, HOUR_MS, 6 * HOUR_MS]));
+    let others = (
+        prop::bool::weighted(0.9),
+        select(vec![DAY_MS, 7 * DAY_MS]),
+        select(vec![0, HOUR_MS, 6 * HOUR_MS, 30 * DAY_MS, 30 * DAY_MS]),
+    );
     (retention, others).prop_map(|((raw_ms, rule_ms, minutes_ms, hourly_ms), (downsamples, span_ms, window_ms))| {
         Settings {
             raw_ms,
@@ -132,6 +141,9 @@ pub(super) fn sequence() -> impl Strategy<Value = Vec<Operation>> {
     let operation = prop_oneof![
         6 => (0..PARTITIONS, samples(prop_oneof![Just(0), time_ms(3 * HOUR_MS)]))
             .prop_map(|(partition, samples)| Operation::Write { partition, samples }),
+        // Most of these samples are late.
+        4 => (partition(), samples(age_ms())).prop_map(|(partition, samples)| Operation::Write { partition, samples }),
+        3 => (partition(), crash()).prop_map(|(partition, crash)| Operation::FlushLate { partition, crash }),
         3 => (partition(), samples(age_ms()), crash())
             .prop_map(|(partition, samples, crash)| Operation::Import { partition, samples, crash }),
         3 => (partition(), 0..SERIES, age_ms(), age_ms(), crash()).prop_map(

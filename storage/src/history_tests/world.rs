@@ -66,6 +66,7 @@ impl World {
                 self.replicas[partition].delete(series, range, crash).await;
             }
             Operation::Seal { partition, crash } => self.seal(partition, crash).await,
+            Operation::FlushLate { partition, crash } => self.replicas[partition].flush_late(crash).await,
             Operation::Compact { partition, crash } => self.compact(partition, crash).await,
             Operation::Wait { partition, time_ms } => {
                 self.now_ms += time_ms;
@@ -110,10 +111,17 @@ impl World {
         record.use_version_7_rules(true);
         samples.iter().for_each(|(series, ts, value)| record.push_fresh(&series_labels(*series), *ts, *value));
         let replica = &mut self.replicas[partition];
+        let extent = replica.node.partition.extent(&tenant());
+        let floor_ms = extent.map_or(TimestampMs::MIN, |extent| extent.sealed_until_ms);
+        let newest_ms = extent.and_then(|extent| extent.max_ts).unwrap_or(TimestampMs::MIN);
         let response = AppendResponse::decode(&replica.node.partition.apply(&record.finish())).unwrap();
         for (at, (series, ts, value)) in samples.into_iter().enumerate() {
             if response.rejected.iter().all(|rejected| rejected.position != SamplePosition::Fresh(at)) {
-                replica.model.add(series, ts, value, Source::Head);
+                let source = if ts < floor_ms { Source::Late(self.serial) } else { Source::Head };
+                replica.model.add(series, ts, value, source);
+            } else {
+                let is_in_window = out_of_order_window_ms > 0 && ts >= newest_ms.saturating_sub(out_of_order_window_ms);
+                assert!(!is_in_window, "series {series} at {ts} is rejected within the window");
             }
         }
         replica.check().await;
@@ -157,7 +165,7 @@ impl World {
             downsampled_ms: settings.downsampled_ms,
             tenant_newest_ms: self.tenant_newest_ms().await,
         };
-        let rule = SealRule { out_of_order_window_ms: settings.out_of_order_window_ms, ..SealRule::default() };
+        let rule = SealRule::default();
         let replica = &mut self.replicas[partition];
         replica.model.allow_expiry(&settings, self.now_ms);
         let sealer = Sealer { rule, retention, ..replica.node.sealer() };
@@ -233,6 +241,17 @@ impl Replica {
         };
         let importer = Importer { catalog: self.node.catalog.clone(), metrics: self.node.metrics.clone() };
         importer.run(&tenant(), part, owner(self.term), self.node.clock.now_ms()).await.is_ok()
+    }
+
+    async fn flush_late(&mut self, crash: Option<Crash>) {
+        self.schedule(crash);
+        if self.node.flush_late(BLOCK_MS, owner(self.term)).await.is_err() {
+            self.restart_after(crash);
+        }
+        if self.node.partition.late_generations(&tenant()).is_empty() {
+            self.model.note_flushed();
+        }
+        self.check().await;
     }
 
     async fn delete(&mut self, series: usize, range: TimeRange, crash: Option<Crash>) {

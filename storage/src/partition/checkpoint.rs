@@ -1,8 +1,12 @@
 //! Encoding and decoding of checkpoints. Layout: `docs/format/head-snapshot.md`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use pharos_model::TenantId;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
+use super::late_heads::LateHeads;
 use super::sections::{put_end, put_section, read_sections};
 use super::state::State;
 use crate::chunk::files::Coverage;
@@ -12,6 +16,7 @@ use crate::head::{Head, HeadOptions};
 const CHECKPOINT_MAGIC: &[u8; 8] = b"PHHEAD01";
 const SECTION_PARTITION: u8 = 1;
 const SECTION_HEAD: u8 = 2;
+const SECTION_LATE_HEADS: u8 = 3;
 
 pub(super) const TRANSFER_MAGIC: &[u8; 8] = b"PHMOVE01";
 pub(super) const SECTION_CHECKPOINT: u8 = 1;
@@ -35,6 +40,7 @@ pub(super) struct DecodedCheckpoint {
     pub(super) next_segment: u32,
     pub(super) refs: SeriesRefTable,
     pub(super) heads: Vec<Head>,
+    pub(super) late: BTreeMap<TenantId, LateHeads>,
 }
 
 pub(super) fn encode(state: &State, raft_state: &[u8]) -> Vec<u8> {
@@ -64,15 +70,19 @@ pub(super) fn put(out: &mut Vec<u8>, state: &State, raft_state: &[u8]) {
     for head in &state.heads {
         put_section(out, SECTION_HEAD, |out| head.encode(out));
     }
+    // Releases without late heads cannot read this section.
+    if !state.late.is_empty() {
+        put_section(out, SECTION_LATE_HEADS, |out| state.late.values().for_each(|heads| heads.encode(out)));
+    }
     put_end(out);
 }
 
 pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckpoint, Malformed> {
     let sections = read_sections(bytes, CHECKPOINT_MAGIC)?;
-    let (mut reader, heads) = split(&sections)?;
+    let (mut reader, heads, late) = split(&sections)?;
     let Files { raft_state, next_segment, segments } = decode_files(&mut reader, heads.len())?;
     let mut refs = SeriesRefTable::decode(&mut reader)?;
-    let heads = heads
+    let heads: Vec<_> = heads
         .iter()
         .enumerate()
         .map(|(position, &(kind, payload))| {
@@ -84,22 +94,38 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
             if reader.is_empty() { Ok(head) } else { Err(Malformed("end of a head")) }
         })
         .collect::<Result<_, _>>()?;
-    Ok(DecodedCheckpoint { raft_state, segments, next_segment, refs, heads })
+    let late = decode_late_heads(late, &heads)?;
+    Ok(DecodedCheckpoint { raft_state, segments, next_segment, refs, heads, late })
+}
+
+fn decode_late_heads(payload: &[u8], heads: &[Head]) -> Result<BTreeMap<TenantId, LateHeads>, Malformed> {
+    let (mut reader, mut all) = (Reader::new(payload), BTreeMap::new());
+    while !reader.is_empty() {
+        let late = LateHeads::decode(&mut reader)?;
+        match [late.frozen, late.open].map(|late| heads.get(late.number as usize).map(Head::tenant)) {
+            [Some(tenant), Some(same)] if tenant == same => all.insert(tenant.clone(), late),
+            _ => return Err(Malformed("number of a late head")),
+        };
+    }
+    Ok(all)
 }
 
 /// Decodes only the list of chunk files in a checkpoint.
 pub(super) fn decode_segment_list(bytes: &[u8]) -> Result<Vec<SegmentRecord>, Malformed> {
     let sections = read_sections(bytes, CHECKPOINT_MAGIC)?;
-    let (mut reader, heads) = split(&sections)?;
+    let (mut reader, heads, _) = split(&sections)?;
     decode_files(&mut reader, heads.len()).map(|files| files.segments)
 }
 
 type Sections<'a> = [(u8, &'a [u8])];
 
-/// Splits the sections into the partition section and the head sections.
-fn split<'a, 'b>(sections: &'b Sections<'a>) -> Result<(Reader<'a>, &'b Sections<'a>), Malformed> {
-    match sections.split_first() {
-        Some((&(SECTION_PARTITION, partition), heads)) => Ok((Reader::new(partition), heads)),
+/// Splits the sections into the partition section, the head sections and the list of late heads, which may be empty.
+fn split<'a, 'b>(sections: &'b Sections<'a>) -> Result<(Reader<'a>, &'b Sections<'a>, &'a [u8]), Malformed> {
+    match sections {
+        [(SECTION_PARTITION, partition), heads @ .., (SECTION_LATE_HEADS, late)] => {
+            Ok((Reader::new(partition), heads, late))
+        }
+        [(SECTION_PARTITION, partition), heads @ ..] => Ok((Reader::new(partition), heads, &[])),
         _ => Err(Malformed("partition section")),
     }
 }

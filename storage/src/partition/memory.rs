@@ -76,7 +76,7 @@ impl Partition {
     /// Returns the number of series of each tenant, or `None` if the partition is busy.
     pub fn series_by_tenant(&self) -> Option<HashMap<TenantId, usize>> {
         let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
-        Some(state.heads.iter().map(|head| (head.tenant().clone(), head.index().len())).collect())
+        Some(state.tenant_heads().map(|head| (head.tenant().clone(), head.index().len())).collect())
     }
 
     /// Returns the label of a metric that has the most distinct values, or `None` if the metric has no series here or
@@ -89,7 +89,7 @@ impl Partition {
     /// Returns `None` if the partition is empty or busy.
     pub fn largest_metric(&self) -> Option<LargestMetric> {
         let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
-        let head = state.heads.iter().max_by_key(|head| head.charged_bytes())?;
+        let head = state.tenant_heads().max_by_key(|head| head.charged_bytes())?;
         let (metric, label) = head.index().largest_metric()?;
         Some(LargestMetric { tenant: head.tenant().clone(), metric: metric.to_owned(), label: label.to_owned() })
     }

@@ -9,6 +9,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounter, IntGauge, Registry};
 
+use super::late_heads::LateHeads;
 use super::state::State;
 use crate::head::AppendCounts;
 use crate::record::AppendResponse;
@@ -24,6 +25,8 @@ pub struct Metrics(Arc<Counters>);
 pub(super) struct Counters {
     samples: IntCounter,
     out_of_order_samples: IntCounter,
+    late_samples: IntCounter,
+    deferred_samples: IntCounter,
     out_of_order: IntCounter,
     too_old: IntCounter,
     out_of_bounds: IntCounter,
@@ -62,13 +65,21 @@ impl Metrics {
                 "prometheus_tsdb_head_out_of_order_samples_appended_total",
                 "Out-of-order samples appended to the heads.",
             )?,
+            late_samples: counter(
+                "pharos_storage_late_samples_total",
+                "Samples that were stored although their block was already sealed.",
+            )?,
+            deferred_samples: counter(
+                "pharos_storage_late_samples_deferred_total",
+                "Late samples that their senders have to retry because the late heads were full.",
+            )?,
             out_of_order: float_counter(
                 "prometheus_tsdb_out_of_order_samples_total",
                 "Samples rejected because they are out of order and out_of_order_time_window is 0.",
             )?,
             too_old: float_counter(
                 "prometheus_tsdb_too_old_samples_total",
-                "Samples refused because they are older than the out-of-order window or their block is sealed.",
+                "Samples refused because they are older than the out-of-order window.",
             )?,
             out_of_bounds: float_counter(
                 "prometheus_tsdb_out_of_bound_samples_total",
@@ -138,7 +149,7 @@ impl Metrics {
         let heads: Vec<_> = self.0.heads.lock().iter().filter_map(Weak::upgrade).collect();
         let series = |state: &Arc<RwLock<State>>| {
             let state = state.read();
-            state.heads.iter().map(|head| head.extent(&state.files).series as u64).sum::<u64>()
+            state.tenant_heads().map(|head| head.extent(&state.files).series as u64).sum::<u64>()
         };
         heads.iter().map(series).sum()
     }
@@ -147,6 +158,10 @@ impl Metrics {
         let own = &self.0;
         own.samples.inc_by(counts.samples);
         own.out_of_order_samples.inc_by(counts.out_of_order_samples);
+        if counts.late_samples > 0 || answer.deferred > 0 {
+            own.late_samples.inc_by(counts.late_samples);
+            own.deferred_samples.inc_by(u64::from(answer.deferred));
+        }
         own.series_created.inc_by(counts.series_created);
         own.exemplars.inc_by(counts.exemplars);
         own.exemplars_rejected.inc_by(counts.exemplars_rejected);
@@ -184,6 +199,8 @@ struct HeadGauges {
     exemplars: IntGauge,
     unwritten_bytes: IntGauge,
     damaged_files: IntGauge,
+    late_samples: IntGauge,
+    late_bytes: IntGauge,
 }
 
 impl HeadGauges {
@@ -208,10 +225,18 @@ impl HeadGauges {
                 "pharos_storage_damaged_chunk_files",
                 "Chunk files of the heads in which a chunk could not be read.",
             )?,
+            late_samples: IntGauge::new(
+                "pharos_storage_late_head_samples",
+                "Late samples that wait to be written to data files.",
+            )?,
+            late_bytes: IntGauge::new(
+                "pharos_storage_late_head_bytes",
+                "Memory used by the series of the late samples that wait to be written to data files.",
+            )?,
         })
     }
 
-    fn each(&self) -> [&dyn Collector; 9] {
+    fn each(&self) -> [&dyn Collector; 11] {
         [
             &self.series,
             &self.chunks,
@@ -222,18 +247,25 @@ impl HeadGauges {
             &self.exemplars,
             &self.unwritten_bytes,
             &self.damaged_files,
+            &self.late_samples,
+            &self.late_bytes,
         ]
     }
 
     fn refresh(&self) {
         let (mut series, mut chunks, mut exemplars, mut unwritten, mut damaged) = (0, 0, 0, 0, 0);
+        let (mut late_samples, mut late_bytes) = (0, 0);
         let (mut min_ts, mut max_ts) = (None::<i64>, None::<i64>);
         let heads: Vec<_> = self.heads.lock().iter().filter_map(Weak::upgrade).collect();
         for state in heads {
             let state = state.read();
             unwritten += state.files.tail_bytes();
             damaged += state.files.list().damaged();
-            for head in &state.heads {
+            for late in state.late.values().flat_map(LateHeads::in_use) {
+                late_samples += late.samples;
+                late_bytes += state.heads[late.number as usize].charged_bytes();
+            }
+            for head in state.tenant_heads() {
                 let extent = head.extent(&state.files);
                 series += extent.series;
                 chunks += extent.chunks;
@@ -247,6 +279,8 @@ impl HeadGauges {
         self.exemplars.set(exemplars as i64);
         self.unwritten_bytes.set(unwritten as i64);
         self.damaged_files.set(damaged as i64);
+        self.late_samples.set(late_samples as i64);
+        self.late_bytes.set(late_bytes as i64);
         let (min_ts, max_ts) = (min_ts.unwrap_or(0), max_ts.unwrap_or(0));
         self.min_time.set(min_ts);
         self.max_time.set(max_ts);

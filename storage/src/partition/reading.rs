@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 
 use super::Partition;
 use super::state::State;
-use crate::head::{HeadSelection, SeriesExemplars};
+use crate::head::{Head, HeadSelection, SeriesExemplars};
 use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
 
@@ -16,14 +16,13 @@ impl Partition {
     /// while a command is being applied.
     pub(crate) fn select_none(&self, request: &SelectRequest) -> Option<HeadSelection> {
         let state = self.state.try_read()?;
-        let has_none =
-            state.head(&request.tenant).is_none_or(|head| head.index().is_certainly_empty(&request.matchers));
+        let has_none = state.heads_of(&request.tenant).all(|head| head.index().is_certainly_empty(&request.matchers));
         has_none.then(|| HeadSelection::empty(request.range))
     }
 
     /// Runs `look` on the state, retrying until no expensive pattern is undecided. Appends and other reads continue
     /// while patterns are matched.
-    fn look<T>(
+    pub(super) fn look<T>(
         &self,
         caller: &CancelCheck,
         look: impl Fn(&State, &RegexMatches) -> Result<T, Undecided>,
@@ -31,32 +30,32 @@ impl Partition {
         RegexMatches::settle(|| caller.check(), |regex_matches| look(&self.state.read(), regex_matches))
     }
 
-    /// Selects the series that currently match. An unknown tenant has none.
+    /// Selects the series that currently match, with their late samples. An unknown tenant has none.
     pub fn select(&self, request: &SelectRequest) -> HeadSelection {
         self.select_for(request, &CancelCheck::default()).expect("the caller waits")
     }
 
     /// Selects series like `select`, but fails once the caller cancels.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
-        self.look(caller, |state, regex_matches| match state.head(&request.tenant) {
-            Some(head) => head.select(request, state.files.list(), regex_matches),
-            None => Ok(HeadSelection::empty(request.range)),
-        })
+        let (head, late) = self.look(caller, |state, regex_matches| {
+            let select = |head: &Head| head.select(request, state.files.list(), regex_matches);
+            let mut heads = state.heads_of(&request.tenant);
+            let head = heads.next().map(select).transpose()?;
+            let late = heads.filter(|late| overlaps(late, state, request.range)).map(select);
+            Ok((head, late.collect::<Result<Vec<_>, _>>()?))
+        })?;
+        Ok(head.unwrap_or_else(|| HeadSelection::empty(request.range)).with_late(late))
     }
 
-    /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file.
+    /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file. Late
+    /// samples are left out.
     pub fn select_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
-        let range = TimeRange::new(span.start_ms, span.end_ms.saturating_sub(1));
-        let request = SelectRequest {
-            tenant: tenant.clone(),
-            matchers: Vec::new(),
-            range,
-            newest_only: false,
-            totals_only: false,
-            start_timestamps: true,
-            downsampling: None,
-        };
-        let mut selection = self.select(&request);
+        let request = block_request(tenant, span);
+        let selected = self.look(&CancelCheck::default(), |state, regex_matches| match state.head(tenant) {
+            Some(head) => head.select(&request, state.files.list(), regex_matches),
+            None => Ok(HeadSelection::empty(request.range)),
+        });
+        let mut selection = selected.expect("the caller waits");
         selection.sort_by_labels();
         selection
     }
@@ -76,25 +75,24 @@ impl Partition {
         self.look_in_range(request, caller, |index, among| index.label_values(name, among))
     }
 
-    /// Runs a label query. The time range is checked against the head as a whole: either all of its series count or, if
-    /// it lies outside the range, none.
-    fn look_in_range<T: Default>(
+    /// Runs a label query. The time range is checked against each head as a whole: either all of its series count or,
+    /// if it lies outside the range, none.
+    fn look_in_range(
         &self,
         request: &SelectRequest,
         caller: &CancelCheck,
-        answer: impl Fn(&Index, Option<&RoaringBitmap>) -> T,
-    ) -> Result<T, ReadError> {
-        self.look(caller, |state, regex_matches| {
-            let Some(head) = state.head(&request.tenant) else { return Ok(T::default()) };
-            let extent = head.extent(&state.files);
-            let times = extent.min_ts.zip(extent.max_ts).map(|(min_ts, max_ts)| TimeRange::new(min_ts, max_ts));
-            if times.is_none_or(|times| !request.range.overlaps(times)) {
-                return Ok(T::default());
+        answer: impl Fn(&Index, Option<&RoaringBitmap>) -> StringList,
+    ) -> Result<StringList, ReadError> {
+        let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
+        let mut lists = self.look(caller, |state, regex_matches| {
+            let mut lists = Vec::new();
+            for head in state.heads_of(&request.tenant).filter(|head| overlaps(head, state, request.range)) {
+                let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
+                lists.push(answer(head.index(), among.as_ref()));
             }
-            let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
-            let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
-            Ok(answer(head.index(), among.as_ref()))
-        })
+            Ok(lists)
+        })?;
+        Ok(if lists.len() > 1 { StringList::merge(&lists, usize::MAX) } else { lists.pop().unwrap_or_default() })
     }
 
     /// Returns the label sets of up to `limit` matching series that have samples in the range, in no particular order.
@@ -133,5 +131,24 @@ impl Partition {
             None => Ok(Vec::new()),
         });
         found.expect("the caller waits")
+    }
+}
+
+/// Returns whether a head may have samples in the range.
+fn overlaps(head: &Head, state: &State, range: TimeRange) -> bool {
+    let extent = head.extent(&state.files);
+    extent.min_ts.zip(extent.max_ts).is_some_and(|(min_ts, max_ts)| range.overlaps(TimeRange::new(min_ts, max_ts)))
+}
+
+/// Returns the request for everything that belongs in the data file of a block.
+pub(super) fn block_request(tenant: &TenantId, span: BlockSpan) -> SelectRequest {
+    SelectRequest {
+        tenant: tenant.clone(),
+        matchers: Vec::new(),
+        range: TimeRange::new(span.start_ms, span.end_ms.saturating_sub(1)),
+        newest_only: false,
+        totals_only: false,
+        start_timestamps: true,
+        downsampling: None,
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn restore(
         })
         .collect::<io::Result<_>>()?;
     let files = ChunkFiles::restore(chunks, capacity, segments, decoded.next_segment);
-    Ok((State::restore(decoded.heads, decoded.refs, files, options.head()), decoded.raft_state))
+    Ok((State::restore(decoded.heads, decoded.late, decoded.refs, files, options.head()), decoded.raft_state))
 }
 
 pub(super) fn invalid(malformed: Malformed) -> io::Error {

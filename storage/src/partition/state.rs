@@ -1,12 +1,13 @@
 //! The state that commands modify: the heads, their series references and their chunk segments.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 
 use pharos_fs::FileSystem;
 use pharos_model::binary::Reader;
 use pharos_model::{TenantId, TimestampMs};
 
+use super::late_heads::LateHeads;
 use crate::chunk::files::ChunkFiles;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
@@ -19,8 +20,11 @@ const REBUILD_ONE_IN: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct State {
+    /// All heads, including late heads, indexed by their numbers.
     pub(super) heads: Vec<Head>,
     pub(super) by_tenant: HashMap<TenantId, u32>,
+    /// The late heads of the tenants that have ever had a late sample.
+    pub(super) late: BTreeMap<TenantId, LateHeads>,
     pub(super) refs: SeriesRefTable,
     pub(super) files: ChunkFiles,
     options: HeadOptions,
@@ -31,12 +35,58 @@ pub(super) struct State {
 
 impl State {
     pub(super) fn new(files: ChunkFiles, options: HeadOptions) -> Self {
-        Self::restore(Vec::new(), SeriesRefTable::default(), files, options)
+        Self::restore(Vec::new(), BTreeMap::new(), SeriesRefTable::default(), files, options)
     }
 
-    pub(super) fn restore(heads: Vec<Head>, refs: SeriesRefTable, files: ChunkFiles, options: HeadOptions) -> Self {
-        let by_tenant = heads.iter().map(|head| (head.tenant().clone(), head.head_number())).collect();
-        Self { heads, by_tenant, refs, files, options, flush_at: FLUSH_BYTES }
+    pub(super) fn restore(
+        heads: Vec<Head>,
+        late: BTreeMap<TenantId, LateHeads>,
+        refs: SeriesRefTable,
+        files: ChunkFiles,
+        options: HeadOptions,
+    ) -> Self {
+        // A tenant's head is created before its late heads, so it is inserted last here.
+        let by_tenant = heads.iter().rev().map(|head| (head.tenant().clone(), head.head_number())).collect();
+        Self { heads, by_tenant, late, refs, files, options, flush_at: FLUSH_BYTES }
+    }
+
+    /// Returns the head of each tenant, without the late heads.
+    pub(super) fn tenant_heads(&self) -> impl Iterator<Item = &Head> {
+        self.heads.iter().filter(|head| self.by_tenant.get(head.tenant()) == Some(&head.head_number()))
+    }
+
+    /// Returns the numbers of the tenant's head and of its late heads that are in use, oldest first.
+    pub(super) fn head_numbers(&self, tenant: &TenantId) -> impl Iterator<Item = u32> + use<> {
+        let late = self.late.get(tenant).map(LateHeads::in_use).into_iter().flatten();
+        self.by_tenant.get(tenant).copied().into_iter().chain(late.map(|late| late.number))
+    }
+
+    /// Returns the heads that [`Self::head_numbers`] lists.
+    pub(super) fn heads_of(&self, tenant: &TenantId) -> impl Iterator<Item = &Head> {
+        self.head_numbers(tenant).map(|number| &self.heads[number as usize])
+    }
+
+    pub(super) fn head_at(&mut self, head_number: u32) -> (&mut Head, Shared<'_>) {
+        (&mut self.heads[head_number as usize], Shared { refs: &mut self.refs, files: &mut self.files })
+    }
+
+    pub(super) fn push_head(&mut self, tenant: &TenantId) {
+        self.heads.push(Head::new(tenant.clone(), self.heads.len() as u32, self.options));
+    }
+
+    /// Replaces a head with an empty one, and removes the segments that only it needed.
+    pub(super) fn clear_head(&mut self, head_number: u32) {
+        let options = self.options;
+        let (head, mut shared) = self.head_at(head_number);
+        head.release_series(&mut shared);
+        *head = Head::new(head.tenant().clone(), head_number, options);
+        self.files.forget_head(head_number);
+        self.remove_covered_segments();
+    }
+
+    fn remove_covered_segments(&mut self) {
+        let heads = &self.heads;
+        self.files.remove_covered(|head_number| heads[head_number as usize].dropped_until_ms());
     }
 
     pub(super) fn head(&self, tenant: &TenantId) -> Option<&Head> {
@@ -46,22 +96,21 @@ impl State {
     /// Returns the tenant's head and the shared state, or `None` if nothing was ever appended for the tenant.
     pub(super) fn head_mut(&mut self, tenant: &TenantId) -> Option<(&mut Head, Shared<'_>)> {
         let head_number = *self.by_tenant.get(tenant)?;
-        Some((&mut self.heads[head_number as usize], Shared { refs: &mut self.refs, files: &mut self.files }))
+        Some(self.head_at(head_number))
     }
 
     /// Returns the head like [`Self::head_mut`], creating it on first use.
     pub(super) fn head_for_append(&mut self, tenant: &TenantId) -> (&mut Head, Shared<'_>) {
         if !self.by_tenant.contains_key(tenant) {
-            let head_number = self.heads.len() as u32;
-            self.heads.push(Head::new(tenant.clone(), head_number, self.options));
-            self.by_tenant.insert(tenant.clone(), head_number);
+            self.by_tenant.insert(tenant.clone(), self.heads.len() as u32);
+            self.push_head(tenant);
         }
         self.head_mut(tenant).expect("the head was just made")
     }
 
-    /// Returns the charge for all heads.
+    /// Returns the charge for all heads. Late heads have bounds of their own, and are not charged.
     pub(super) fn charged_bytes(&self) -> u64 {
-        self.heads.iter().map(Head::charged_bytes).sum()
+        self.tenant_heads().map(Head::charged_bytes).sum()
     }
 
     /// Removes the most recently created head if it has no series. Only the command that created it may call this.
@@ -71,10 +120,20 @@ impl State {
         }
     }
 
-    /// Applies a deletion. Returns the number of affected series, and how many of them were removed.
+    /// Applies a deletion. Returns the number of affected series in the tenant's head, and how many of them were
+    /// removed.
     pub(super) fn delete(&mut self, command: &DeleteCommand) -> (u64, u64) {
-        let Some((head, mut shared)) = self.head_mut(&command.tenant) else { return (0, 0) };
-        let (head_number, before) = (head.head_number(), head.index().len());
+        let mut numbers = self.head_numbers(&command.tenant);
+        let counts = numbers.next().map_or((0, 0), |number| self.delete_from(number, command));
+        for late in numbers {
+            self.delete_from(late, command);
+        }
+        counts
+    }
+
+    fn delete_from(&mut self, head_number: u32, command: &DeleteCommand) -> (u64, u64) {
+        let (head, mut shared) = self.head_at(head_number);
+        let before = head.index().len();
         let touched = head.delete(command, &mut shared);
         let removed = before - head.index().len();
         if removed > 0 && (removed * REBUILD_ONE_IN >= before || head.needs_rebuild()) {
@@ -89,8 +148,7 @@ impl State {
         let head_number = head.head_number();
         let series = head.drop_sealed(until_ms, &mut shared);
         let chunks_before = self.files.chunks();
-        let heads = &self.heads;
-        self.files.remove_covered(|head_number| heads[head_number as usize].dropped_until_ms());
+        self.remove_covered_segments();
         let chunks = chunks_before - self.files.chunks();
         if self.heads[head_number as usize].needs_rebuild() {
             self.rebuild(head_number);

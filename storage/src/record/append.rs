@@ -36,6 +36,12 @@ pub struct AppendLimits {
     pub series_max: u32,
 }
 
+impl AppendLimits {
+    /// The limits for samples that have been admitted before. Late samples are not deferred under them either.
+    pub const NONE: Self =
+        Self { out_of_order_window_ms: i64::MAX, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
+}
+
 /// The proposer's current time, which prevents samples from the future from making current samples too old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordTime {
@@ -84,7 +90,7 @@ pub struct AppendRecord {
     pub is_delta: bool,
     /// No series is created while the partition is charged this many bytes or more.
     pub ceiling_bytes: Option<u64>,
-    /// Whether samples are stored at deleted times, and exemplars are accepted out of order.
+    /// Whether samples are stored at deleted times and before the seal floor, and exemplars are accepted out of order.
     pub has_version_7_rules: bool,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,

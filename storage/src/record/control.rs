@@ -1,10 +1,13 @@
-//! The commands other than appends: seal floor, drop and delete.
+//! The commands other than appends.
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 
-use super::{KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin};
+use super::{
+    KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_DROP_LATE, KIND_FREEZE_LATE, KIND_READ_REFERENCE_TIME,
+    KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin,
+};
 
 /// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
@@ -35,6 +38,30 @@ fn floor(kind: u8, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     let mut out = begin(kind, tenant);
     put_signed(&mut out, until_ms);
     out.into()
+}
+
+/// Encodes a command that freezes the tenant's open late head, if it has this generation and no other head is frozen.
+/// Its response is empty. It needs version 7 of the cluster protocol, as all late samples do.
+pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
+    of_late_head(KIND_FREEZE_LATE, tenant, generation)
+}
+
+/// Encodes a command that empties the tenant's frozen late head, if it has this generation. Data files must hold its
+/// samples. Its response is empty.
+pub fn drop_late(tenant: &TenantId, generation: u64) -> Bytes {
+    of_late_head(KIND_DROP_LATE, tenant, generation)
+}
+
+fn of_late_head(kind: u8, tenant: &TenantId, generation: u64) -> Bytes {
+    let mut out = begin(kind, tenant);
+    put_varint(&mut out, generation);
+    out.into()
+}
+
+/// Encodes a command that changes nothing, and returns the time from which the age of the tenant's samples is measured.
+/// [`super::decode_reference_time`] decodes its response. It needs version 7 of the cluster protocol.
+pub fn read_reference_time(tenant: &TenantId) -> Bytes {
+    begin(KIND_READ_REFERENCE_TIME, tenant).into()
 }
 
 /// The error for a delete command with too many matchers.

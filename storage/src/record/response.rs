@@ -1,6 +1,7 @@
 //! The responses to commands. An append response reports the outcome of each sample that was not simply stored.
 
 use pharos_append::{RejectReason, SamplePosition};
+use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
 use super::{RecordError, SeriesRef};
@@ -24,10 +25,13 @@ pub struct AppendResponse {
     pub rejected: Vec<RejectedSample>,
     /// Number of samples that were already stored with the same value.
     pub duplicates: u32,
+    /// Number of late samples that were not stored because the late heads are full. The record must be sent again.
+    pub deferred: u32,
 }
 
 const TAG_APPEND: u8 = 1;
 const TAG_DELETE: u8 = 2;
+const TAG_REFERENCE_TIME: u8 = 3;
 const TAG_MALFORMED: u8 = 0xff;
 
 impl AppendResponse {
@@ -61,6 +65,9 @@ impl AppendResponse {
             put_varint(&mut out, (index as u64) << 1 | list);
             out.push(number(*reason));
         }
+        if self.deferred > 0 {
+            put_varint(&mut out, u64::from(self.deferred));
+        }
         out
     }
 
@@ -76,7 +83,8 @@ impl AppendResponse {
         let unknown_refs = decode_stale(&mut reader)?;
         let count = bounded_count(&mut reader)?;
         let rejected = (0..count).map(|_| decode_rejected(&mut reader)).collect::<Result<_, _>>()?;
-        Ok(Self { fresh, unknown_refs, rejected, duplicates })
+        let deferred = if reader.is_empty() { 0 } else { reader.varint32("count of deferred samples")? };
+        Ok(Self { fresh, unknown_refs, rejected, duplicates, deferred })
     }
 }
 
@@ -168,4 +176,17 @@ pub fn decode_delete_answer(bytes: &[u8]) -> Result<u64, RecordError> {
     let mut reader = Reader::new(bytes);
     expect_tag(&mut reader, TAG_DELETE)?;
     Ok(reader.varint("count of deleted series")?)
+}
+
+pub(crate) fn encode_reference_time(reference_ms: TimestampMs) -> Vec<u8> {
+    let mut out = vec![TAG_REFERENCE_TIME];
+    put_signed(&mut out, reference_ms);
+    out
+}
+
+/// Decodes the response to [`super::read_reference_time`]. It is the minimum timestamp if the tenant has no samples.
+pub fn decode_reference_time(bytes: &[u8]) -> Result<TimestampMs, RecordError> {
+    let mut reader = Reader::new(bytes);
+    expect_tag(&mut reader, TAG_REFERENCE_TIME)?;
+    Ok(reader.signed("reference time")?)
 }

@@ -135,7 +135,7 @@ proptest! {
                 ][code],
             })
             .collect();
-        let answer = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), rejected, duplicates };
+        let answer = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), rejected, duplicates, deferred: duplicates % 3 };
         prop_assert_eq!(AppendResponse::decode(&answer.encode()), Ok(answer));
     }
 

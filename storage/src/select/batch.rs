@@ -147,6 +147,11 @@ impl DecodedSeries {
     /// Merges samples into the series being built, in time order. For an existing timestamp, the earlier value wins.
     pub(super) fn merge(&mut self, more: SampleSlices<'_>) {
         let start = self.open_start();
+        let (floats, histograms) = (&self.samples.ts[start.floats..], &self.samples.histogram_ts[start.histograms..]);
+        if shares_time(floats, more.histogram_ts) || shares_time(histograms, more.ts) {
+            let rest = without_other_type(more, floats, histograms);
+            return self.merge(rest.slices());
+        }
         let SampleColumns { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } =
             &mut self.samples;
         // A reader that needs `left_out` never uses start timestamps, so only one of the two columns is merged.
@@ -175,9 +180,11 @@ impl DecodedSeries {
     }
 
     /// Returns the columns into which floats starting at `start_ms` can be decoded directly. This requires that they
-    /// follow all floats of the series being built, and that the batch has no start timestamps.
+    /// follow all samples of the series being built, and that the batch has no start timestamps.
     pub(super) fn floats_from(&mut self, start_ms: i64) -> Option<&mut SampleColumns> {
-        let follows = self.samples.ts[self.open_start().floats..].last().is_none_or(|last| *last < start_ms);
+        let start = self.open_start();
+        let newest = self.samples.ts[start.floats..].last().max(self.samples.histogram_ts[start.histograms..].last());
+        let follows = newest.is_none_or(|last| *last < start_ms);
         (follows && self.samples.start_ts.is_empty()).then_some(&mut self.samples)
     }
 
@@ -191,6 +198,30 @@ impl DecodedSeries {
             self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), ..end });
         }
     }
+}
+
+/// Returns whether two ascending lists have a timestamp in common.
+fn shares_time(own: &[i64], more: &[i64]) -> bool {
+    !own.is_empty() && more.iter().any(|ts| own.binary_search(ts).is_ok())
+}
+
+/// Returns `more` without the floats at the times of `histograms` and without the histograms at the times of `floats`.
+#[cold]
+fn without_other_type(more: SampleSlices<'_>, floats: &[i64], histograms: &[i64]) -> SampleColumns {
+    fn kept<V: Clone>(column: &[V], ts: &[i64], taken: &[i64]) -> Vec<V> {
+        column.iter().zip(ts).filter(|(_, ts)| taken.binary_search(ts).is_err()).map(|(it, _)| it.clone()).collect()
+    }
+    let mut rest = SampleColumns {
+        ts: kept(more.ts, more.ts, histograms),
+        values: kept(more.values, more.ts, histograms),
+        start_ts: kept(more.start_ts, more.ts, histograms),
+        left_out: kept(more.left_out, more.ts, histograms),
+        histogram_ts: kept(more.histogram_ts, more.histogram_ts, floats),
+        histograms: kept(more.histograms, more.histogram_ts, floats),
+        histogram_start_ts: kept(more.histogram_start_ts, more.histogram_ts, floats),
+    };
+    rest.histograms.iter_mut().for_each(forget_before);
+    rest
 }
 
 /// The columns of one sample type. The series being built begins at offset `start`.

@@ -125,7 +125,9 @@ impl Replay {
         let proposing = async move {
             while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
                 let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;
-                if response.rejected.iter().any(|sample| sample.reason == RejectReason::SeriesLimit) {
+                if response.deferred > 0
+                    || response.rejected.iter().any(|sample| sample.reason == RejectReason::SeriesLimit)
+                {
                     return Err(ReplayError::NoRoom { tenant });
                 }
                 replayed.rejected += response.rejected.len() as u64;

@@ -316,5 +316,10 @@ impl Drop for Shipper {
 }
 
 fn oldest_sample_ms(partition: &Partition) -> Option<TimestampMs> {
-    partition.tenants().iter().filter_map(|tenant| partition.extent(tenant)?.min_ts).min()
+    partition
+        .tenants()
+        .iter()
+        .filter_map(|tenant| partition.extent(tenant)?.min_ts)
+        .chain(partition.late_since_ms())
+        .min()
 }

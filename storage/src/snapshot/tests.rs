@@ -119,3 +119,15 @@ async fn files_that_another_node_replaces_meanwhile_are_copied_as_they_are_then(
     assert_eq!(copied.unwrap().files[0].level, 1);
     assert_eq!(node_of_copy(target).await.dump().await, expected);
 }
+
+#[tokio::test]
+async fn a_backup_has_the_late_samples_that_are_not_flushed() {
+    let node = crate::late_tests::sealed_node().await;
+    crate::late_tests::write(&node, &[("late", 5, 1.0)]);
+    node.partition.apply(&crate::record::freeze_late(&tenant(), 0));
+    crate::late_tests::write(&node, &[("late", 6, 2.0), ("up", 7, 3.0)]);
+    let target = memory_bucket(Arc::new(InMemory::new()));
+    snapshot(&node).write(&tenant(), &target).await.unwrap();
+    assert_eq!(node.dump().await.len(), 2);
+    assert_eq!(node_of_copy(target).await.dump().await, node.dump().await);
+}

@@ -70,6 +70,11 @@ impl Catalog {
         self.garbage.add_leftovers(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
     }
 
+    /// Records data files whose commit may have failed. The next commit deletes them unless they are listed.
+    pub(crate) fn record_uncertain(&self, tenant: &TenantId, keys: impl IntoIterator<Item = String>) {
+        self.garbage.add_uncertain(tenant, keys.into_iter().flat_map(|key| [index_key(&key), key]));
+    }
+
     /// Records compacted files whose commit may have failed. Returns whether this is the first failure, which the
     /// caller logs.
     pub(crate) async fn record_not_compacted(
@@ -83,7 +88,7 @@ impl Catalog {
         for key in &keys {
             self.delete_if_deposed(tenant, key, owner).await;
         }
-        self.garbage.add_uncertain(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
+        self.record_uncertain(tenant, keys);
         self.compaction.failing.record_failure(first_key.to_owned(), now_ms)
     }
 }

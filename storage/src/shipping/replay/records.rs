@@ -15,10 +15,6 @@ use crate::record::{AppendLimits, AppendRecordBuilder, StartTimestampMode};
 /// over an hour past its end, so with windows of this width no block is sealed before it is complete.
 const WINDOW_MS: i64 = 3_600_000;
 
-/// The samples were admitted when they were first written.
-const NO_LIMITS: AppendLimits =
-    AppendLimits { out_of_order_window_ms: i64::MAX, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
-
 /// An encoded append record.
 #[derive(Debug)]
 pub(super) struct Record {
@@ -27,7 +23,8 @@ pub(super) struct Record {
     pub samples: usize,
 }
 
-/// Sends the samples and exemplars of each tenant from the given time on. Blocks, and fails if the receiver is dropped.
+/// Sends the samples and exemplars of each tenant from the given time on, and then its late samples. Blocks, and fails
+/// if the receiver is dropped.
 pub(super) fn send_all(
     heads: &Partition,
     from_ms: &BTreeMap<TenantId, TimestampMs>,
@@ -36,7 +33,7 @@ pub(super) fn send_all(
     let mut samples = SampleColumns::default();
     for (tenant, &from_ms) in from_ms {
         let range = TimeRange::new(from_ms, TimestampMs::MAX);
-        let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
+        let mut writer = RecordWriter { tenant, builder: builder(tenant), is_late: false, sender };
         let windows = heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX);
         for window in windows.into_iter().filter(|window| window.end_ms > from_ms) {
             let selection = heads.select_block(tenant, window);
@@ -52,12 +49,28 @@ pub(super) fn send_all(
             }
         }
         writer.send()?;
+        send_late(heads, RecordWriter { is_late: true, ..writer })?;
     }
     Ok(())
 }
 
+/// Sends all late samples, because data files of their time do not imply that they were flushed.
+fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), ReadError> {
+    let (tenant, mut samples) = (writer.tenant, SampleColumns::default());
+    for generation in heads.late_generations(tenant) {
+        for window in heads.late_blocks(tenant, generation, WINDOW_MS) {
+            let selection = heads.select_late_block(tenant, generation, window);
+            for series in 0..selection.len() {
+                selection.read(series, TimeRange::ALL, &mut samples)?;
+                writer.push_series(&selection.labels(series), &samples)?;
+            }
+        }
+    }
+    writer.send()
+}
+
 fn builder(tenant: &TenantId) -> AppendRecordBuilder {
-    let mut builder = AppendRecordBuilder::new(tenant.clone(), NO_LIMITS);
+    let mut builder = AppendRecordBuilder::new(tenant.clone(), AppendLimits::NONE);
     builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
     builder
 }
@@ -65,6 +78,8 @@ fn builder(tenant: &TenantId) -> AppendRecordBuilder {
 struct RecordWriter<'a> {
     tenant: &'a TenantId,
     builder: AppendRecordBuilder,
+    /// Whether the samples may be before the seal floor.
+    is_late: bool,
     sender: &'a mpsc::Sender<Record>,
 }
 
@@ -98,10 +113,11 @@ impl RecordWriter<'_> {
     }
 
     fn send(&mut self) -> Result<(), ReadError> {
-        let full = std::mem::replace(&mut self.builder, builder(self.tenant));
+        let mut full = std::mem::replace(&mut self.builder, builder(self.tenant));
         if full.is_empty() {
             return Ok(());
         }
+        full.use_version_7_rules(self.is_late);
         let record = Record { tenant: self.tenant.clone(), samples: full.fresh_len(), command: full.finish() };
         self.sender.blocking_send(record).map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
     }

@@ -194,3 +194,35 @@ async fn nothing_is_replayed_from_a_store_without_a_chain() {
     assert_eq!(replay(&leader.node).await.unwrap(), Replayed::default());
     assert!(leader.keys().await.is_empty());
 }
+
+#[tokio::test]
+async fn late_samples_come_back_whether_or_not_they_were_flushed() {
+    let leader = Leader::new();
+    let late = |name: &str, ts| {
+        let response = apply(&leader.node, "anonymous", |builder| {
+            builder.use_version_7_rules(true);
+            builder.push_fresh(&series(name), ts, 1.0);
+        });
+        assert_eq!(response.rejected, []);
+    };
+    [1, BLOCK_MS + 50_000].into_iter().for_each(|ts| leader.append(ts));
+    assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
+    late("flushed", 2);
+    leader.ship().await;
+    leader.node.flush_late(BLOCK_MS, owner(1)).await.unwrap();
+    late("frozen", 3);
+    late("deleted", 3);
+    leader.node.partition.apply(&record::freeze_late(&tenant(), 1));
+    late("up", 4);
+    delete(&leader.node, "deleted", TimeRange::ALL);
+    leader.ship().await;
+
+    let restored = leader.node.peer();
+    // A restore closes the head for the sealed blocks first.
+    apply(&restored, "anonymous", |_| {});
+    restored.partition.apply(&record::drop_covered(&tenant(), BLOCK_MS));
+    let replayed = replay(&restored).await.unwrap();
+    assert_eq!((replayed.samples, replayed.rejected), (3, 0));
+    assert_eq!(restored.dump().await.len(), 3);
+    assert_eq!(restored.dump().await, leader.node.dump().await);
+}

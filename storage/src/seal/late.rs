@@ -1,0 +1,144 @@
+//! Flushes a late head: freezes it, writes a data file for each block in which it has samples, and drops it.
+//!
+//! The files overlap sealed files, as imported files do, until compaction merges them. A flush that stops between its
+//! commit and the drop is repeated in full. Its samples are then in two files, which reads and compaction deduplicate.
+
+use std::sync::Arc;
+
+use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
+use tracing::info;
+
+use super::{BlockFile, HeadLog, OnDamage, SealError, SealReport, file_entry};
+use crate::keys::late_key;
+use crate::manifest::{Catalog, Edit, FileEntry, WriterTerm, imported_span};
+use crate::metrics::StorageMetrics;
+use crate::object::Bucket;
+use crate::partition::Partition;
+use crate::read::run_blocking;
+use crate::record;
+
+/// Flushes the late heads of one partition. Only the partition's leader runs one.
+#[derive(Debug)]
+pub struct LateFlusher {
+    pub partition: Arc<Partition>,
+    pub catalog: Arc<Catalog>,
+    pub log: Arc<dyn HeadLog>,
+    pub metrics: StorageMetrics,
+    /// The width of a sealed block.
+    pub block_ms: i64,
+    pub damage: OnDamage,
+}
+
+impl LateFlusher {
+    /// Flushes a head that [`Partition::due_late_heads`] has returned. After an error or a crash, another run completes
+    /// the work, on any node and in any term.
+    pub async fn run(
+        &self,
+        tenant: &TenantId,
+        generation: u64,
+        owner: WriterTerm,
+        now_ms: TimestampMs,
+    ) -> Result<SealReport, SealError> {
+        let flushed = self.flush(tenant, generation, owner, now_ms).await;
+        flushed.inspect_err(|_| self.metrics.late_flushes_failed.inc())
+    }
+
+    async fn flush(
+        &self,
+        tenant: &TenantId,
+        generation: u64,
+        owner: WriterTerm,
+        now_ms: TimestampMs,
+    ) -> Result<SealReport, SealError> {
+        let id = self.catalog.partition();
+        // This is proposed for a frozen head too, so that a new leader first applies the deletions of earlier ones.
+        self.log.propose(id, record::freeze_late(tenant, generation)).await?;
+        let (partition, of) = (Arc::clone(&self.partition), tenant.clone());
+        if !run_blocking(move || Ok(partition.is_late_head_frozen(&of, generation))).await? {
+            return Ok(SealReport::default());
+        }
+        let files = self.write_and_commit(tenant, generation, owner, now_ms).await?;
+        self.log.propose(id, record::drop_late(tenant, generation)).await?;
+        let (files, samples) = (files.len(), files.iter().map(|file| file.samples).sum());
+        self.metrics.late_files.inc_by(files as u64);
+        self.metrics.samples_sealed.inc_by(samples);
+        info!(%tenant, partition = %id, files, samples, "wrote late samples to data files");
+        Ok(SealReport { files, samples, expired: 0 })
+    }
+
+    async fn write_and_commit(
+        &self,
+        tenant: &TenantId,
+        generation: u64,
+        owner: WriterTerm,
+        now_ms: TimestampMs,
+    ) -> Result<Vec<FileEntry>, SealError> {
+        // This schedules the leftovers of an earlier attempt for deletion and ensures that the files get other keys.
+        self.catalog.begin_compaction(tenant, owner, now_ms).await?;
+        let change = self.catalog.begin_change(tenant).await;
+        let (id, version) = (self.catalog.partition(), self.catalog.current(tenant).await?.version);
+        let head = LateFiles { partition: &self.partition, tenant, generation, owner, version, damage: self.damage };
+        let key_of = |span| late_key(tenant, id, span, &generation.to_string(), owner, version);
+        let blocks = head.blocks(self.block_ms, key_of).await?;
+        let committed = async {
+            let files = head.write(&blocks, self.catalog.bucket()).await?;
+            let manifest = change.commit(&Edit::AddLateFiles(files.clone()), owner, now_ms).await?;
+            self.metrics.observe(tenant, id, manifest.totals());
+            Ok::<_, SealError>(files)
+        };
+        let committed = committed.await;
+        drop(change);
+        if committed.is_err() {
+            // The commit may have succeeded despite the error. The next commit finds out.
+            self.catalog.record_uncertain(tenant, blocks.into_iter().map(|(key, _)| key));
+        }
+        committed
+    }
+}
+
+/// Writes one late head as data files. The caller must hold the tenant's [`Change`](crate::manifest::Change).
+#[derive(Debug)]
+pub(crate) struct LateFiles<'a> {
+    pub partition: &'a Arc<Partition>,
+    pub tenant: &'a TenantId,
+    pub generation: u64,
+    pub owner: WriterTerm,
+    /// The current version of the manifest.
+    pub version: u64,
+    pub damage: OnDamage,
+}
+
+impl LateFiles<'_> {
+    /// Returns the key and the span of each block that may have samples.
+    pub(crate) async fn blocks(
+        &self,
+        block_ms: i64,
+        key_of: impl Fn(BlockSpan) -> String,
+    ) -> Result<Vec<(String, BlockSpan)>, SealError> {
+        let (partition, tenant, generation) = (Arc::clone(self.partition), self.tenant.clone(), self.generation);
+        let spans = run_blocking(move || Ok(partition.late_blocks(&tenant, generation, block_ms))).await?;
+        Ok(spans.into_iter().map(|span| (key_of(span), span)).collect())
+    }
+
+    /// Writes the blocks that have samples, and returns their manifest entries.
+    pub(crate) async fn write(
+        &self,
+        blocks: &[(String, BlockSpan)],
+        bucket: &Bucket,
+    ) -> Result<Vec<FileEntry>, SealError> {
+        let mut files = Vec::new();
+        for (key, span) in blocks {
+            let (partition, tenant) = (Arc::clone(self.partition), self.tenant.clone());
+            let (generation, span) = (self.generation, *span);
+            let series = run_blocking(move || Ok(partition.select_late_block(&tenant, generation, span))).await?;
+            let range = TimeRange::new(span.start_ms, span.end_ms - 1);
+            let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
+            let written = block.write(bucket).await?;
+            // With the last millisecond of the block as its span, the file does not make the block appear sealed, and
+            // it follows the files that were written for the block earlier.
+            let span = imported_span(range.end_ms);
+            files.extend(written.map(|summary| file_entry(key.clone(), span, self.owner, self.version, &summary)));
+        }
+        Ok(files)
+    }
+}

@@ -68,5 +68,9 @@ impl Rejections {
 }
 
 fn describe(rejection: RejectReason, fields: &[u8], sample: Sample) -> String {
-    format!("{rejection}: series {}, timestamp {}", labels::series_name(fields), sample.ts)
+    let cause = match rejection {
+        RejectReason::TooOld | RejectReason::OutOfBounds => ", outside storage.tsdb.out_of_order_time_window",
+        _ => "",
+    };
+    format!("{rejection}: series {}, timestamp {}{cause}", labels::series_name(fields), sample.ts)
 }

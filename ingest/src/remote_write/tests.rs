@@ -331,7 +331,8 @@ async fn what_the_store_refuses_is_named() {
     for ts in [10, 20] {
         let error = bench.send(&round(ts)).await.unwrap_err().to_string();
         let named = format!(r#"too old sample: series {{__name__="b", x="y"}}, timestamp {}"#, ts + 1);
-        assert_eq!(error, format!("{named} (1 of 3 samples refused, the others are stored)"));
+        let cause = "outside storage.tsdb.out_of_order_time_window";
+        assert_eq!(error, format!("{named}, {cause} (1 of 3 samples refused, the others are stored)"));
     }
     assert_eq!(bench.appends(), [(0, 3), (3, 0)]);
 }

@@ -1,8 +1,9 @@
-//! The background tasks that maintain the storage: sealing, WAL shipping, retention, compaction, and retrying chunk
-//! writes that failed for lack of disk space.
+//! The background tasks that maintain the storage: sealing, flushing late samples, WAL shipping, retention, compaction,
+//! and retrying chunk writes that failed for lack of disk space.
 
 mod compaction;
 mod damage;
+mod late;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -109,6 +110,7 @@ impl Tasks {
             supervisor.run("restart", Need::Optional, move || restart_loop(restarting.0.clone(), restarting.1.clone()));
         let compacting = (maintenance.clone(), stop.clone());
         let aborting = (maintenance.clone(), stop.clone());
+        let late = (maintenance.clone(), stop.clone());
         let shipping = (maintenance.local.clone(), stop.clone());
         let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
@@ -119,6 +121,8 @@ impl Tasks {
         let compacting = supervisor.run("compact", Need::Optional, move || {
             compaction::compact_loop(compacting.0.clone(), compacting.1.clone())
         });
+        let late =
+            supervisor.run("late", Need::Optional, move || late::flush_late_loop(late.0.clone(), late.1.clone()));
         let keeping = supervisor.run("time", Need::Optional, move || keep_time(keeping.0.clone(), keeping.1.clone()));
         let caching = supervisor.run("cache", Need::Optional, move || {
             disk_cache::follow_loop(caching.0.clone(), caching.1, caching.2.clone())
@@ -133,6 +137,7 @@ impl Tasks {
         let running = vec![
             tokio::spawn(checking),
             tokio::spawn(sealing),
+            tokio::spawn(late),
             tokio::spawn(shipping),
             tokio::spawn(flushing),
             tokio::spawn(restarting),
@@ -305,7 +310,7 @@ impl Maintenance {
             rule: SealRule {
                 block_ms,
                 grace_ms: rule.grace_ms + delay_ms,
-                out_of_order_window_ms: self.router.out_of_order_window_ms(),
+                out_of_order_window_ms: self.router.sealing_window_ms(),
                 settled_ms: self.clock.settled_ms(),
                 ..rule
             },

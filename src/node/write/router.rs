@@ -37,7 +37,8 @@ const FUTURE_TOLERANCE: Duration = Duration::from_secs(600);
 const TIMED_APPENDS_SINCE: u32 = 2;
 /// The first peer protocol version in which partitions accumulate delta samples.
 const DELTAS_SINCE: u32 = 6;
-/// The first peer protocol version in which partitions store samples at deleted times, and late exemplars.
+/// The first peer protocol version in which partitions store late samples, samples at deleted times, and late
+/// exemplars.
 const VERSION_7_RULES_SINCE: u32 = 7;
 /// How long a sender should wait after a retryable rejection.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -114,6 +115,11 @@ impl WriteRouter {
 
     pub fn out_of_order_window_ms(&self) -> i64 {
         self.out_of_order_window_ms.load(Ordering::Relaxed)
+    }
+
+    /// Returns the part of the out-of-order window for which sealing has to wait. Late heads make that unnecessary.
+    pub fn sealing_window_ms(&self) -> i64 {
+        if self.cluster.protocol() >= VERSION_7_RULES_SINCE { 0 } else { self.out_of_order_window_ms() }
     }
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
@@ -280,6 +286,12 @@ fn merge(
     }
     let answer = AppendResponse::decode(answer)
         .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
+    if answer.deferred > 0 {
+        return Err(AppendError::Overloaded {
+            limit: "late samples that wait for data files",
+            retry_after: RETRY_AFTER,
+        });
+    }
     for (&position, series) in fresh.iter().zip(&answer.fresh) {
         outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
     }

@@ -1,12 +1,13 @@
 //! The interface for writing samples. Producers of ingested or computed samples pass them to a [`Sink`].
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use pharos_model::histogram::packed::PackedHistogram;
-use pharos_model::{Exemplar, LabelSet, Sample, TenantId, TimestampMs};
+use pharos_model::{Exemplar, LabelSet, PartitionId, Sample, TenantId, TimestampMs};
 
 /// An opaque reference to a stored series. The [`Sink`] returns it for a fresh series, and the caller sends it with
 /// later samples instead of the labels. A handle may become stale at any time, which the outcome of the append reports.
@@ -70,6 +71,35 @@ pub struct SampleBatch {
     /// How long the store may delay the batch to commit it together with others. Zero if a client is waiting for the
     /// response.
     pub linger: Duration,
+    /// The request that the batch belongs to, if it came from a sender that may be catching up.
+    pub request: Option<Arc<WriteRequest>>,
+}
+
+/// The state that the batches of one request share, so that the sink judges the age of all their samples alike.
+#[derive(Debug)]
+pub struct WriteRequest {
+    has_several_parts: bool,
+    reference_ms: Mutex<BTreeMap<PartitionId, TimestampMs>>,
+}
+
+impl WriteRequest {
+    /// `has_several_parts` says that the first batch does not have all samples of the request.
+    pub fn new(has_several_parts: bool) -> Self {
+        Self { has_several_parts, reference_ms: Mutex::default() }
+    }
+
+    pub fn has_several_parts(&self) -> bool {
+        self.has_several_parts
+    }
+
+    /// Returns the time of the partition's newest sample before the request, if the sink has recorded it.
+    pub fn reference_ms(&self, partition: PartitionId) -> Option<TimestampMs> {
+        self.reference_ms.lock().unwrap_or_else(PoisonError::into_inner).get(&partition).copied()
+    }
+
+    pub fn set_reference_ms(&self, partition: PartitionId, reference_ms: TimestampMs) {
+        self.reference_ms.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, reference_ms);
+    }
 }
 
 /// The index of a sample in a [`SampleBatch`], or in a record built from one.
@@ -85,7 +115,7 @@ pub enum RejectReason {
     /// The sample is older than the newest sample of its series, and out-of-order samples are not accepted.
     #[error("out of order sample")]
     OutOfOrder,
-    /// The sample is older than the out-of-order window, or its block is sealed.
+    /// The sample is older than the out-of-order window, or it is a delta in a sealed block.
     #[error("too old sample")]
     TooOld,
     /// The sample is too far in the future, or it is too old while out-of-order samples are not accepted.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink};
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
 use pharos_model::{Clock, TenantId, TimestampMs};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -155,13 +155,17 @@ impl Receiver {
         mut memory: RequestMemory,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
-        let mut total = Total::default();
+        let (mut total, mut shared) = (Total::default(), None);
         loop {
             let (decoded, scratch);
             // Only the first part is charged, because the later parts reuse its memory.
             (request, decoded, scratch) = self.decode(tenant, request, std::mem::take(&mut memory)).await?;
             match decoded {
-                Ok(decoded) => total.add(self.store(tenant, decoded, scratch).await)?,
+                Ok(mut decoded) => {
+                    let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
+                    decoded.batch.request = Some(Arc::clone(shared));
+                    total.add(self.store(tenant, decoded, scratch).await)?;
+                }
                 Err(error) => {
                     self.reuse_scratch(scratch);
                     return Err(error);
@@ -210,7 +214,7 @@ impl Receiver {
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
-        let is_delta = batch.is_delta;
+        let (is_delta, request) = (batch.is_delta, batch.request.clone());
         self.metadata.put(tenant, metadata);
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary = WriteSummary { samples, histograms, duplicates: 0, exemplars: batch.exemplars.len() };
@@ -224,7 +228,7 @@ impl Receiver {
             summary.duplicates += outcome.duplicates;
             self.metrics.stale.inc_by(outcome.unknown_handles.len() as u64);
             (batch, waiting) = self.finish_append(outcome, waiting).await?;
-            batch.is_delta = is_delta;
+            (batch.is_delta, batch.request) = (is_delta, request.clone());
         }
         self.reuse_scratch(waiting.scratch);
         if must_wait {

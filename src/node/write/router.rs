@@ -3,6 +3,7 @@
 mod admission;
 mod generations;
 mod limits;
+mod reference;
 mod split;
 mod tenant_limit;
 
@@ -265,6 +266,7 @@ impl Sink for WriteRouter {
         }
         let generations = Generations::of(&self.cluster.meta().topology().borrow());
         let batch = generations.without_old_handles(batch);
+        self.fix_reference_times(&batch, &generations).await?;
         match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
             Some(guard) => self.append_guarded(guard, &batch, &generations, &mut outcome).await?,
             None => drop(self.propose(&batch, &generations, Selection::default(), &mut outcome).await?),

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
-use pharos_model::{LabelSet, partition};
+use pharos_model::{LabelSet, PartitionId, partition};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
 use super::open_handle;
@@ -182,7 +182,10 @@ impl<'a> Splitter<'a> {
             record.set_ceiling(ceiling_bytes);
             record.use_start_timestamps(self.terms.start_timestamps);
             record.use_version_7_rules(self.terms.has_version_7_rules);
-            record.set_time(self.terms.time);
+            let (request, time) = (self.batch.request.as_ref(), self.terms.time);
+            let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
+            let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
+            record.set_time(RecordTime { settled_ms, ..time });
             record.set_delta(self.batch.is_delta);
             let expected = self.expected[partition];
             record.reserve_known(expected);

@@ -21,6 +21,7 @@ mod grafana;
 mod harness;
 mod histograms;
 mod import;
+mod late_samples;
 mod limits;
 mod manual;
 mod members;

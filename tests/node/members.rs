@@ -3,6 +3,7 @@
 
 mod bad_day;
 mod deltas;
+mod late_samples;
 mod memory;
 mod notifications;
 mod object_store;

@@ -17,6 +17,9 @@ pub struct NodeHealth {
     /// Whether other nodes report that their links to this one are slow or lossy. Such a node does not lead.
     #[serde(default)]
     pub network_slow: bool,
+    /// Whether the node refuses some new series, because the heads are near their memory budget.
+    #[serde(default)]
+    pub refuses_new_series: bool,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,

@@ -215,6 +215,7 @@ pub struct RaftNode {
     /// The replicas whose stores have lost data; see [`RaftNode::set_unreadable`].
     unreadable: Mutex<BTreeSet<PartitionId>>,
     object_store_error: Mutex<Option<String>>,
+    refuses_new_series: AtomicBool,
     recovery: RecoveryReport,
     statuses: watch::Receiver<GroupStatuses>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -404,6 +405,7 @@ impl RaftNode {
             disk_latency_ms: u64::try_from(disk.speed.peak().as_millis()).unwrap_or(u64::MAX),
             // Only the other nodes can tell.
             network_slow: false,
+            refuses_new_series: self.refuses_new_series.load(Ordering::Relaxed),
             object_store_error: self.object_store_error.lock().clone(),
         }
     }
@@ -421,6 +423,11 @@ impl RaftNode {
     /// Records the result of the application's latest check of the object store.
     pub fn set_object_store_error(&self, error: Option<String>) {
         *self.object_store_error.lock() = error;
+    }
+
+    /// Records whether the application refuses new series for lack of memory.
+    pub fn set_refuses_new_series(&self, refuses: bool) {
+        self.refuses_new_series.store(refuses, Ordering::Relaxed);
     }
 
     /// Returns the open groups, including the metadata group.

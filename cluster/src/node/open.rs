@@ -113,6 +113,7 @@ impl RaftNode {
             moving: tokio::sync::Mutex::new(()),
             unreadable: Mutex::default(),
             object_store_error: Mutex::default(),
+            refuses_new_series: false.into(),
             recovery,
             statuses,
             tasks: Mutex::new(vec![monitor, checkpointer, tokio::spawn(disk_monitor)]),

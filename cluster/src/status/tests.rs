@@ -163,6 +163,10 @@ fn each_fault_of_a_node_is_a_problem() {
         of_node(|node| node.health.object_store_error = Some("timeout".into())),
         ["Node 2 cannot use the object store: timeout."]
     );
+    assert_eq!(
+        of_node(|node| node.health.refuses_new_series = true),
+        ["Node 2 refuses new series, because the heads are short of memory."]
+    );
     assert_eq!(of_node(|node| node.damaged = [PartitionId(1)].into()), ["Node 2 has 1 replica with damaged data."]);
     assert_eq!(
         of_node(|node| node.silence = Duration::from_secs(4)),

@@ -143,6 +143,7 @@ impl MemoryGuard {
         let (scope, ratio) = (plan.widest_scope(), plan.ratio());
         plan.refusing_since_ms = scope.map(|_| previous.refusing_since_ms.unwrap_or_else(|| self.clock.now_ms()));
         self.metrics.usage_ratio.set(ratio);
+        self.local.cluster.set_refuses_new_series(scope.is_some());
         if scope != previous.widest_scope() || !plan.suspects().eq(previous.suspects()) {
             self.metrics.offenders.reset();
             for Offender { tenant, metric, label } in plan.suspects() {

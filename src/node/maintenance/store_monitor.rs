@@ -137,12 +137,7 @@ impl StoreMonitor {
             let suspects = self.find_outdated().await.map_err(|error| with_causes(&error))?;
             self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
         }
-        let claim = async {
-            let bucket = self.bucket().for_health_checks();
-            bucket.check_claim().await?;
-            bucket.ensure_owned().await
-        };
-        let checked = timeout(CHECK_TIMEOUT, claim).await;
+        let checked = timeout(CHECK_TIMEOUT, self.bucket().for_health_checks().ensure_claimed_and_owned()).await;
         checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))?.map_err(|error| with_causes(&error))
     }
 
@@ -206,28 +201,10 @@ impl StoreMonitor {
                 )));
             }
             info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
-            match self.adopter.catch_up(suspects.clone()).await {
-                Err(error) if error.is_temporary() => {
-                    warn!(error = with_causes(&error), "cannot take over the newer manifests yet, retrying");
-                    sleep(CHECK_INTERVAL_WHILE_FAILING).await;
-                }
-                done => {
-                    done?;
-                    has_replayed = true;
-                }
-            }
+            has_replayed |= has_succeeded(self.adopter.catch_up(suspects.clone()).await).await?;
         }
         while self.may_catch_up && !has_replayed {
-            match self.replay_if_behind().await {
-                Err(error) if error.is_temporary() => {
-                    warn!(error = with_causes(&error), "cannot take over the newer samples yet, retrying");
-                    sleep(CHECK_INTERVAL_WHILE_FAILING).await;
-                }
-                done => {
-                    done?;
-                    has_replayed = true;
-                }
-            }
+            has_replayed = has_succeeded(self.replay_if_behind().await).await?;
         }
         self.is_compared.store(is_compared, Ordering::Relaxed);
         self.store.release();
@@ -281,6 +258,18 @@ impl StoreMonitor {
             _ => {}
         }
         self.cluster.set_object_store_error(error);
+    }
+}
+
+/// Returns whether an attempt to take over newer data has succeeded. After a temporary error, it pauses before the retry.
+async fn has_succeeded(attempt: Result<(), RestoreError>) -> Result<bool, RestoreError> {
+    match attempt {
+        Err(error) if error.is_temporary() => {
+            warn!(error = with_causes(&error), "cannot take over the newer data in the object store yet, retrying");
+            sleep(CHECK_INTERVAL_WHILE_FAILING).await;
+            Ok(false)
+        }
+        done => done.map(|()| true),
     }
 }
 

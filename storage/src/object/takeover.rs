@@ -23,9 +23,19 @@ impl Bucket {
     /// each deletion and each commit. The claim is replaced before the new cluster writes anything, so an object that
     /// was listed before a successful check is not one of the new cluster's.
     pub async fn ensure_owned(&self) -> Result<(), ObjectError> {
-        let Some(ours) = &self.owner else { return Ok(()) };
-        match self.read_claim_of_any_format().await? {
-            Some(Claim { cluster, .. }) if cluster != **ours => {
+        if self.owner.is_none() {
+            return Ok(());
+        }
+        match self.ensure_claimed_and_owned().await {
+            Err(ObjectError::NotFound { .. }) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Does the same as [`Self::ensure_owned`], and also fails if the claim is missing.
+    pub async fn ensure_claimed_and_owned(&self) -> Result<(), ObjectError> {
+        match serde_json::from_slice(&self.get(CLAIM_KEY).await?) {
+            Ok(Claim { cluster, .. }) if self.owner.as_deref().is_some_and(|ours| cluster != ours) => {
                 self.is_verified.store(false, Ordering::Release);
                 Err(ObjectError::TakenOver { cluster })
             }

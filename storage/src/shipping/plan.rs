@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pharos_model::backoff::Backoff;
+
 /// The maximum size of a segment. A backlog of this size is shipped without waiting for the interval.
 pub(super) const SEGMENT_BYTES_MAX: usize = 4 << 20;
 /// The backlog that is shipped early when the node is short of buffer space.
@@ -10,8 +12,8 @@ const PRESSED_BYTES_MIN: usize = 256 << 10;
 /// large as a new base.
 pub(super) const CHAIN_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
 
-const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The pauses between failed attempts.
+pub(super) const RETRY: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(30));
 
 /// The commands that are applied and not shipped.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,11 +34,6 @@ pub(super) fn is_segment_due(backlog: Backlog, interval: Duration) -> bool {
 /// Returns whether a chain should be replaced. A chain without segments would be replaced by the same bytes.
 pub(super) fn is_renewal_due(age: Duration, has_segments: bool) -> bool {
     has_segments && age >= CHAIN_AGE_MAX
-}
-
-/// Returns the pause after this many consecutive failures.
-pub(super) fn retry_pause(failures: u32) -> Duration {
-    RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(RETRY_PAUSE_MAX)
 }
 
 #[cfg(test)]
@@ -63,6 +60,6 @@ mod tests {
 
     #[test]
     fn the_pause_between_retries_doubles_up_to_a_limit() {
-        assert_eq!([1, 2, 3, 6, u32::MAX].map(|failures| retry_pause(failures).as_secs()), [1, 2, 4, 30, 30]);
+        assert_eq!([1, 2, 3, 6, u32::MAX].map(|failures| RETRY.delay(failures).as_secs()), [1, 2, 4, 30, 30]);
     }
 }

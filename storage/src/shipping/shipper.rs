@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::context::ShippingContext;
 use super::names::{ChainId, Listing, ObjectName, folder};
-use super::plan::{Backlog, is_renewal_due, is_segment_due, retry_pause};
+use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
 use crate::manifest::{Catalog, CommitError, WriterTerm};
 use crate::object::{ObjectError, within};
 use crate::partition::Partition;
@@ -191,7 +191,7 @@ impl Shipper {
         match work.failures {
             0 if self.context.interval.is_none() && work.garbage.is_empty() => TICK_WHILE_OFF,
             0 => TICK,
-            failures => retry_pause(failures),
+            failures => RETRY.delay(failures),
         }
     }
 

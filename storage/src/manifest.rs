@@ -341,6 +341,14 @@ impl Manifest {
         self.leader.is_some_and(|leader| leader.node != owner.node && owner.precedes(leader))
     }
 
+    /// Returns the time before which the head's samples have been sealed. Blocks are sealed in order, so an earlier
+    /// block without a file was empty, deleted or expired. Imported files say nothing about the head.
+    pub fn sealed_until_ms(&self) -> Option<TimestampMs> {
+        // A backup has no leader, and its last files have only a part of their blocks.
+        let end_ms = |file: &FileEntry| if self.leader.is_some() { file.end_ms } else { file.max_ts.saturating_add(1) };
+        self.all_files().filter(|file| !file.is_imported()).map(end_ms).max()
+    }
+
     /// Returns all files, including downsampled files.
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().chain(&self.downsampled)

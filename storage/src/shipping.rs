@@ -12,6 +12,7 @@
 mod context;
 mod shipper;
 
+mod deletions;
 mod load;
 mod replay;
 
@@ -20,8 +21,9 @@ mod names;
 mod plan;
 
 pub use context::ShippingContext;
+pub use deletions::record_deletion;
 pub use load::LoadError;
-pub use replay::{Replay, ReplayError, Replayed, protect};
+pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
 
 #[cfg(test)]

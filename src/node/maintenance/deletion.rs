@@ -8,6 +8,7 @@ use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
 use pharos_storage::seal::HeadLogError;
+use pharos_storage::shipping::record_deletion;
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
@@ -103,10 +104,16 @@ async fn run(
     let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;
     // A node that was deposed meanwhile may not have shipped the deletion, so the new leader must repeat it.
     local.owner(partition).filter(|now| *now == owner)?;
-    Some(shipped.map_err(|reason| {
+    if let Err(reason) = shipped {
         let message = format!("the deletion in partition {partition} is not in the object store yet, retry: {reason}");
-        HeadLogError(message).into()
-    }))
+        return Some(Err(HeadLogError(message).into()));
+    }
+    // A recovery may start from a replica that has missed the deletion.
+    let newest_ms = reader.partition().extent(deletion.tenant).and_then(|extent| extent.max_ts);
+    Some(match newest_ms.filter(|_| local.shippers.interval().is_some()) {
+        Some(newest_ms) => record_deletion(reader.catalog(), deletion, newest_ms, now_ms).await,
+        None => Ok(()),
+    })
 }
 
 /// Handles a deletion request from a peer.

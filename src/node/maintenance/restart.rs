@@ -10,9 +10,9 @@ use pharos_cluster::StateMachine;
 use pharos_cluster::node::{BoxError, PartitionRestart, RestartError};
 use pharos_cluster::status::PartitionState;
 use pharos_fs::Disk;
+use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
-use pharos_model::{PartitionId, TimestampMs};
-use pharos_storage::manifest::{Catalog, CommitError, FileEntry, Manifest};
+use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::record::{self, AppendLimits, AppendRecordBuilder};
 use pharos_storage::shipping::{Replay, Replayed};
 use tokio_util::sync::CancellationToken;
@@ -113,7 +113,7 @@ async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
         let until_ms = match catalog.current(&tenant).await {
             // The leader rebuilds the manifest, and seals again whatever the head has of its blocks.
             Err(CommitError::Lost { .. }) => None,
-            manifest => sealed_until_ms(&*manifest?),
+            manifest => manifest?.sealed_until_ms(),
         };
         let Some(until_ms) = until_ms else { continue };
         // A floor applies only to a head that exists, and an append without samples creates one.
@@ -122,10 +122,4 @@ async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
         commands.push(record::seal_floor(&tenant, until_ms));
     }
     Ok(commands)
-}
-
-fn sealed_until_ms(manifest: &Manifest) -> Option<TimestampMs> {
-    // A backup has no leader, and its last files have only a part of their blocks.
-    let end_ms = |file: &FileEntry| if manifest.leader.is_some() { file.end_ms } else { file.max_ts.saturating_add(1) };
-    manifest.files.iter().filter(|file| !file.is_imported()).map(end_ms).max()
 }

@@ -34,6 +34,11 @@ pub enum LoadError {
          it to go on without their samples"
     )]
     Damaged { key: String, reason: String },
+    #[error(
+        "the record of a deletion is damaged at {key}: {reason}. Put the object back, or delete it and repeat the \
+         deletion afterwards"
+    )]
+    DamagedDeletion { key: String, reason: String },
     #[error("{key} has a record that this release cannot read: use the release that wrote it")]
     Unreadable { key: String },
     #[error("cannot rebuild the shipped heads on the local disk")]

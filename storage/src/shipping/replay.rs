@@ -2,7 +2,8 @@
 //!
 //! The shipped commands cannot be proposed as they are, because their series references and their outcomes depend on
 //! the head that they were applied to. They are applied to scratch heads instead, whose samples are then proposed as
-//! ordinary append records. Samples that were rejected or deleted are therefore not replayed.
+//! ordinary append records. Samples that were rejected or deleted are therefore not replayed. The
+//! recorded deletions come first, because the partition may have samples from before a deletion that it missed.
 
 mod records;
 
@@ -17,9 +18,10 @@ use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
 
+use super::deletions::recorded_deletions;
 use super::load::{LoadError, Loaded, load};
 use super::names::protection_key;
-use crate::manifest::{Catalog, CommitError, Manifest};
+use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 use crate::record::{AppendResponse, RecordError};
@@ -72,6 +74,11 @@ pub async fn protect(bucket: &Bucket, partition: PartitionId) -> Result<(), Obje
     bucket.put(&protection_key(partition), Bytes::new()).await
 }
 
+/// Lets the partition's leaders replace its shipped WAL again.
+pub async fn unprotect(bucket: &Bucket, partition: PartitionId) -> Result<(), ObjectError> {
+    bucket.delete(&protection_key(partition)).await
+}
+
 /// The replay of one partition. It may run on any node.
 #[derive(Debug)]
 pub struct Replay {
@@ -102,7 +109,7 @@ impl Replay {
         let removed = self.remove_scratch().await;
         let replayed = replayed?;
         removed?;
-        bucket.delete(&protection_key(partition)).await?;
+        unprotect(bucket, partition).await?;
         Ok(replayed)
     }
 
@@ -114,10 +121,14 @@ impl Replay {
         for tenant in loaded.heads.tenants() {
             let sealed_until_ms = match self.catalog.current(&tenant).await {
                 // The manifest will be rebuilt or replaced, and reads merge the samples that are then stored twice.
-                Err(CommitError::Lost { .. }) => TimestampMs::MIN,
-                manifest => sealed_until_ms(&*manifest?),
+                Err(CommitError::Lost { .. }) => None,
+                manifest => manifest?.sealed_until_ms(),
             };
-            from_ms.insert(tenant, sealed_until_ms);
+            from_ms.insert(tenant, sealed_until_ms.unwrap_or(TimestampMs::MIN));
+        }
+        // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
+        for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition()).await? {
+            propose(command).await.map_err(ReplayError::Propose)?;
         }
         let mut replayed = Replayed { until_ms: Some(loaded.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);
@@ -149,10 +160,4 @@ impl Replay {
             _ => Ok(()),
         }
     }
-}
-
-/// Returns the time before which the head's samples have been sealed. Blocks are sealed in order, so an earlier block
-/// without a file was empty, deleted or expired. Imported files say nothing about the head.
-fn sealed_until_ms(manifest: &Manifest) -> TimestampMs {
-    manifest.all_files().filter(|file| !file.is_imported()).map(|file| file.end_ms).max().unwrap_or(TimestampMs::MIN)
 }

@@ -1,5 +1,6 @@
 //! Tests that ship a partition to an in-memory store and replay it into an empty one.
 
+mod deletions;
 mod replaying;
 mod shipper;
 

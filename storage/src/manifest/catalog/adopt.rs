@@ -157,7 +157,8 @@ fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     (rebuilt.imports, rebuilt.lost) = (older.imports, older.lost);
 }
 
-/// Returns the end of the last block that a file covers completely.
+/// Returns the end of the last block that a file covers completely. Unlike [`Manifest::sealed_until_ms`], it is at a
+/// block boundary, because the head drops its samples before that time.
 fn sealed_until_ms(manifest: &Manifest, block_ms: i64) -> Option<TimestampMs> {
     let last_block_end = |file: &FileEntry| {
         let mut file = file.clone();

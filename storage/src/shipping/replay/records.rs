@@ -33,7 +33,7 @@ pub(super) fn send_all(
     let mut samples = SampleColumns::default();
     for (tenant, &from_ms) in from_ms {
         let range = TimeRange::new(from_ms, TimestampMs::MAX);
-        let mut writer = RecordWriter { tenant, builder: builder(tenant), is_late: false, sender };
+        let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
         let windows = heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX);
         for window in windows.into_iter().filter(|window| window.end_ms > from_ms) {
             let selection = heads.select_block(tenant, window);
@@ -49,7 +49,7 @@ pub(super) fn send_all(
             }
         }
         writer.send()?;
-        send_late(heads, RecordWriter { is_late: true, ..writer })?;
+        send_late(heads, writer)?;
     }
     Ok(())
 }
@@ -72,14 +72,14 @@ fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), Read
 fn builder(tenant: &TenantId) -> AppendRecordBuilder {
     let mut builder = AppendRecordBuilder::new(tenant.clone(), AppendLimits::NONE);
     builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
+    // Samples must be stored even if they are late, or in a range that the replay has just deleted.
+    builder.use_version_7_rules(true);
     builder
 }
 
 struct RecordWriter<'a> {
     tenant: &'a TenantId,
     builder: AppendRecordBuilder,
-    /// Whether the samples may be before the seal floor.
-    is_late: bool,
     sender: &'a mpsc::Sender<Record>,
 }
 
@@ -113,11 +113,10 @@ impl RecordWriter<'_> {
     }
 
     fn send(&mut self) -> Result<(), ReadError> {
-        let mut full = std::mem::replace(&mut self.builder, builder(self.tenant));
+        let full = std::mem::replace(&mut self.builder, builder(self.tenant));
         if full.is_empty() {
             return Ok(());
         }
-        full.use_version_7_rules(self.is_late);
         let record = Record { tenant: self.tenant.clone(), samples: full.fresh_len(), command: full.finish() };
         self.sender.blocking_send(record).map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
     }

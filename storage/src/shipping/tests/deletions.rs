@@ -1,0 +1,96 @@
+//! Tests of a replay into a replica that may have missed a deletion.
+
+use pharos_model::{MatchOp, Matcher};
+
+use super::*;
+use crate::deletion::Deletion;
+use crate::record::{self, AppendLimits, AppendRecordBuilder};
+use crate::test_node::{BLOCK_MS, tenant};
+
+/// Deletes all samples of a metric, as a leader does.
+async fn delete(leader: &Leader, name: &str) {
+    let (tenant, matchers) = (tenant(), [Matcher::new(MatchOp::Equal, "__name__", name).unwrap()]);
+    let partition = &leader.node.partition;
+    partition.apply(&record::delete_and_remove_series(&tenant, &matchers, TimeRange::ALL).unwrap());
+    leader.ship().await;
+    let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
+    let newest_ms = partition.extent(&tenant).unwrap().max_ts.unwrap();
+    record_deletion(&leader.node.catalog, deletion, newest_ms, NOW_MS).await.unwrap();
+}
+
+async fn records(leader: &Leader) -> Vec<String> {
+    leader.keys().await.into_iter().filter(|key| key.ends_with(".deletion")).collect()
+}
+
+#[tokio::test]
+async fn a_replica_that_missed_a_deletion_loses_the_samples_even_after_a_new_base() {
+    let leader = Leader::new();
+    leader.append(10);
+    leader.node.append(&series("deleted"), 10, 1.0);
+    let lagging = leader.successor(9, |_| {}).node;
+    delete(&leader, "deleted").await;
+    let next = leader.successor(2, |_| {});
+    next.append(20);
+    next.ship().await;
+
+    replay(&lagging).await.unwrap();
+    assert_eq!(heads(&lagging.partition), heads(&next.node.partition));
+    assert!(!lagging.dump().await.contains_key(&series("deleted")));
+}
+
+#[tokio::test]
+async fn a_replica_that_has_the_deletion_keeps_what_was_written_after_it() {
+    let leader = Leader::new();
+    leader.append(10);
+    delete(&leader, "up").await;
+    // The first sample is within the deleted range, and the second is never shipped.
+    let limits = AppendLimits { out_of_order_window_ms: 100, max_timestamp_ms: 100, series_max: 10 };
+    let mut backfill = AppendRecordBuilder::new(tenant(), limits);
+    backfill.push_fresh(&series("up"), 5, 5.0);
+    leader.node.partition.apply(&backfill.finish());
+    leader.ship().await;
+    leader.append(11);
+
+    let current = leader.successor(2, |_| {}).node;
+    replay(&current).await.unwrap();
+    assert_eq!(current.dump().await[&series("up")], [(5, 5.0_f64.to_bits()), (11, 11.0_f64.to_bits())]);
+}
+
+#[tokio::test]
+async fn the_next_deletion_removes_the_records_whose_samples_are_sealed() {
+    let leader = Leader::new();
+    leader.append(1);
+    delete(&leader, "first").await;
+    let first = records(&leader).await;
+    leader.append(BLOCK_MS + 50_000);
+    assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
+    delete(&leader, "second").await;
+    let second = records(&leader).await;
+    assert!(first.len() == 1 && second.len() == 1 && first != second, "{first:?} {second:?}");
+}
+
+#[tokio::test]
+async fn a_corrupt_record_is_an_error_that_names_it() {
+    let leader = Leader::new();
+    leader.append(1);
+    delete(&leader, "other").await;
+    let key = records(&leader).await.remove(0);
+    leader.node.bucket.put(&key, Bytes::from_static(b"corrupt")).await.unwrap();
+    let error = replay(&leader.node.peer()).await.unwrap_err();
+    assert!(!error.is_temporary() && error.to_string().contains(&key), "{error}");
+}
+
+#[tokio::test]
+async fn the_kept_record_of_format_1_is_replayed() {
+    let leader = Leader::new();
+    leader.append(10);
+    leader.node.append(&series("deleted"), 10, 1.0);
+    let lagging = leader.successor(9, |_| {}).node;
+    delete(&leader, "deleted").await;
+    let key = records(&leader).await.remove(0);
+    let kept =
+        format!("{}/testdata/shipped-deletion-v1/{}", env!("CARGO_MANIFEST_DIR"), key.rsplit('/').next().unwrap());
+    leader.node.bucket.put(&key, std::fs::read(kept).unwrap().into()).await.unwrap();
+    replay(&lagging).await.unwrap();
+    assert_eq!(Vec::from_iter(lagging.dump().await.into_keys()), [series("up")]);
+}

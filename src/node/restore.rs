@@ -6,11 +6,14 @@
 
 mod preconditions;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pharos_cluster::member::Phase;
+use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
 use pharos_storage::object::{Bucket, Claim};
+use pharos_storage::shipping::unprotect;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -58,8 +61,9 @@ impl Restore<'_> {
             }
         }
         self.show(None);
+        let mut unfinished = BTreeSet::new();
         while !is_over() {
-            match self.attempt().await {
+            match self.attempt(&mut unfinished).await {
                 Ok(true) => break,
                 Ok(false) => self.show(None),
                 Err(error) if error.is_temporary() => self.show(Some(with_causes(&error))),
@@ -67,12 +71,19 @@ impl Restore<'_> {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+        // Another node may have ended the restore. The marker of a failed replay would then stop shipping for good.
+        for partition in unfinished {
+            while let Err(error) = unprotect(bucket, partition).await {
+                self.show(Some(with_causes(&error)));
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
         self.phase.send_replace(Phase::Member);
         Ok(())
     }
 
-    /// Returns whether the restore has ended.
-    async fn attempt(&self) -> Result<bool, RestoreError> {
+    /// Returns whether the restore has ended. Adds the partition to `unfinished` if its replay fails.
+    async fn attempt(&self, unfinished: &mut BTreeSet<PartitionId>) -> Result<bool, RestoreError> {
         let Adopter { cluster, bucket, .. } = self.adopter;
         let found = bucket.read_claim().await?;
         match wanted_claim(&cluster.cluster().id, self.config.restore_from.as_deref(), found.as_ref())? {
@@ -82,7 +93,7 @@ impl Restore<'_> {
                 Ok(true)
             }
             Some(claim) if cluster.meta_group().status().is_leader => {
-                self.restore(claim, found).await?;
+                self.restore(claim, found, unfinished).await?;
                 Ok(true)
             }
             Some(_) => Ok(false),
@@ -90,12 +101,19 @@ impl Restore<'_> {
     }
 
     /// Runs all steps. `claim` is what the store has during the restore, and `found` is what it has now.
-    async fn restore(&self, claim: Claim, found: Option<Claim>) -> Result<(), RestoreError> {
+    async fn restore(
+        &self,
+        claim: Claim,
+        found: Option<Claim>,
+        unfinished: &mut BTreeSet<PartitionId>,
+    ) -> Result<(), RestoreError> {
         let Adopter { cluster, bucket, clock, .. } = self.adopter;
         let meta = cluster.meta();
         let (state, keys) = preconditions::check(self.config, cluster.cluster().partitions, bucket).await?;
         if found.as_ref() != Some(&claim) {
             if found.is_some() && !meta.manifests().await?.is_empty() {
+                // The manifests may be those of a former leader that began the restore after `found` was read.
+                self.ensure_claim(found.as_ref()).await?;
                 return Err(RestoreError::NotNew);
             }
             self.replace_claim(found.as_ref(), &claim).await?;
@@ -103,7 +121,14 @@ impl Restore<'_> {
         state.apply(meta, &keys, clock.settled_ms()).await?;
         let manifests = self.adopter.adopt_missing().await?;
         // The data files are back, and no write has been accepted yet.
-        self.adopter.replay_shipped().await?;
+        for partition in self.adopter.partitions() {
+            // After a change of leader, two nodes restore side by side. The slower one stops when the other has ended.
+            self.ensure_claim(Some(&claim)).await?;
+            if let Err(error) = self.adopter.replay_partition(partition).await {
+                unfinished.insert(partition);
+                return Err(error);
+            }
+        }
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
         info!(from = claim.restoring_from.join(","), manifests, "restored the cluster from the object store");
@@ -112,11 +137,13 @@ impl Restore<'_> {
 
     /// Replaces the claim unless it has changed. The next attempt deals with a change.
     async fn replace_claim(&self, expected: Option<&Claim>, next: &Claim) -> Result<(), RestoreError> {
-        let bucket = &self.adopter.bucket;
-        if bucket.read_claim().await?.as_ref() != expected {
-            return Err(RestoreError::ClaimChanged);
-        }
-        Ok(bucket.replace_claim(next).await?)
+        self.ensure_claim(expected).await?;
+        Ok(self.adopter.bucket.replace_claim(next).await?)
+    }
+
+    async fn ensure_claim(&self, expected: Option<&Claim>) -> Result<(), RestoreError> {
+        let found = self.adopter.bucket.read_claim().await?;
+        if found.as_ref() == expected { Ok(()) } else { Err(RestoreError::ClaimChanged) }
     }
 
     /// Publishes the progress at `/-/ready`, and logs it if it has changed.

@@ -56,10 +56,19 @@ impl Adopter {
 
     /// Replays the shipped WAL of every partition, one at a time so that only one is in memory twice.
     pub(crate) async fn replay_shipped(&self) -> Result<(), RestoreError> {
-        for partition in (0..self.cluster.cluster().partitions).map(PartitionId) {
-            Box::pin(replay_shipped(&self.cluster, Arc::new(self.catalog(partition)), &self.storage_path)).await?;
+        for partition in self.partitions() {
+            self.replay_partition(partition).await?;
         }
         Ok(())
+    }
+
+    pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
+        Box::pin(replay_shipped(&self.cluster, Arc::new(self.catalog(partition)), &self.storage_path)).await?;
+        Ok(())
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.cluster.cluster().partitions).map(PartitionId)
     }
 
     /// Replays the shipped WAL, and adopts the store's version of each of these manifests unless it has changed since.

@@ -2,6 +2,7 @@
 # Runs of the harness, one after the other; stops at the first that finds something. Everything is in the folder OUT.
 #   run.sh short   nine minutes, fixed seeds
 #   run.sh long    about an hour, new seeds
+#   run.sh disasters  runs each disaster once, and the faults that need an S3 bucket or a memory limit
 #   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all
 # PHAROS and JEPSEN are the two programs, RATE is how many writes a second there are. NODES is how many nodes a cluster has; with 1 there is
 # no cluster. PHAROS_RELEASED is the program of an older release, if nodes are to be upgraded from it. TIME_BOUNDS=lenient is for machines
@@ -9,7 +10,7 @@
 # A fault that this machine cannot inject is skipped as tests/skip.sh describes.
 set -euo pipefail
 . "$(dirname "$0")/../tests/skip.sh"
-leg="${1:?short, long or alerts}"
+leg="${1:?short, long, disasters or alerts}"
 pharos="${PHAROS:-target/release/pharos}"
 jepsen="${JEPSEN:-target/release/jepsen}"
 out="${OUT:-target/jepsen}"
@@ -83,6 +84,17 @@ listing=(--hours-of-samples=2 --flag=--storage.seal-interval=5m)
 # A quarter of the default: they start and settle in seconds where nodes are slow.
 few=(--flag=--cluster.partitions=6)
 
+disasters() {
+	# These runs need no namespaces, and the S3 service is reachable only on loopback.
+	local isolated=() disaster
+	for disaster in all-disks one-survivor lost-partitions old-disks first-disk lost-claim; do
+		run "$disaster" --disaster="$disaster" "${few[@]}"
+	done
+	run all-disks-s3 --disaster=all-disks --store=s3 "${few[@]}"
+	cluster bucket --seconds=60 --quiet-ms=1000 --store=s3 --faults=lasting-bucket-down,guarded-rolling "${few[@]}"
+	cluster explosion --seconds=40 --quiet-ms=1000 --faults=lasting-explosion --flag=--memory.limit=160MB "${few[@]}"
+}
+
 began=$SECONDS
 case "$leg" in
 short)
@@ -112,6 +124,10 @@ long)
 	done
 	if [ "${#isolated[@]}" -gt 0 ]; then troubles; fi
 	cluster lasting --seconds=300 --quiet-ms=3000 --faults="$lasting"
+	disasters
+	;;
+disasters)
+	disasters
 	;;
 alerts)
 	troubles
@@ -119,7 +135,7 @@ alerts)
 	exit
 	;;
 *)
-	echo "short, long or alerts, not $leg" >&2
+	echo "The argument must be short, long, disasters or alerts, and not $leg." >&2
 	exit 2
 	;;
 esac

@@ -37,7 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("alerting", &["config", "discovery", "fs", "http-client", "model"]),
     ("alerting/rules", &["alerting", "model", "promql", "template", "yaml"]),
     ("alerting/alertmanager", &["alerting", "config", "fs", "http-client", "model", "template", "yaml"]),
-    ("jepsen", &["test-skip"]),
+    ("jepsen", &["test-server", "test-skip"]),
 ];
 
 /// Returns the crates in the `[dependencies]` section of a manifest, which are those used outside tests.

@@ -65,15 +65,20 @@ pub struct TroubleOptions {
 pub async fn run(options: &TroubleOptions) -> Result<bool> {
     let trouble = TROUBLES.iter().find(|trouble| trouble.name == options.name);
     let trouble = trouble.with_context(|| format!("there is no trouble `{}`", options.name))?;
-    let setting = Setting { nodes: trouble.nodes, net: NET, disk: DISK, help: "", released: false };
+    let setting = Setting { nodes: trouble.nodes, net: NET, disk: DISK, ..Setting::PLAIN };
     let abilities = Abilities::find(setting);
     if let Some(reason) = impossible(NET, DISK).or(abilities.missing(trouble.cause.needs())) {
         bail!("{reason}");
     }
     isolation::furnish().await?;
     fs::create_dir(&options.out).with_context(|| options.out.display().to_string())?;
-    let nodes =
-        EnvironmentOptions { nodes: trouble.nodes, net: NET, disk: DISK, node: node_options(options, trouble)? };
+    let nodes = EnvironmentOptions {
+        nodes: trouble.nodes,
+        net: NET,
+        disk: DISK,
+        store: setting.store,
+        node: node_options(options, trouble)?,
+    };
     let mut environment = Environment::create(&options.out, nodes, Client::new(CLIENT_TIMEOUT)).await?;
     let result = tokio::select! {
         result = phases(options, trouble, &mut environment) => result,
@@ -105,7 +110,7 @@ async fn phases(options: &TroubleOptions, trouble: &Trouble, environment: &mut E
     scene.start_nodes(trouble.config).await?;
     let (client, nodes) = (scene.environment.client.clone(), scene.environment.endpoints().borrow().clone());
     let _work = trouble.work.start(&client, &nodes);
-    scene.prepare(&trouble.cause).await?;
+    scene.prepare(&trouble.cause, trouble.work).await?;
     let observer = Observer::start(options, &nodes, trouble.minute_seconds).await?;
     if !observer.sees("before", Wanted::Calm).await? {
         return Ok(false);

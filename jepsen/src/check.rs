@@ -3,10 +3,12 @@
 pub mod alerts;
 pub mod append;
 pub mod availability;
+pub mod expectations;
 pub mod graceful_stop;
 pub mod health;
 pub mod lease;
 pub mod limit;
+pub mod loss;
 pub mod partial;
 pub mod register;
 pub mod resumption;

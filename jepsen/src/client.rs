@@ -1,16 +1,17 @@
 //! A client for a node's HTTP API. Every call has a timeout.
 
+mod admin;
 pub mod cluster;
 mod encode;
 mod reading;
 
-pub use encode::{encode, encode_ballast};
+pub use encode::{EXPLODING_METRIC, encode, encode_ballast, encode_explosion};
 pub use reading::Reading;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode};
+use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Client as HttpClient, Error as HttpError};
@@ -29,6 +30,8 @@ const IDLE_CONNECTIONS_MAX: usize = 16;
 pub struct Client {
     http: HttpClient<HttpConnector, Full<Bytes>>,
     timeout: Duration,
+    /// The tenant of all requests, if it is not the default one.
+    tenant: Option<&'static str>,
 }
 
 /// The outcome of a write.
@@ -51,7 +54,12 @@ impl Client {
             // Only the caller may decide to send a request twice.
             .retry_canceled_requests(false)
             .build(connector);
-        Self { http, timeout }
+        Self { http, timeout, tenant: None }
+    }
+
+    #[must_use]
+    pub fn for_tenant(self, tenant: &'static str) -> Self {
+        Self { tenant: Some(tenant), ..self }
     }
 
     /// Sends a Remote Write 1.0 request.
@@ -148,8 +156,11 @@ impl Client {
     async fn send_within(
         &self,
         longest: Duration,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
     ) -> Result<(StatusCode, Bytes), SendError> {
+        if let Some(tenant) = self.tenant {
+            request.headers_mut().insert("x-scope-orgid", HeaderValue::from_static(tenant));
+        }
         let exchange = async {
             let response = self.http.request(request).await?;
             let status = response.status();

@@ -2,6 +2,7 @@
 //! them.
 
 pub mod abilities;
+pub mod bucket;
 pub mod certificates;
 mod cluster;
 pub mod command;
@@ -11,6 +12,7 @@ pub mod disk;
 pub mod isolation;
 pub mod net;
 pub mod node;
+mod operator;
 pub mod status_command;
 mod throttle;
 
@@ -18,11 +20,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 
 use crate::client::Client;
 use crate::history::ShutdownReport;
+use bucket::{Bucket, StoreAccess, StoreKind};
 use certificates::Validity;
 use coverage::Coverage;
 use damage::{Files, damage};
@@ -36,6 +39,7 @@ pub struct EnvironmentOptions {
     pub nodes: usize,
     pub net: NetKind,
     pub disk: DiskKind,
+    pub store: StoreKind,
     pub node: NodeOptions,
 }
 
@@ -55,8 +59,10 @@ pub struct Environment {
     home: PathBuf,
     options: EnvironmentOptions,
     net: Net,
-    /// The disk of the shared object store, if there are several nodes.
+    /// The disk of the shared object store, if there are several nodes and it is a directory.
     pub objects: Option<Disk>,
+    /// The shared object store, if there are several nodes and it is a bucket.
+    pub bucket: Option<Bucket>,
     /// The current nodes, whether running or not.
     pub nodes: Vec<Node>,
     /// The number of nodes that were ever created.
@@ -94,6 +100,7 @@ impl Environment {
             options,
             net,
             objects: None,
+            bucket: None,
             nodes: Vec::new(),
             made: 0,
             departed: Vec::new(),
@@ -117,12 +124,8 @@ impl Environment {
         self.made = addresses.len();
         let initial = addresses.iter().map(|address| address.peer.to_string()).collect::<Vec<_>>().join(",");
         let clustered = if self.is_cluster() {
-            let home = self.home.join("objects");
-            fs::create_dir_all(&home)?;
-            let disk = Disk::create(&home, self.options.disk).await.context("the disk of the object store")?;
-            let objects = disk.path.clone();
-            self.objects = Some(disk);
-            Some(Clustered { entry: format!("--cluster.initial-nodes={initial}"), objects })
+            self.create_store().await.context("the object store")?;
+            Some(Clustered { entry: format!("--cluster.initial-nodes={initial}"), store: self.store_access() })
         } else {
             None
         };
@@ -132,6 +135,23 @@ impl Environment {
             self.nodes.push(node);
         }
         Ok(())
+    }
+
+    async fn create_store(&mut self) -> Result<()> {
+        let home = self.home.join("objects");
+        match self.options.store {
+            StoreKind::Directory => self.objects = Some(Disk::create(&home, self.options.disk).await?),
+            StoreKind::S3 => {
+                ensure!(self.options.net == NetKind::Loopback, "--store=s3 needs --net=loopback");
+                self.bucket = Some(Bucket::start(&home).await?);
+            }
+        }
+        Ok(())
+    }
+
+    fn store_access(&self) -> StoreAccess {
+        let directory = || self.objects.as_ref().map(|disk| StoreAccess::directory(&disk.path));
+        self.bucket.as_ref().map(Bucket::access).or_else(directory).expect("several nodes have an object store")
     }
 
     /// Returns whether the run started with several nodes.
@@ -153,6 +173,10 @@ impl Environment {
     /// Sets the configuration file for nodes that are started later. `NODE` is replaced by the node's name.
     pub fn configure(&mut self, config: &str) {
         config.clone_into(&mut self.options.node.config);
+    }
+
+    pub fn flags(&self) -> &[String] {
+        &self.options.node.flags
     }
 
     /// Sets the flags for nodes that are started later.
@@ -214,8 +238,7 @@ impl Environment {
     fn joining(&self, but: Option<usize>) -> Clustered {
         let others = (0..self.nodes.len()).filter(|&other| Some(other) != but);
         let others = others.map(|other| self.nodes[other].address.peer.to_string()).collect::<Vec<_>>().join(",");
-        let objects = self.objects.as_ref().expect("several nodes have an object store").path.clone();
-        Clustered { entry: format!("--cluster.join={others}"), objects }
+        Clustered { entry: format!("--cluster.join={others}"), store: self.store_access() }
     }
 
     /// Removes a stopped node from the environment.

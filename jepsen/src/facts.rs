@@ -18,6 +18,9 @@ pub struct Facts {
     pub bound: bool,
     #[serde(default)]
     pub time_bounds: TimeBounds,
+    /// The name of the disaster, if the run had one instead of faults.
+    #[serde(default)]
+    pub disaster: Option<String>,
     pub faults: BTreeMap<String, u64>,
     /// Counts of what the nodes did, from their own metrics.
     pub coverage: BTreeMap<String, f64>,

@@ -76,6 +76,10 @@ pub enum Action {
     Farewell(ShutdownReport),
     /// R-health: `pharos cluster status` against the event's node. `all_well` is false in an invocation.
     Health { all_well: bool },
+    /// D-loss: a quorum of disks is about to be destroyed, together with the samples that were not shipped.
+    DisksLost { ship_interval_ms: u64 },
+    /// D-state: what the script of a disaster expected and found.
+    Observation { subject: String, expected: String, found: String },
     /// A fault begins.
     Fault(FaultEvent),
     /// The fault is healed, and all nodes are ready again.
@@ -102,6 +106,8 @@ impl Action {
             Self::ContactLost => "contact-lost",
             Self::Farewell(_) => "farewell",
             Self::Health { .. } => "health",
+            Self::DisksLost { .. } => "disks-lost",
+            Self::Observation { .. } => "observation",
             Self::Fault(_) => "fault",
             Self::Heal(_) => "heal",
             Self::Mark(_) => "mark",

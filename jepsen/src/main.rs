@@ -145,7 +145,8 @@ fn check_again(folder: &std::path::Path) -> Result<bool> {
 fn list_faults() {
     let nodes = 5;
     let (net, disk) = (NetKind::Namespaces, DiskKind::Image);
-    let best = Setting { nodes, net, disk, help: "--cluster.join", released: true };
+    let best =
+        Setting { nodes, net, disk, help: "--cluster.join", released: true, has_memory_limit: true, ..Setting::PLAIN };
     let found = Abilities::find(best);
     for fault in Fault::ALL {
         let reason = found.missing(fault.needs()).map_or_else(String::new, |reason| format!(" (not here: {reason})"));

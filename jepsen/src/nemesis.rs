@@ -4,6 +4,7 @@
 //! applies the steps to processes, disks and networks.
 
 mod act;
+mod explosion;
 mod lasting;
 mod members;
 pub mod partition;
@@ -25,6 +26,7 @@ pub enum Fault {
     PowerLossAndPause,
     Terminate,
     Rolling,
+    GuardedRolling,
     Upgrade,
     Partition,
     LeaderAlone,
@@ -67,7 +69,7 @@ pub enum Reach {
 }
 
 impl Fault {
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 47] = [
         Self::Kill(Extent::One),
         Self::Kill(Extent::Leader),
         Self::Kill(Extent::Majority),
@@ -83,6 +85,7 @@ impl Fault {
         Self::PowerLossAndPause,
         Self::Terminate,
         Self::Rolling,
+        Self::GuardedRolling,
         Self::Upgrade,
         Self::Partition,
         Self::LeaderAlone,
@@ -111,7 +114,9 @@ impl Fault {
         Self::Lasting(Lasting::CrawlingDisk),
         Self::Lasting(Lasting::StarvedLink),
         Self::Lasting(Lasting::StoreDown),
+        Self::Lasting(Lasting::BucketDown),
         Self::Lasting(Lasting::NoQuorum),
+        Self::Lasting(Lasting::Explosion),
     ];
 
     pub fn name(self) -> &'static str {
@@ -132,6 +137,7 @@ impl Fault {
             Self::PowerLossAndPause => "power-loss-and-pause",
             Self::Terminate => "terminate",
             Self::Rolling => "rolling",
+            Self::GuardedRolling => "guarded-rolling",
             Self::Upgrade => "upgrade",
             Self::Partition => "partition",
             Self::LeaderAlone => "leader-alone",
@@ -172,6 +178,9 @@ impl Fault {
             Self::PowerLossAndPause => "power loss of one node while another is paused",
             Self::Terminate => "SIGTERM to one node, which must exit by itself",
             Self::Rolling => "SIGTERM to all nodes, one after the other, each when the one before is ready again",
+            Self::GuardedRolling => {
+                "a rolling restart that obeys `pharos cluster can-stop`, begun while a node is down"
+            }
             Self::Upgrade => "SIGTERM to one node of the older release, which comes back with the newer one",
             Self::Partition => "network partition: halves, deaf, mute, ring, one alone, flapping",
             Self::LeaderAlone => "the node that leads the most partitions is isolated",
@@ -225,8 +234,9 @@ impl Fault {
             Self::HungDisk => &[Need::Image, Need::Freeze],
             Self::Clock(One) => &[Need::ShiftClock],
             Self::Clock(_) | Self::ClocksApart => &[Need::ShiftClock, Need::TwoNodes],
-            Self::Damage(_) | Self::Certificate => &[Need::ThreeNodes],
-            Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes],
+            Self::Damage(Files::Manifests) => &[Need::ThreeNodes, Need::StoreDirectory],
+            Self::Damage(_) | Self::Certificate | Self::GuardedRolling => &[Need::ThreeNodes],
+            Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes, Need::StoreDirectory],
             Self::Replace | Self::Resize => &[Need::ThreeNodes, Need::Join],
             Self::Lasting(fault) => fault.needs(),
         }
@@ -246,7 +256,7 @@ impl Fault {
             },
             Self::PowerLossAndPause => Reach::Two,
             Self::Partition | Self::LeaderAlone | Self::Rolling | Self::Undeletable => Reach::Across,
-            Self::ClocksApart | Self::Reload => Reach::Across,
+            Self::ClocksApart | Self::Reload | Self::GuardedRolling => Reach::Across,
             Self::Lasting(fault) => fault.reach(),
             _ => Reach::One,
         }
@@ -280,7 +290,7 @@ impl Fault {
             // Some nodes return before the others notice, and some stay down for longer than an election takes.
             Self::Kill(Extent::One | Extent::Leader) | Self::PowerLoss(Extent::One | Extent::Leader) => 0..8_000,
             Self::Kill(_) | Self::PowerLoss(_) => 0..3_000,
-            Self::Terminate | Self::Rolling | Self::Upgrade | Self::Reload => 0..500,
+            Self::Terminate | Self::Rolling | Self::GuardedRolling | Self::Upgrade | Self::Reload => 0..500,
             // This is the delay before another node is killed during the change.
             Self::Replace | Self::Resize => 500..8_000,
             Self::Pause(_) | Self::HungDisk => 2_000..12_000,

@@ -85,7 +85,7 @@ fn ends(events: &[Event]) -> BTreeMap<String, Ends> {
     for event in events.iter().filter(|event| event.kind != Kind::Invoke) {
         let name = event.action.name();
         // These events are not client operations.
-        if ["fault", "heal", "mark", "claims", "farewell"].contains(&name) {
+        if ["fault", "heal", "mark", "claims", "farewell", "disks-lost", "observation"].contains(&name) {
             continue;
         }
         let ends = ends.entry(name.to_owned()).or_default();

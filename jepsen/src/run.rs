@@ -1,5 +1,6 @@
 //! Drives one run: starts the nodes and clients, injects and heals faults, reads all data back, and checks the history.
 
+mod disaster;
 mod options;
 
 pub use crate::facts::Facts;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use crate::check::scrape::Bounds;
 use crate::check::{self, Verdict};
 use crate::client::{Client, WriteOutcome, encode};
+use crate::disaster::Disaster;
 use crate::env::abilities::{Abilities, impossible};
 use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, isolation};
 use crate::history::{Action, Event, EventDetails, Kind, Mark, Recorder, Sample, outages};
@@ -81,6 +83,13 @@ pub async fn run(options: &RunOptions) -> Result<bool> {
 
 /// Runs every checker that applies to the history.
 pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
+    if facts.disaster.is_some() {
+        return vec![
+            check::loss::check(events, facts.time_bounds),
+            check::expectations::check(events),
+            nodes_live(facts),
+        ];
+    }
     let has = |wanted: fn(&Action) -> bool| events.iter().any(|event| wanted(&event.action));
     let mut verdicts = Vec::new();
     if has(|action| matches!(action, Action::Add(_))) {
@@ -137,6 +146,7 @@ fn scrape_bounds(events: &[Event], facts: &Facts) -> Bounds {
 
 async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<Facts> {
     let help = command::run(options.pharos_text()?, &["server", "--help"]).await?;
+    let options = &options.completed(&help);
     let setting = options.setting(&help);
     let abilities = Abilities::find(setting);
     let (faults, skipped) = choose_faults(&options.faults, &abilities)?;
@@ -146,13 +156,20 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
         nodes: options.nodes,
         net: options.net,
         disk: options.disk,
+        store: options.store,
         node: options.node_options(&faults)?,
     };
     let mut environment = Environment::create(&options.out, environment_options, client).await?;
     let mut outcome = Outcome::default();
     let run = Run { options, seed, recorder, processes: Processes::default() };
+    let phases = async {
+        match options.disaster {
+            Some(disaster) => run.disaster_phases(&mut environment, disaster, &mut outcome).await,
+            None => run.phases(&mut environment, faults, &mut outcome).await,
+        }
+    };
     let result = tokio::select! {
-        result = run.phases(&mut environment, faults, &mut outcome) => result,
+        result = Box::pin(phases) => result,
         signal = ended_by_signal() => Err(signal),
     };
     environment.tear_down().await;
@@ -163,6 +180,7 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
         scrape_interval_seconds: options.scrape_interval,
         bound: options.paths == Paths::Bound,
         time_bounds: options.time_bounds,
+        disaster: options.disaster.map(Disaster::name),
         faults: named(&outcome.steps),
         coverage: named(environment.coverage.totals()),
         skipped,
@@ -243,16 +261,7 @@ impl Run<'_> {
         environment.settle().await.context("after the first start")?;
         self.mark(Mark::LoadBegins);
 
-        let (stop, stopped) = watch::channel(false);
-        let shared = Shared {
-            recorder: self.recorder.clone(),
-            client: environment.client.clone(),
-            endpoints: environment.endpoints(),
-            stop: stopped,
-            processes: self.processes.clone(),
-            clock: self.sample_clock(),
-            paths: self.options.paths,
-        };
+        let (stop, shared) = self.share(environment, self.sample_clock());
         let writers = self.writers();
         let mut workers = self.start_clients(&writers, &shared);
         if faults.iter().any(|fault| fault.is_lasting()) {
@@ -292,6 +301,21 @@ impl Run<'_> {
         environment.observe().await;
         let complete = workload::read_everything(&writers, &shared).await;
         if complete { Ok(()) } else { bail!("not everything could be read back") }
+    }
+
+    /// Returns the state that the clients share, and the sender that stops them.
+    fn share(&self, environment: &Environment, clock: SampleClock) -> (watch::Sender<bool>, Shared) {
+        let (stop, stopped) = watch::channel(false);
+        let shared = Shared {
+            recorder: self.recorder.clone(),
+            client: environment.client.clone(),
+            endpoints: environment.endpoints(),
+            stop: stopped,
+            processes: self.processes.clone(),
+            clock,
+            paths: self.options.paths,
+        };
+        (stop, shared)
     }
 
     fn mark(&self, mark: Mark) {
@@ -340,7 +364,8 @@ impl Run<'_> {
         (0..self.options.writers).map(|number| (families[number as usize % families.len()], number)).collect()
     }
 
-    fn start_clients(&self, writers: &[(Family, u32)], shared: &Shared) -> JoinSet<()> {
+    /// Starts the writers, and a client that reads their samples.
+    fn start_sample_clients(&self, writers: &[(Family, u32)], shared: &Shared) -> JoinSet<()> {
         let mut workers = JoinSet::new();
         let rate = self.options.rate / f64::from(self.options.writers);
         for &(family, number) in writers {
@@ -348,6 +373,13 @@ impl Run<'_> {
             let writer = Writer { family, number, width, rate, rng: self.rng(100 + u64::from(number)) };
             workers.spawn(workload::write_until_stopped(writer, shared.clone()));
         }
+        let reads = self.options.read_rate;
+        workers.spawn(workload::read_until_stopped(writers.to_vec(), reads, self.rng(2), shared.clone()));
+        workers
+    }
+
+    fn start_clients(&self, writers: &[(Family, u32)], shared: &Shared) -> JoinSet<()> {
+        let mut workers = self.start_sample_clients(writers, shared);
         if self.options.alert_rate > 0.0 {
             for number in 0..SOURCES {
                 let rate = self.options.alert_rate / f64::from(SOURCES);
@@ -357,7 +389,6 @@ impl Run<'_> {
             }
         }
         let reads = self.options.read_rate;
-        workers.spawn(workload::read_until_stopped(writers.to_vec(), reads, self.rng(2), shared.clone()));
         if self.options.workloads().contains(&Family::Set) {
             workers.spawn(workload::count_until_stopped(reads / 4.0, self.rng(3), shared.clone()));
         }
@@ -429,12 +460,10 @@ fn alarms_in(log: &Path, words: &[&str]) -> Result<Vec<String>> {
 mod tests {
     use super::*;
     use crate::env::abilities::Setting;
-    use crate::env::disk::DiskKind;
-    use crate::env::net::NetKind;
 
     #[test]
     fn faults_are_chosen_by_name_and_skipped_with_a_reason() {
-        let setting = Setting { nodes: 1, net: NetKind::Loopback, disk: DiskKind::Folder, help: "", released: false };
+        let setting = Setting::PLAIN;
         let abilities = Abilities::find(setting);
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let (chosen, skipped) = choose_faults(&names(&["kill", "partition"]), &abilities).unwrap();

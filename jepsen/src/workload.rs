@@ -152,7 +152,7 @@ impl SampleClock {
 }
 
 /// Returns the wall clock time in milliseconds.
-fn wall_ms() -> i64 {
+pub fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

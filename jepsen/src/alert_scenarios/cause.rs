@@ -7,6 +7,7 @@ use anyhow::{Context, Result, anyhow};
 use http::StatusCode;
 use tokio::time::{sleep, timeout};
 
+use super::load::Load;
 use super::service::Service;
 use crate::env::abilities::Need;
 use crate::env::damage::Files;
@@ -106,10 +107,10 @@ impl<'a> Scene<'a> {
     }
 
     /// Performs the setup that a cause needs before the observer starts.
-    pub(super) async fn prepare(&mut self, cause: &Cause) -> Result<()> {
+    pub(super) async fn prepare(&mut self, cause: &Cause, work: Load) -> Result<()> {
         match cause {
             Cause::DamageAgain(files) => self.strike(Fault::Damage(*files)).await,
-            Cause::Fault(Fault::Undeletable, _) | Cause::StoreFull | Cause::StoreAway => {
+            Cause::Fault(Fault::Undeletable, _) | Cause::StoreFull | Cause::StoreAway if work == Load::Hurried => {
                 timeout(SEALING_MAX, self.store_is_in_use()).await.context("the nodes sealed too few blocks")
             }
             _ => Ok(()),

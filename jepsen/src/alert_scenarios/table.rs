@@ -229,9 +229,9 @@ pub const TROUBLES: &[Trouble] = &[
         about: "the object store is unavailable while the WAL is being shipped",
         alerts: &["PharosShippingBehind"],
         flags: &["--object-store.ship-interval=1s"],
-        work: Load::Hurried,
+        // Nothing is sealed, because failed deletions would still be backing off minutes after so long an outage.
+        work: Load::Steady,
         cause: Cause::StoreAway,
-        config: IN_ORDER,
         unnoticed: Duration::from_secs(180),
         ..CLUSTER
     },

@@ -15,6 +15,9 @@ const RESUMPTION_MAX: Duration = Duration::from_secs(15);
 const SICK_NODE_GAP_MAX: Duration = Duration::from_secs(15);
 /// What lenient bounds add to the limits that apply during a lasting fault.
 const LASTING_FAULT_SLACK: Duration = Duration::from_secs(12);
+/// The time beyond the shipping interval in which an acknowledged sample must reach the object store (D2). It covers the
+/// shipper's tick and one upload.
+const SHIPPING_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The allowed scrape gap in addition to one missed scrape (W5).
 const FAILOVER_MAX: Duration = Duration::from_secs(10);
 
@@ -53,6 +56,10 @@ impl TimeBounds {
 
     pub fn writes_beside_a_sick_node(self) -> Limit {
         self.limit(SICK_NODE_GAP_MAX, SICK_NODE_GAP_MAX + LASTING_FAULT_SLACK)
+    }
+
+    pub fn unshipped(self) -> Limit {
+        self.limit(SHIPPING_DELAY_MAX, Duration::from_secs(8))
     }
 
     /// Returns the limit for the time until the status reports a fault.

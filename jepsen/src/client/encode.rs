@@ -9,6 +9,12 @@ const BALLAST_LABEL_BYTES: usize = 32 << 10;
 /// Nodes reject future samples before the WAL, but old ones only when they apply them.
 const BALLAST_TS_MS: i64 = 1;
 
+/// The metric whose cardinality explodes.
+pub const EXPLODING_METRIC: &str = "jepsen_requests_total";
+const EXPLOSION_SERIES: u32 = 500;
+/// Long label values fill the heads with fewer series, which shortens a run.
+const REQUEST_ID_BYTES: usize = 512;
+
 /// Encodes the request that carries a writer's samples. The samples of each series must be adjacent.
 pub fn encode(metric: &str, writer: u32, samples: &[Sample]) -> Bytes {
     let mut body = Vec::new();
@@ -30,6 +36,19 @@ pub fn encode_ballast(seed: u64) -> Bytes {
         let mut fields = labels("jepsen_ballast", 0, series);
         put_label(&mut fields, "z", &padding);
         put_sample(&mut fields, &Sample { series, ts_ms: BALLAST_TS_MS, value: 0 });
+        field(&mut body, 0x0a, &fields);
+    }
+    compress(&body)
+}
+
+/// Encodes one sample each of series that no other request has.
+pub fn encode_explosion(ts_ms: i64) -> Bytes {
+    let mut body = Vec::new();
+    for series in 0..EXPLOSION_SERIES {
+        let request_id: String = std::iter::repeat_with(fastrand::alphanumeric).take(REQUEST_ID_BYTES).collect();
+        let mut fields = labels(EXPLODING_METRIC, 0, series);
+        put_label(&mut fields, "x_request_id", &request_id);
+        put_sample(&mut fields, &Sample { series, ts_ms, value: 1 });
         field(&mut body, 0x0a, &fields);
     }
     compress(&body)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::bucket::StoreKind;
 use super::disk::DiskKind;
 use super::net::NetKind;
 use super::node::CLOCK_LIBRARIES;
@@ -26,6 +27,12 @@ pub enum Need {
     Join,
     /// An older release is available for the nodes to start with.
     Released,
+    /// The object store is a directory.
+    StoreDirectory,
+    /// The object store is an S3 bucket.
+    Bucket,
+    /// Nodes have a `--memory.limit`.
+    MemoryLimit,
 }
 
 impl Need {
@@ -35,6 +42,7 @@ impl Need {
         match self {
             Self::Image | Self::PowerCut | Self::Throttle | Self::Freeze | Self::Firewall | Self::ShiftClock => true,
             Self::TwoNodes | Self::ThreeNodes | Self::Join | Self::Released => false,
+            Self::StoreDirectory | Self::Bucket | Self::MemoryLimit => false,
         }
     }
 }
@@ -49,6 +57,21 @@ pub struct Setting<'a> {
     pub help: &'a str,
     /// Whether nodes begin with an older release.
     pub released: bool,
+    pub store: StoreKind,
+    pub has_memory_limit: bool,
+}
+
+impl Setting<'_> {
+    /// A single node that needs no privileges.
+    pub const PLAIN: Self = Self {
+        nodes: 1,
+        net: NetKind::Loopback,
+        disk: DiskKind::Folder,
+        help: "",
+        released: false,
+        store: StoreKind::Directory,
+        has_memory_limit: false,
+    };
 }
 
 /// The prerequisites that are missing, each with the reason.
@@ -89,6 +112,13 @@ impl Abilities {
         if !setting.help.contains("--cluster.join") {
             found.lacks(Need::Join, "this pharos has no --cluster.join");
         }
+        match setting.store {
+            StoreKind::Directory => found.lacks(Need::Bucket, "the object store is a directory (--store=s3)"),
+            StoreKind::S3 => found.lacks(Need::StoreDirectory, "the object store is a bucket"),
+        }
+        if !setting.has_memory_limit {
+            found.lacks(Need::MemoryLimit, "nodes have no memory limit (--flag=--memory.limit=…)");
+        }
         found
     }
 
@@ -128,7 +158,7 @@ mod tests {
 
     #[test]
     fn what_a_plain_setting_cannot_do_has_a_reason() {
-        let plain = Setting { nodes: 1, net: NetKind::Loopback, disk: DiskKind::Folder, help: "", released: false };
+        let plain = Setting::PLAIN;
         let found = Abilities::find(plain);
         assert_eq!(found.missing(&[]), None);
         for need in [Need::Image, Need::Firewall, Need::TwoNodes, Need::ThreeNodes, Need::Join] {
@@ -140,7 +170,7 @@ mod tests {
 
     #[test]
     fn only_a_fault_that_applies_to_the_run_is_missing_on_the_machine() {
-        let single = Setting { nodes: 1, net: NetKind::Loopback, disk: DiskKind::Folder, help: "", released: false };
+        let single = Setting::PLAIN;
         let partition = [Need::Firewall, Need::ThreeNodes];
         assert_eq!(Abilities::find(single).missing_on_machine(&partition), None);
         let three = Abilities::find(Setting { nodes: 3, ..single });

@@ -3,14 +3,18 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+pub const SAMPLES_SEALED: &str = "samples sealed";
+pub const BYTES_COMPACTED: &str = "bytes compacted";
+
 /// The counters that are tracked, and their names in the report.
-const COUNTERS: [(&str, &str); 14] = [
+const COUNTERS: [(&str, &str); 15] = [
     ("pharos_raft_entries_total", "entries proposed"),
     ("pharos_raft_replayed_entries_total", "entries replayed"),
     ("pharos_raft_checkpoints_total", "checkpoints"),
     ("prometheus_tsdb_wal_segment_current", "log segments"),
     ("prometheus_tsdb_head_truncations_total", "heads cut after a seal"),
-    ("pharos_storage_samples_sealed_total", "samples sealed"),
+    ("pharos_storage_samples_sealed_total", SAMPLES_SEALED),
+    ("pharos_storage_compaction_read_bytes_total", BYTES_COMPACTED),
     ("pharos_storage_duplicate_samples_total", "duplicates dropped"),
     ("prometheus_tsdb_head_out_of_order_samples_appended_total", "late samples taken"),
     (r#"pharos_object_store_operations_total{operation="delete",outcome="ok"}"#, "objects deleted"),
@@ -45,7 +49,7 @@ impl Coverage {
 }
 
 /// Returns the sum over all series of a metric.
-fn sum_of(exposition: &str, metric: &str) -> Option<f64> {
+pub fn sum_of(exposition: &str, metric: &str) -> Option<f64> {
     let values = exposition.lines().filter_map(|line| {
         let rest = line.strip_prefix(metric)?;
         let rest = if rest.starts_with('{') { rest.rsplit_once('}')?.1 } else { rest };

@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
+use super::bucket::StoreAccess;
 use super::certificates::{Authority, Validity, name_files};
 use super::disk::{Disk, DiskKind};
 use super::net::{NodeAddress, node_name};
@@ -28,6 +29,8 @@ const READY_POLL: Duration = Duration::from_millis(20);
 const SHUTDOWN_DELAY: &str = "1s";
 /// The longest wait for a node to exit after SIGTERM.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The directory in a node's home that holds a copy of its storage path.
+const BACKUP: &str = "backup";
 /// The possible paths of libfaketime, which shifts the clock of a process that preloads it.
 pub(super) const CLOCK_LIBRARIES: [&str; 2] =
     ["/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1", "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1"];
@@ -63,8 +66,7 @@ pub enum Clock {
 pub struct Clustered {
     /// The flag with which the node finds the other nodes.
     pub entry: String,
-    /// The directory of the shared object store.
-    pub objects: PathBuf,
+    pub store: StoreAccess,
 }
 
 #[derive(Debug)]
@@ -125,12 +127,13 @@ impl Node {
         if options.alertmanager.is_some() && !self.is_old {
             command.arg(format!("--alertmanager.config.file={}", self.alertmanager_config().display()));
         }
-        if let Some(Clustered { entry, objects }) = &self.clustered {
+        if let Some(Clustered { entry, store }) = &self.clustered {
             let peer = self.address.peer;
             command.arg("--cluster.name=jepsen").arg(format!("--cluster.listen-address={peer}"));
             command.arg(format!("--cluster.advertise-address={peer}"));
             command.arg(format!("--cluster.zone=zone-{}", self.number % 3)).arg(entry);
-            command.arg(format!("--object-store=file://{}", objects.display())).arg("--web.enable-admin-api");
+            command.arg(format!("--object-store={}", store.url)).envs(store.variables.clone());
+            command.arg("--web.enable-admin-api");
             command.arg(format!("--web.shutdown-delay={SHUTDOWN_DELAY}"));
             match &options.authority {
                 Some(authority) => {
@@ -178,6 +181,25 @@ impl Node {
     /// Returns the node's storage path.
     pub(super) fn data(&self) -> PathBuf {
         self.disk.path.join("data")
+    }
+
+    /// Copies the storage path of the stopped node to a place outside its disk.
+    pub async fn back_up(&self) -> Result<()> {
+        copy(&self.data(), &self.file(BACKUP)).await
+    }
+
+    /// Puts the copy of [`Self::back_up`] on the node's empty disk.
+    pub async fn restore_backup(&self) -> Result<()> {
+        copy(&self.file(BACKUP), &self.data()).await?;
+        Ok(fs::remove_dir_all(self.file(BACKUP))?)
+    }
+
+    /// Returns the resident memory that the kernel cannot reclaim. It fails if the process has exited.
+    pub fn anonymous_memory_bytes(&self) -> Result<u64> {
+        let process = self.child.as_ref().and_then(Child::id).context("no process")?;
+        let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+        let kilobytes = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
+        Ok(kilobytes.context("the process has no memory")?.trim().parse::<u64>()? << 10)
     }
 
     /// Returns the path of a file next to the node's configuration.
@@ -294,6 +316,10 @@ impl Node {
         let process = Pid::from_raw(i32::try_from(process)?).context("process 0")?;
         Ok(kill_process(process, signal)?)
     }
+}
+
+async fn copy(from: &Path, to: &Path) -> Result<()> {
+    command::run("cp", &["--archive", &from.to_string_lossy(), &to.to_string_lossy()]).await.map(drop)
 }
 
 /// Polls a node's readiness indefinitely and records it in `report`.

@@ -173,6 +173,7 @@ pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result
             environment.nodes[step.order[0]].is_old = false;
         }
         (Fault::Rolling, _) => members::roll(environment, step).await?,
+        (Fault::GuardedRolling, _) => members::roll_guarded(environment, step).await?,
         (Fault::Replace, _) => members::replace(environment, step).await?,
         (Fault::Resize, _) => members::resize(environment, step).await?,
         (Fault::Lasting(fault), _) => fault.inject(environment, step).await?,
@@ -208,8 +209,7 @@ async fn hold(environment: &mut Environment, step: &Step) -> Result<()> {
         return Ok(());
     }
     if let Fault::Lasting(fault) = step.fault {
-        fault.hold(environment, step).await;
-        return Ok(());
+        return fault.hold(environment, step).await;
     }
     let Detail::Cut(shape @ Shape::Flapping) = step.detail else {
         sleep(step.hold).await;
@@ -284,7 +284,7 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
 
 /// Returns whether a fault is complete once it has been injected, so that there is nothing to hold or heal.
 fn is_over(fault: Fault) -> bool {
-    matches!(fault, Fault::Rolling | Fault::Reload | Fault::Replace | Fault::Resize)
+    matches!(fault, Fault::Rolling | Fault::GuardedRolling | Fault::Reload | Fault::Replace | Fault::Resize)
 }
 
 fn pair(step: &Step) -> [usize; 2] {

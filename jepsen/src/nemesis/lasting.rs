@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::time::{Instant, sleep_until};
 
-use super::Reach;
 use super::schedule::Step;
+use super::{Reach, explosion};
 use crate::client::encode_ballast;
 use crate::env::Environment;
 use crate::env::abilities::Need;
+use crate::env::bucket::Bucket;
 use crate::env::disk::Disk;
 use crate::env::net::{Filter, set_filter};
 use crate::env::node::Node;
@@ -29,7 +30,9 @@ pub enum Lasting {
     CrawlingDisk,
     StarvedLink,
     StoreDown,
+    BucketDown,
     NoQuorum,
+    Explosion,
 }
 
 impl Lasting {
@@ -40,7 +43,9 @@ impl Lasting {
             Self::CrawlingDisk => "lasting-crawling-disk",
             Self::StarvedLink => "lasting-starved-link",
             Self::StoreDown => "lasting-store-down",
+            Self::BucketDown => "lasting-bucket-down",
             Self::NoQuorum => "lasting-no-quorum",
+            Self::Explosion => "lasting-explosion",
         }
     }
 
@@ -51,7 +56,9 @@ impl Lasting {
             Self::CrawlingDisk => "the leader's disk writes only 8 KB per second",
             Self::StarvedLink => "the leader receives only 4 KB per second from the other nodes",
             Self::StoreDown => "every request to the object store fails",
+            Self::BucketDown => "every request to the S3 bucket fails, and a node is killed and restarted meanwhile",
             Self::NoQuorum => "a majority of the nodes is killed",
+            Self::Explosion => "a sender creates more series than fit into the nodes' memory",
         }
     }
 
@@ -61,7 +68,9 @@ impl Lasting {
             Self::HungDisk => &[Need::Image, Need::Freeze, Need::ThreeNodes],
             Self::CrawlingDisk => &[Need::Image, Need::Throttle, Need::ThreeNodes],
             Self::StarvedLink => &[Need::Firewall, Need::ThreeNodes],
-            Self::StoreDown => &[Need::Image, Need::PowerCut, Need::ThreeNodes],
+            Self::StoreDown => &[Need::Image, Need::PowerCut, Need::ThreeNodes, Need::StoreDirectory],
+            Self::BucketDown => &[Need::Bucket, Need::ThreeNodes],
+            Self::Explosion => &[Need::MemoryLimit, Need::ThreeNodes],
             Self::NoQuorum => &[Need::ThreeNodes],
         }
     }
@@ -69,7 +78,7 @@ impl Lasting {
     pub(super) fn reach(self) -> Reach {
         match self {
             Self::FullDisk | Self::HungDisk | Self::CrawlingDisk | Self::StarvedLink => Reach::One,
-            Self::StoreDown => Reach::Across,
+            Self::StoreDown | Self::BucketDown | Self::Explosion => Reach::Across,
             Self::NoQuorum => Reach::Majority,
         }
     }
@@ -78,7 +87,7 @@ impl Lasting {
     pub fn reported_within(self) -> Duration {
         match self {
             // A node probes an idle object store every 5 s, and a probe may take 15 s to fail.
-            Self::StoreDown => Duration::from_secs(25),
+            Self::StoreDown | Self::BucketDown => Duration::from_secs(25),
             _ => Duration::from_secs(15),
         }
     }
@@ -97,6 +106,13 @@ impl Lasting {
             Self::CrawlingDisk => node.throttle(Some(CRAWLING_BYTES_PER_SECOND)),
             Self::StarvedLink => limit_link(node, Some(STARVED_KILOBYTES_PER_SECOND)).await,
             Self::StoreDown => store(environment)?.sync_and_cut_power().await,
+            Self::BucketDown => {
+                bucket(environment)?.set_down(true);
+                environment.nodes[step.order[0]].kill().await;
+                environment.start(step.order[0]).await?;
+                environment.wait_ready().await
+            }
+            Self::Explosion => explosion::fill_heads(environment).await,
             Self::NoQuorum => {
                 for &at in step.victims() {
                     environment.nodes[at].kill().await;
@@ -107,8 +123,11 @@ impl Lasting {
     }
 
     /// Waits for the duration of the fault.
-    pub(super) async fn hold(self, environment: &Environment, step: &Step) {
+    pub(super) async fn hold(self, environment: &Environment, step: &Step) -> Result<()> {
         let until = Instant::now() + step.hold;
+        if self == Self::Explosion {
+            explosion::keep_sending(environment, until).await?;
+        }
         if self == Self::FullDisk {
             let api = environment.nodes[step.order[1]].address.api.to_string();
             for seed in (0..BALLAST_REQUESTS).take_while(|_| Instant::now() < until) {
@@ -117,6 +136,7 @@ impl Lasting {
             }
         }
         sleep_until(until).await;
+        Ok(())
     }
 
     pub(super) async fn heal(self, environment: &mut Environment, step: &Step) -> Result<()> {
@@ -127,6 +147,8 @@ impl Lasting {
             Self::CrawlingDisk => node.throttle(None)?,
             Self::StarvedLink => limit_link(node, None).await?,
             Self::StoreDown => store(environment)?.restore_power().await?,
+            Self::BucketDown => bucket(environment)?.set_down(false),
+            Self::Explosion => explosion::delete(environment).await?,
             Self::NoQuorum => {
                 for &at in step.victims() {
                     environment.start(at).await?;
@@ -141,6 +163,10 @@ impl Lasting {
 
 fn store(environment: &Environment) -> Result<&Disk> {
     environment.objects.as_ref().context("no object store")
+}
+
+fn bucket(environment: &Environment) -> Result<&Bucket> {
+    environment.bucket.as_ref().context("no bucket")
 }
 
 async fn limit_link(node: &Node, kilobytes_max: Option<u32>) -> Result<()> {

@@ -6,6 +6,7 @@ use crate::run::judge;
 fn facts() -> Facts {
     Facts {
         seed: 7,
+        disaster: None,
         command: "jepsen run --flag='<x>'".into(),
         nodes: 1,
         scrape_interval_seconds: 2,

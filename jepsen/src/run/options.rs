@@ -7,7 +7,9 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::check::limit::TimeBounds;
+use crate::disaster::Disaster;
 use crate::env::abilities::Setting;
+use crate::env::bucket::StoreKind;
 use crate::env::certificates::Authority;
 use crate::env::disk::DiskKind;
 use crate::env::net::NetKind;
@@ -40,6 +42,12 @@ pub struct RunOptions {
     pub net: NetKind,
     #[arg(long, value_enum, default_value = "folder")]
     pub disk: DiskKind,
+    /// The object store of a cluster.
+    #[arg(long, value_enum, default_value = "directory")]
+    pub store: StoreKind,
+    /// Cause this disaster instead of faults. It determines the nodes, the workload and the duration.
+    #[arg(long, value_enum, conflicts_with_all = ["faults", "nodes", "workloads", "seconds", "hours_of_samples"])]
+    pub disaster: Option<Disaster>,
     /// Names from `jepsen faults`, `all` or `none`.
     #[arg(long, value_delimiter = ',', default_value = "all")]
     pub faults: Vec<String>,
@@ -97,6 +105,19 @@ pub enum FamilyName {
 }
 
 impl RunOptions {
+    /// Returns these options with the settings that the disaster needs, if there is one. `help` is the `--help` output
+    /// of the binary.
+    pub(super) fn completed(&self, help: &str) -> Self {
+        let Some(disaster) = self.disaster else { return self.clone() };
+        Self {
+            nodes: disaster.nodes(),
+            faults: vec!["none".to_owned()],
+            workloads: vec![FamilyName::Set],
+            flags: [Disaster::flags(help), self.flags.clone()].concat(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn workloads(&self) -> Vec<Family> {
         let family = |name: &FamilyName| match name {
             FamilyName::Set => Family::Set,
@@ -117,7 +138,9 @@ impl RunOptions {
 
     /// Returns the settings that determine which faults are possible. `help` is the `--help` output of the binary.
     pub(super) fn setting<'a>(&self, help: &'a str) -> Setting<'a> {
-        Setting { nodes: self.nodes, net: self.net, disk: self.disk, help, released: self.released.is_some() }
+        let Self { nodes, net, disk, store, .. } = *self;
+        let has_memory_limit = self.flags.iter().any(|flag| flag.starts_with("--memory.limit"));
+        Setting { nodes, net, disk, help, released: self.released.is_some(), store, has_memory_limit }
     }
 
     /// Returns the node options that are needed to inject `faults`.

@@ -83,6 +83,7 @@ impl Cause {
     fn of(fault: Fault) -> Option<Self> {
         match fault {
             Fault::Kill(_)
+            | Fault::GuardedRolling
             | Fault::PowerLoss(_)
             | Fault::PowerLossAndPause
             | Fault::FullRestart
@@ -92,7 +93,7 @@ impl Cause {
             | Fault::Resize => Some(Self::SenderDied),
             Fault::Pause(_) | Fault::HungDisk | Fault::SlowDisk | Fault::DiskFull => Some(Self::SenderStoodStill),
             Fault::Partition | Fault::LeaderAlone | Fault::Loss(_) | Fault::SlowLink(_) => Some(Self::Split),
-            Fault::Lasting(Lasting::NoQuorum) => Some(Self::SenderDied),
+            Fault::Lasting(Lasting::NoQuorum | Lasting::BucketDown) => Some(Self::SenderDied),
             Fault::Lasting(Lasting::FullDisk | Lasting::HungDisk | Lasting::CrawlingDisk) => {
                 Some(Self::SenderStoodStill)
             }
@@ -105,7 +106,7 @@ impl Cause {
             | Fault::Clock(_)
             | Fault::ClocksApart
             | Fault::Undeletable
-            | Fault::Lasting(Lasting::StoreDown)
+            | Fault::Lasting(Lasting::StoreDown | Lasting::Explosion)
             | Fault::Reload => None,
         }
     }

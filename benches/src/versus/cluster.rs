@@ -131,8 +131,10 @@ async fn look_at_idle(clusters: &mut [Cluster]) -> Result<()> {
 impl Cluster {
     async fn round(&mut self, fleet: &Fleet, round: usize, ts: i64, writers: usize) -> Result<()> {
         let servers = &self.servers;
-        let (before, sent) = (self.cpu_seconds()?, self.sum_of("pharos_rpc_sent_bytes_total").await?);
+        let sent = self.sum_of("pharos_rpc_sent_bytes_total").await?;
         let entries = self.sum_of("pharos_raft_entries_total").await?;
+        // Serving the counters costs CPU too, so they are read outside the measurement.
+        let before = self.cpu_seconds()?;
         let bodies = fleet.round(round, ts).enumerate();
         let writes = bodies.map(|(at, body)| servers[(round + at) % servers.len()].write_patiently(body));
         stream::iter(writes).buffer_unordered(writers).try_collect::<()>().await?;

@@ -46,7 +46,7 @@ def send(nodes: list[Server], turn: int, request: bytes) -> tuple[int, bytes]:
     raise SystemExit("no node has taken a request for 120 s")
 
 
-def start_cluster(group: Servers, program: str, limit_mib: int) -> list[Server]:
+def start_cluster(group: Servers, program: str, limit_mib: int, config: str = "") -> list[Server]:
     peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     shared = [
         f"--memory.limit={limit_mib}MB",
@@ -55,7 +55,7 @@ def start_cluster(group: Servers, program: str, limit_mib: int) -> list[Server]:
         "--cluster.name=cardinality",
         "--web.enable-admin-api",
     ]
-    nodes = [group.pharos(program, *shared, f"--cluster.listen-address={peer}") for peer in peers]
+    nodes = [group.pharos(program, *shared, f"--cluster.listen-address={peer}", config=config) for peer in peers]
     return [node.ready() for node in nodes]
 
 

@@ -31,7 +31,7 @@
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
 #   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about nine minutes.
-#   make jepsen           Does the same for about an hour. With PROGRAMS=target/debug RATE=60, both use the debug build of test-build.
+#   make jepsen           Does the same for about 90 minutes. With PROGRAMS=target/debug RATE=60, both use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
 #   make bench            Runs the micro-benchmarks.
 #   make versus           Benchmarks Pharos beside the peers that are installed.

@@ -8,6 +8,7 @@ use super::super::shipping::wait_shipped;
 use super::super::{Cluster, PARTITIONS, put};
 use super::{MINUTE_MS, SERIES, count, id, pharos, sealing_cluster, status, try_write, wait_sealed, write};
 use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, eventually, eventually_some, now_ms};
+use crate::late_samples::metric;
 
 const LIMITS: &str = "/api/v1/config/documents/limits.yml";
 const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{alert: Waiting, expr: vector(1), for: 1h}]}]";
@@ -158,9 +159,9 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_s
     }
 }
 
-/// Such samples would be acknowledged, and later dropped because their block counts as sealed.
+/// In the head itself, such samples would be acknowledged, and later dropped because their block counts as sealed.
 #[test]
-fn a_head_that_missed_a_seal_rejects_samples_in_the_sealed_block() {
+fn a_head_that_missed_a_seal_stores_samples_of_the_sealed_block_as_late_samples() {
     let mut node = Node::start(NO_SCRAPES, &["--cluster.partitions=1", "--storage.seal-interval=1m"]);
     let (data, copy, start_ms) = (node.folder.join("data"), node.folder.join("copy"), aligned_past_ms(12));
     node.kill();
@@ -179,6 +180,13 @@ fn a_head_that_missed_a_seal_rejects_samples_in_the_sealed_block() {
     assert!(succeeded, "{printed}");
     node.restart();
     assert_eq!(count(&node, "sealed", start_ms), SERIES);
-    assert_eq!(try_write(&node, "late", start_ms + 1000).0, 400);
-    assert_eq!(try_write(&node, "late", start_ms + MINUTE_MS).0, 204);
+    assert_eq!(try_write(&node, "late", start_ms + 1000).0, 204);
+    assert_eq!(try_write(&node, "on_time", start_ms + MINUTE_MS).0, 204);
+    assert_eq!(metric(&node, "pharos_storage_late_samples_total"), SERIES as f64);
+
+    write(&node, "unsealed", start_ms + 69 * MINUTE_MS);
+    eventually("all but the newest series have left the head", || {
+        metric(&node, "prometheus_tsdb_head_series") == SERIES as f64
+    });
+    assert_eq!(count(&node, "late", start_ms + 1000), SERIES);
 }

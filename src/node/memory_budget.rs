@@ -84,6 +84,11 @@ impl MemoryShares {
         shares
     }
 
+    /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.
+    pub fn one_request(&self) -> usize {
+        self.limit / 5
+    }
+
     /// Returns the budget for copies of heads, which borrows from `queries` when they exceed their share.
     pub(super) fn copy_budget(
         &self,

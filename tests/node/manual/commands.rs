@@ -108,7 +108,10 @@ fn commands_of_the_manual_work() {
     let folder = tempfile::tempdir().unwrap();
     prepare(folder.path());
     let alertmanager = format!("--alertmanager.config.file={}", folder.path().join("alertmanager.yml").display());
-    let node = Node::start("global: {}\n", &["--web.enable-admin-api", "--web.enable-lifecycle", &alertmanager]);
+    // A command writes a current sample, after which the default retention would delete the imported block.
+    let retention = "--storage.tsdb.retention.time=100y";
+    let node =
+        Node::start("global: {}\n", &["--web.enable-admin-api", "--web.enable-lifecycle", retention, &alertmanager]);
     // Import blocks, so that there are data files.
     assert!(import(&folder.path().join("prometheus"), &node, &[]).status.success());
     let has_curl = installed("curl");

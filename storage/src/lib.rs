@@ -12,7 +12,6 @@ pub mod index;
 
 pub mod chunk;
 
-pub mod copy_budget;
 pub mod datafile;
 pub mod manifest;
 pub mod object;

@@ -22,6 +22,18 @@ pub struct CheckpointPolicy {
     /// Interval at which the policy is evaluated. Default 1 s.
     pub tick: Duration,
     pub window: CatchUpWindow,
+    /// The memory for the entries that all groups together read at once during a replay. Default 256 MiB.
+    pub replay_bytes_max: usize,
+}
+
+/// Maximum size of a batch of entries that a replay reads and applies at once.
+pub(crate) const REPLAY_BATCH_BYTES_MAX: usize = 4 << 20;
+
+impl CheckpointPolicy {
+    /// Returns how many groups may load their checkpoints or replay their logs at the same time.
+    pub(crate) fn replays_at_once(&self, cores: usize) -> usize {
+        (self.replay_bytes_max / REPLAY_BATCH_BYTES_MAX).min(cores).max(1)
+    }
 }
 
 /// The newest part of the WAL, retained even if checkpoints cover it, so that a member that was down can catch up from
@@ -73,6 +85,7 @@ impl Default for CheckpointPolicy {
             retry_after: Duration::from_secs(30),
             tick: Duration::from_secs(1),
             window: CatchUpWindow::default(),
+            replay_bytes_max: 256 << 20,
         }
     }
 }
@@ -128,6 +141,7 @@ mod tests {
         retry_after: Duration::from_secs(10),
         tick: Duration::from_secs(1),
         window: CatchUpWindow { bytes_max: 100, age_max: Duration::from_secs(60) },
+        replay_bytes_max: 0,
     };
 
     fn group(log_bytes: u64, oldest_segment: u64, age_s: u64) -> GroupLoad {
@@ -151,6 +165,13 @@ mod tests {
         assert!(due.iter().all(|at| *at < 60));
         let most = (0..6).map(|part| due.iter().filter(|at| **at / 10 == part).count()).max();
         assert!(most < Some(24), "of 72: {due:?}");
+    }
+
+    #[test]
+    fn replays_are_limited_by_memory_and_by_cores() {
+        let at_once =
+            |mib: usize, cores| CheckpointPolicy { replay_bytes_max: mib << 20, ..POLICY }.replays_at_once(cores);
+        assert_eq!([at_once(1, 64), at_once(32, 64), at_once(32, 2)], [1, 8, 2]);
     }
 
     #[test]

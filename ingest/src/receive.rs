@@ -34,4 +34,4 @@ pub use metrics::Metrics;
 pub(crate) use pipeline::RequestPermit;
 pub use pipeline::{Receiver, ReceiverConfig};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
-pub use response::{WriteError, WriteSummary};
+pub use response::{NeedsTooMuchMemory, WriteError, WriteSummary};

@@ -8,6 +8,7 @@
 //! Invariants: all accounts together stay within the limit, no account holds more than half of it, and the last quarter
 //! is reserved for small accounts. Neither one huge request nor many large ones can therefore starve small requests.
 
+mod loan;
 mod metrics;
 mod pool;
 mod waiting;
@@ -20,6 +21,7 @@ use std::sync::{Arc, Weak};
 use datafusion::execution::memory_pool::MemoryReservation;
 use parking_lot::{Mutex, RwLock};
 
+pub use self::loan::Loan;
 pub use self::metrics::Metrics;
 pub(crate) use self::pool::QueryPool;
 use self::waiting::Queue;
@@ -80,6 +82,8 @@ pub struct MemoryBudget(Arc<Shared>);
 struct Shared {
     limit: usize,
     used: AtomicUsize,
+    /// The size of all [`Loan`]s.
+    lent: AtomicUsize,
     waiting: Queue,
     cache: RwLock<Option<Weak<dyn Reclaimable>>>,
     metrics: Metrics,
@@ -115,6 +119,7 @@ impl MemoryBudget {
         Self(Arc::new(Shared {
             limit: limit_bytes,
             used: AtomicUsize::new(0),
+            lent: AtomicUsize::new(0),
             waiting,
             cache: RwLock::default(),
             metrics,
@@ -181,7 +186,7 @@ impl MemoryBudget {
             return false;
         }
         let is_small = total <= limit / SMALL_ACCOUNT_DIVISOR && !kind.is_cache();
-        let ceiling = if is_small { limit } else { limit - limit / SMALL_RESERVE_DIVISOR };
+        let ceiling = self.ceiling(is_small);
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
         // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`
         // ensures that at least one sees the other.

@@ -1,6 +1,8 @@
 //! Reads request bodies into memory. Each body has a size limit and a timeout, and all bodies share one memory budget.
 //! What a body expands to when it is decompressed and decoded is charged to the same budget.
 
+mod budget;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +11,14 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use parking_lot::Mutex;
-use pharos_ingest::receive::RequestMemory;
+use pharos_ingest::receive::{NeedsTooMuchMemory, RequestMemory, WriteError};
 use pharos_model::metrics;
-use prometheus::{IntCounter, Registry};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use prometheus::Registry;
+use tokio::sync::Semaphore;
 
 use crate::node::off_thread;
+pub use budget::BodyMemory;
+use budget::{Budget, Share};
 
 /// How long a client should wait before it retries, if the budget is exhausted or its request was too slow.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -26,12 +29,9 @@ const DECODERS_MAX: usize = 4;
 /// The body reader that all requests share.
 #[derive(Debug)]
 pub struct BodyReader {
-    /// One permit per byte.
-    budget: Arc<Semaphore>,
-    budget_bytes: usize,
+    budget: Arc<Budget>,
     decoders: Arc<Semaphore>,
     timeout: Duration,
-    refused: IntCounter,
 }
 
 /// A body in memory. Its bytes are returned to the budget on drop.
@@ -39,35 +39,6 @@ pub struct BodyReader {
 pub struct Buffered {
     pub bytes: Bytes,
     share: Arc<Share>,
-}
-
-/// One request's share of the budget.
-#[derive(Debug)]
-struct Share {
-    budget: Arc<Semaphore>,
-    budget_bytes: usize,
-    refused: IntCounter,
-    permit: Mutex<Option<OwnedSemaphorePermit>>,
-}
-
-impl Share {
-    /// Charges `bytes` more, but at most two thirds of the budget in total. A request within the limits of its route
-    /// can thus always succeed on a retry and leaves room for small requests, and only one that large runs at a time.
-    fn charge(&self, bytes: usize) -> Result<(), BodyError> {
-        let mut permit = self.permit.lock();
-        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let bytes = bytes.min((self.budget_bytes / 3 * 2).saturating_sub(held));
-        let taken = u32::try_from(bytes).ok().and_then(|bytes| self.budget.clone().try_acquire_many_owned(bytes).ok());
-        let Some(taken) = taken else {
-            self.refused.inc();
-            return Err(BodyError::Full { max: self.budget_bytes });
-        };
-        match &mut *permit {
-            Some(permit) => permit.merge(taken),
-            None => *permit = Some(taken),
-        }
-        Ok(())
-    }
 }
 
 impl Buffered {
@@ -79,7 +50,12 @@ impl Buffered {
     /// Returns a handle with which a receiver charges memory. The body stays charged while the handle exists.
     pub fn memory(&self) -> RequestMemory {
         let share = self.share.clone();
-        RequestMemory::new(move |bytes| share.charge(bytes).is_ok())
+        RequestMemory::new(move |bytes| {
+            share.charge(bytes).map_err(|error| match error {
+                BodyError::TooMuchMemory(error) => WriteError::TooMuchMemory(error),
+                _ => WriteError::NoMemory,
+            })
+        })
     }
 }
 
@@ -88,6 +64,8 @@ impl Buffered {
 pub enum BodyError {
     #[error("the request is larger than {max} bytes")]
     TooLarge { max: usize },
+    #[error(transparent)]
+    TooMuchMemory(NeedsTooMuchMemory),
     #[error("the memory for request bodies ({max} bytes) is in use: retry later")]
     Full { max: usize },
     #[error("the request did not arrive within {}s", limit.as_secs_f64())]
@@ -99,7 +77,7 @@ pub enum BodyError {
 impl BodyError {
     pub fn status(&self) -> StatusCode {
         match self {
-            Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooLarge { .. } | Self::TooMuchMemory(_) => StatusCode::PAYLOAD_TOO_LARGE,
             // 429 and 408 are avoided, because remote-write senders drop their samples on those statuses.
             Self::Full { .. } | Self::TimedOut { .. } => StatusCode::SERVICE_UNAVAILABLE,
             Self::Broken(_) => StatusCode::BAD_REQUEST,
@@ -112,20 +90,14 @@ impl BodyError {
 }
 
 impl BodyReader {
-    /// Creates a reader. `timeout` applies to reading one whole body, and all bodies share `budget_bytes`.
-    pub fn new(timeout: Duration, budget_bytes: usize, registry: &Registry) -> Result<Self, prometheus::Error> {
+    /// Creates a reader. `timeout` applies to reading one whole body.
+    pub fn new(timeout: Duration, memory: BodyMemory, registry: &Registry) -> Result<Self, prometheus::Error> {
         let refused = metrics::counter(
             registry,
             "pharos_http_bodies_refused_total",
             "Requests rejected because the memory for request bodies was in use.",
         )?;
-        Ok(Self {
-            budget: Arc::new(Semaphore::new(budget_bytes)),
-            budget_bytes,
-            decoders: Arc::new(Semaphore::new(DECODERS_MAX)),
-            timeout,
-            refused,
-        })
+        Ok(Self { budget: Budget::new(memory, refused), decoders: Arc::new(Semaphore::new(DECODERS_MAX)), timeout })
     }
 
     /// Reads a body of at most `bytes_max` bytes.
@@ -151,8 +123,7 @@ impl BodyReader {
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large);
         }
-        let (budget, refused) = (self.budget.clone(), self.refused.clone());
-        let share = Share { budget, budget_bytes: self.budget_bytes, refused, permit: Mutex::default() };
+        let share = self.budget.share();
         let mut bytes = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
@@ -170,12 +141,20 @@ impl BodyReader {
 
 #[cfg(test)]
 mod tests {
+    use pharos_query::memory::{MemoryBudget, MemoryKind};
+
     use super::*;
 
     const BUFFERED_BYTES_MAX: usize = 256 << 20;
+    const REQUEST_BYTES_MAX: usize = 1 << 30;
 
     fn reader(timeout: Duration) -> BodyReader {
-        BodyReader::new(timeout, BUFFERED_BYTES_MAX, &Registry::new()).unwrap()
+        reader_beside(MemoryBudget::unlimited(), timeout)
+    }
+
+    fn reader_beside(queries: MemoryBudget, timeout: Duration) -> BodyReader {
+        let memory = BodyMemory { share_bytes: BUFFERED_BYTES_MAX, request_bytes_max: REQUEST_BYTES_MAX, queries };
+        BodyReader::new(timeout, memory, &Registry::new()).unwrap()
     }
 
     /// Returns a streamed body with chunks of the given sizes and no declared length.
@@ -189,9 +168,9 @@ mod tests {
         let reader = reader(Duration::from_secs(60));
         let read = reader.read(pieces(&[3, 4]), 7).await.unwrap();
         assert_eq!(read.bytes.len(), 7);
-        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX - 7);
+        assert_eq!(reader.budget.free.available_permits(), BUFFERED_BYTES_MAX - 7);
         drop(read);
-        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX);
+        assert_eq!(reader.budget.free.available_permits(), BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test]
@@ -199,11 +178,27 @@ mod tests {
         let reader = reader(Duration::from_secs(60));
         let read = || reader.read(pieces(&[3]), 7);
         let (first, second) = (read().await.unwrap(), read().await.unwrap());
-        first.charge(usize::MAX).unwrap();
-        assert_eq!(second.charge(usize::MAX).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
+        first.charge(REQUEST_BYTES_MAX / 2).unwrap();
+        assert_eq!(second.charge(REQUEST_BYTES_MAX / 2).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
         second.charge(1 << 20).expect("a small request still fits");
         drop(first);
-        second.charge(usize::MAX).unwrap();
+        second.charge(REQUEST_BYTES_MAX / 2).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_large_request_and_a_large_query_exclude_each_other() {
+        let queries = MemoryBudget::new(REQUEST_BYTES_MAX);
+        let reader = reader_beside(queries.clone(), Duration::from_secs(60));
+        let (body, query) = (reader.read(Body::empty(), 7).await.unwrap(), queries.account(MemoryKind::Query));
+        query.try_grow(query.limit()).unwrap();
+        assert_eq!(body.charge(REQUEST_BYTES_MAX).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
+        query.clear();
+        body.charge(REQUEST_BYTES_MAX).unwrap();
+        assert_eq!(body.charge(1).unwrap_err().status(), StatusCode::PAYLOAD_TOO_LARGE);
+        assert!(query.try_grow(query.limit()).is_err());
+        drop(body);
+        query.try_grow(query.limit()).unwrap();
+        assert_eq!(reader.budget.free.available_permits(), BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test]
@@ -213,17 +208,17 @@ mod tests {
             let refused = reader.read(body, 7).await.unwrap_err();
             assert_eq!(refused.status(), StatusCode::PAYLOAD_TOO_LARGE);
         }
-        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX);
+        assert_eq!(reader.budget.free.available_permits(), BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test]
     async fn without_room_a_client_is_told_to_come_again() {
         let reader = reader(Duration::from_secs(60));
-        let _taken = reader.budget.clone().try_acquire_many_owned(BUFFERED_BYTES_MAX as u32 - 5).unwrap();
+        let _taken = reader.budget.free.try_acquire_many(BUFFERED_BYTES_MAX as u32 - 5).unwrap();
         let refused = reader.read(pieces(&[3, 3]), 100).await.unwrap_err();
         assert_eq!((refused.status(), refused.retry_after()), (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_AFTER)));
-        assert_eq!(reader.refused.get(), 1);
-        assert_eq!(reader.budget.available_permits(), 5);
+        assert_eq!(reader.budget.refused.get(), 1);
+        assert_eq!(reader.budget.free.available_permits(), 5);
     }
 
     #[tokio::test]

@@ -149,6 +149,7 @@ impl From<BodyError> for ApiError {
     fn from(error: BodyError) -> Self {
         let kind = match &error {
             BodyError::TooLarge { .. } | BodyError::Broken(_) => ErrorType::BadData,
+            BodyError::TooMuchMemory(_) => ErrorType::TooLarge,
             BodyError::Full { .. } => ErrorType::Unavailable,
             BodyError::TimedOut { .. } => ErrorType::Timeout,
         };

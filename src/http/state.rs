@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 
-use super::body::BodyReader;
+use super::body::{BodyMemory, BodyReader};
 use super::metrics::HttpMetrics;
 use super::read_gate::ReadGate;
 use crate::node::App;
@@ -19,12 +19,13 @@ pub struct HttpState {
 
 impl HttpState {
     pub fn new(app: Arc<App>) -> Result<Self, prometheus::Error> {
+        let memory = BodyMemory {
+            share_bytes: app.memory_shares.request_bodies,
+            request_bytes_max: app.memory_shares.one_request(),
+            queries: app.memory.clone(),
+        };
         Ok(Self {
-            bodies: Arc::new(BodyReader::new(
-                app.flags.web_read_timeout,
-                app.memory_shares.request_bodies,
-                &app.registry,
-            )?),
+            bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, memory, &app.registry)?),
             reads: Arc::new(ReadGate::new(app.flags.remote_read, &app.registry)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             app,

@@ -1,11 +1,14 @@
 //! Divides the memory of a node among its uses. Each user enforces its own share.
 //!
-//! What is not assigned is the reserve for checkpoints, WAL replay, sealing, compaction and the process itself.
+//! Copies of heads and one large request may exceed their shares, and borrow the excess from the queries. What is not
+//! assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
 
 use pharos_ingest::scrape::BODIES_BYTES_MAX as SCRAPE_BODIES_BYTES_MAX;
 use pharos_model::metrics;
+use pharos_query::memory::MemoryBudget;
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::FILE_CACHE_BYTES_MAX;
 use prometheus::Registry;
 use tracing::{info, warn};
@@ -15,6 +18,7 @@ use crate::flags::ServerFlags;
 /// More memory than this does not help request bodies or the series cache, which then holds seven million series.
 const REQUEST_BODIES_BYTES_MAX: usize = 256 << 20;
 const SERIES_CACHE_BYTES_MAX: usize = 256 << 20;
+const SHIPPING_BUFFER_BYTES_MAX: usize = 64 << 20;
 /// The WAL caches at most this much of each partition.
 const WAL_CACHE_PARTITION_BYTES_MAX: usize = 4 << 20;
 /// The default share of the heads, in percent.
@@ -31,6 +35,9 @@ pub struct MemoryShares {
     pub series_cache: usize,
     pub file_cache: usize,
     pub wal_cache: usize,
+    pub shipping_buffer: usize,
+    /// Checkpoints, Raft snapshots and the blocks that are being sealed, and the WAL replay at startup.
+    pub head_copies: usize,
 }
 
 /// The sizes that the operator has set, in bytes.
@@ -64,8 +71,10 @@ impl MemoryShares {
             series_cache: (limit / 25).min(SERIES_CACHE_BYTES_MAX),
             file_cache: (limit / 25).min(FILE_CACHE_BYTES_MAX),
             wal_cache: (limit / 50).min(usize::from(partitions) * WAL_CACHE_PARTITION_BYTES_MAX),
+            shipping_buffer: (limit / 32).min(SHIPPING_BUFFER_BYTES_MAX),
+            head_copies: limit / 16,
         };
-        let rest = shares.reserve() - limit / 8;
+        let rest = shares.reserve() - limit / 16;
         let heads = limit / 100 * HEADS_PERCENT;
         let queries = rest - requested.heads.unwrap_or(heads).min(heads);
         // A query may use half of the budget for queries.
@@ -75,7 +84,27 @@ impl MemoryShares {
         shares
     }
 
-    fn by_use(&self) -> [(&'static str, usize); 7] {
+    /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.
+    pub fn one_request(&self) -> usize {
+        self.limit / 5
+    }
+
+    /// Returns the budget for copies of heads, which borrows from `queries` when they exceed their share.
+    pub(super) fn copy_budget(
+        &self,
+        queries: &MemoryBudget,
+        registry: &Registry,
+    ) -> Result<CopyBudget, prometheus::Error> {
+        let help = "Memory used by checkpoints, Raft snapshots and blocks that are being sealed.";
+        let gauge = metrics::gauge(registry, "pharos_memory_head_copies_bytes", help)?;
+        let (share, mut loan) = (self.head_copies, queries.loan());
+        Ok(CopyBudget::new(share, move |bytes| {
+            gauge.set(bytes as i64);
+            loan.resize(bytes.saturating_sub(share));
+        }))
+    }
+
+    fn by_use(&self) -> [(&'static str, usize); 9] {
         [
             ("heads", self.heads),
             ("queries", self.queries),
@@ -84,6 +113,8 @@ impl MemoryShares {
             ("series_cache", self.series_cache),
             ("file_cache", self.file_cache),
             ("wal_cache", self.wal_cache),
+            ("shipping_buffer", self.shipping_buffer),
+            ("head_copies", self.head_copies),
         ]
     }
 
@@ -129,26 +160,26 @@ mod tests {
     }
 
     #[test]
-    fn the_default_shares_leave_an_eighth_in_reserve() {
+    fn the_default_shares_leave_a_sixteenth_in_reserve() {
         for limit in [0, 64 << 20, 512 << 20, 4 * GIB, 256 * GIB] {
             let shares = MemoryShares::divide(limit, 24, Requested::default());
-            assert_eq!((shares.reserve(), shares.heads), (limit / 8, limit / 100 * 35), "{shares:?}");
+            assert_eq!((shares.reserve(), shares.heads), (limit / 16, limit / 100 * 35), "{shares:?}");
         }
-        assert_eq!(percent(Requested::default()), (35, 30));
+        assert_eq!(percent(Requested::default()), (35, 29));
     }
 
     #[test]
     fn a_lowered_share_goes_to_the_other_and_a_raised_one_takes_nothing() {
         let none = Requested::default();
-        assert_eq!(percent(Requested { queries: Some(GIB / 5), ..none }), (60, 5));
-        assert_eq!(percent(Requested { heads: Some(GIB / 5), ..none }), (5, 60));
+        assert_eq!(percent(Requested { queries: Some(GIB / 5), ..none }), (59, 5));
+        assert_eq!(percent(Requested { heads: Some(GIB / 5), ..none }), (5, 59));
         assert_eq!(percent(Requested { queries: Some(3 * GIB), ..none }), (35, 75));
-        assert_eq!(percent(Requested { heads: Some(3 * GIB), ..none }), (75, 30));
+        assert_eq!(percent(Requested { heads: Some(3 * GIB), ..none }), (75, 29));
     }
 
     #[test]
     fn an_explicit_limit_for_one_query_raises_the_budget_to_fit_two() {
         let one_query = |bytes| percent(Requested { one_query: Some(bytes), ..Requested::default() });
-        assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 30), (35, 50), (35, 75)]);
+        assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 29), (35, 50), (35, 75)]);
     }
 }

@@ -180,6 +180,7 @@ async fn open_groups(
     let stores = Arc::new(Stores::new(StoreOptions {
         root: config.storage_path.join(HEAD_DIR),
         metrics: head_metrics.clone(),
+        copies: context.shares.copy_budget(&context.memory, &context.registry)?,
         hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
     }));
     pushgateway::register_metrics(&context.registry, &stores)?;
@@ -191,6 +192,8 @@ async fn open_groups(
         application: peer_api.clone(),
         read_load: load::read_load(head_metrics, config.storage_path.clone()),
         wal_cache_bytes: context.shares.wal_cache,
+        // No checkpoint is written before the WAL has been replayed, so the two can use the same share.
+        replay_bytes: context.shares.head_copies,
         phase: context.phase.clone(),
         web: context.web,
         clock: context.clock.clone(),
@@ -217,7 +220,7 @@ fn local_partitions(
         Arc::new(if config.has_bucket() { catalog.with_local_cache(Arc::new(Disk), dir) } else { catalog })
     };
     let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
-    let shipping = ShippingContext::new(config.ship_interval, clock.clone(), registry)?;
+    let shipping = ShippingContext::new(config.ship_interval, shares.shipping_buffer, clock.clone(), registry)?;
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
         stores: stores.clone(),

@@ -14,6 +14,7 @@ use pharos_cluster::node::{NodeError, Survivor, SurvivorError};
 use pharos_fs::Disk;
 use pharos_model::PartitionId;
 use pharos_model::clock::SystemClock;
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics};
 use pharos_storage::partition;
@@ -108,6 +109,7 @@ impl Recovery {
         Ok(Arc::new(Stores::new(StoreOptions {
             root: self.storage_path.join(HEAD_DIR),
             metrics: partition::Metrics::register(&Registry::new())?,
+            copies: CopyBudget::default(),
             hash_seed: random_bytes().map(u64::from_le_bytes)?,
         })))
     }

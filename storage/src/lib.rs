@@ -12,6 +12,7 @@ pub mod index;
 
 pub mod chunk;
 
+pub mod copy_budget;
 pub mod datafile;
 pub mod manifest;
 pub mod object;

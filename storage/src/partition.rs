@@ -33,6 +33,7 @@ use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
+use crate::copy_budget::{CopyBudget, CopyCharge};
 use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 use crate::record::{Command, encode_delete_answer, encode_malformed_answer, encode_reference_time, may_scan_head};
@@ -106,6 +107,7 @@ pub struct CheckpointCapture {
     first_segment: u32,
     chunks_dir: PathBuf,
     name: CheckpointName,
+    _charge: CopyCharge,
 }
 
 /// Backpressure: full chunks cannot be written fast enough or the disk is full, so no new samples should be proposed.
@@ -167,6 +169,7 @@ pub struct Partition {
     /// The charge for all heads. It changes only while `state` is locked for writing.
     charged_bytes: AtomicU64,
     growth: Mutex<Growth>,
+    copies: CopyBudget,
 }
 
 impl Partition {
@@ -198,6 +201,7 @@ impl Partition {
             unwritten_bytes_max: options.unwritten_bytes_max,
             charged_bytes,
             growth: Mutex::default(),
+            copies: CopyBudget::default(),
         };
         Ok(OpenedPartition { partition, raft_state: opened.raft_state, quarantined: opened.quarantined })
     }
@@ -371,12 +375,16 @@ impl Partition {
         }
         state.optimize();
         let state = RwLockWriteGuard::downgrade(state);
+        let mut charge = self.copies.charge(self.estimated_checkpoint_bytes());
+        let bytes = checkpoint::encode(&state, raft_state);
+        charge.resize(bytes.len());
         Ok(CheckpointCapture {
-            bytes: checkpoint::encode(&state, raft_state),
+            bytes,
             segments: state.files.list().clone(),
             first_segment: checkpoint_store::first_segment(&state),
             chunks_dir: state.files.dir().to_owned(),
             name,
+            _charge: charge,
         })
     }
 
@@ -405,14 +413,15 @@ impl Partition {
 
     /// Returns a Raft snapshot of the current state, to send to another node.
     pub fn export(&self) -> Export {
-        Export::new(&self.state.read())
+        Export::new(&self.state.read(), self.copies.charge(self.estimated_checkpoint_bytes()))
     }
 
     /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the
     /// position of the first of them.
     pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
+        let charge = self.copies.charge_in_turn(self.estimated_checkpoint_bytes());
         let state = self.state.read();
-        (Export::new(&state), self.recorder.start(budget))
+        (Export::new(&state, charge), self.recorder.start(budget))
     }
 
     pub(crate) fn recorder(&self) -> &Recorder {
@@ -422,7 +431,7 @@ impl Partition {
     /// Starts receiving a Raft snapshot that another node exported. The state is unchanged until the snapshot is
     /// installed.
     pub fn import(&self) -> io::Result<Import> {
-        self.store.lock().begin_import()
+        self.store.lock().begin_import(self.copies.charge(0))
     }
 
     /// Replaces the whole state, in memory and on disk, with a fully received Raft snapshot, and makes it durable

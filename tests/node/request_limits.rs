@@ -95,6 +95,21 @@ fn entries_are_counted_while_a_body_is_decoded() {
 }
 
 #[test]
+fn a_request_within_the_fixed_limits_is_refused_if_it_does_not_fit_a_small_node() {
+    let (node, _folder) = start(&["--memory.limit=128MB"]);
+    let samples = compress(&nested(&[0x0a], empty_fields(0x12, 500_000)));
+    check(node.post("/api/v1/write", &WRITE_HEADERS, &samples), 413, "raise --memory.limit");
+    let alerts = format!("[{}{{}}]", "{},".repeat(99_000));
+    check(node.post("/api/v2/alerts", &[JSON], alerts.as_bytes()), 413, "raise --memory.limit");
+
+    // This request exceeds the share of the bodies, and borrows the rest.
+    let now_ms = now_ms();
+    let samples: Vec<_> = (now_ms - 60_000..now_ms).map(|ts| (ts, 1.0)).collect();
+    assert_eq!(node.write(&[(&[("__name__", "m")], &samples)]).0, 204);
+    check(node.get("/metrics"), 200, "pharos_query_memory_lent_bytes 0\n");
+}
+
+#[test]
 fn every_route_has_one_budget_for_its_patterns() {
     let (node, _folder) = start(&[]);
     let selector = r"m{a=~`\pL{1000}`}";

@@ -6,10 +6,8 @@ use pharos_wal::GroupLog;
 use tracing::error;
 
 use super::{GroupContext, GroupError, RestoredStateMachine, StartMode};
+use crate::checkpoint::REPLAY_BATCH_BYTES_MAX;
 use crate::raft::{AppliedState, StateMachineDriver, from_entry};
-
-/// Maximum size of a batch of entries that is read and applied at once.
-const REPLAY_BYTES_MAX: usize = 4 << 20;
 
 /// Applies all entries that are known to be committed. This runs before the Raft core starts, because openraft would
 /// apply the whole backlog in one batch.
@@ -81,7 +79,7 @@ pub(super) fn replay_range(
     while next <= last {
         let mut entries = Vec::new();
         let mut bytes = 0;
-        while next <= last && bytes < REPLAY_BYTES_MAX {
+        while next <= last && bytes < REPLAY_BATCH_BYTES_MAX {
             let read = log.read(next, next + 1).map_err(|source| GroupError::Replay { group, source })?;
             let Some(entry) = read.into_iter().next() else { break };
             bytes += entry.payload.bytes();

@@ -254,6 +254,7 @@ impl SimHost {
                 retry_after: Duration::from_secs(2),
                 tick: ms(500),
                 window: CatchUpWindow { bytes_max: 128 << 10, age_max: Duration::from_secs(30) },
+                ..CheckpointPolicy::default()
             },
             leader_wait_max: Duration::from_secs(600),
             drain_max: ms(200),

@@ -107,7 +107,7 @@ impl LabelSet {
 
     /// Returns the number of labels. This scans the whole encoding.
     pub fn len(&self) -> usize {
-        self.iter().count()
+        iter_encoded(&self.0).count()
     }
 
     pub fn iter(&self) -> Iter<'_> {
@@ -116,7 +116,8 @@ impl LabelSet {
 
     /// Returns the value of a label, or `None` if the label is absent.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.iter().find(|label| label.name == name).map(|label| label.value)
+        let label = iter_encoded(&self.0).find(|label| label.name == name.as_bytes())?;
+        Some(std::str::from_utf8(label.value).expect(VALID))
     }
 
     /// Returns the value of a label, or an empty string if the label is absent, as in PromQL.

@@ -8,18 +8,20 @@ use super::WriteError;
 /// Amounts are collected up to this size before they are charged, so that a typical request rarely touches the budget.
 const STEP_BYTES: usize = 256 << 10;
 
+type Reserve = dyn Fn(usize) -> Result<(), WriteError> + Send + Sync;
+
 /// A request's share of the memory budget. The default has no limit.
 #[derive(Clone, Default)]
-pub struct RequestMemory(Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>);
+pub struct RequestMemory(Option<Arc<Reserve>>);
 
 impl RequestMemory {
-    /// `reserve` charges a number of bytes until it is dropped, and returns whether the budget had room for them.
-    pub fn new(reserve: impl Fn(usize) -> bool + Send + Sync + 'static) -> Self {
+    /// `reserve` charges a number of bytes until it is dropped, or fails if the budget has no room for them.
+    pub fn new(reserve: impl Fn(usize) -> Result<(), WriteError> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(reserve)))
     }
 
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), WriteError> {
-        if self.0.as_ref().is_none_or(|reserve| reserve(bytes)) { Ok(()) } else { Err(WriteError::NoMemory) }
+        self.0.as_ref().map_or(Ok(()), |reserve| reserve(bytes))
     }
 
     pub(crate) fn meter(&self) -> Meter {

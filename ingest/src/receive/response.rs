@@ -94,7 +94,16 @@ pub enum WriteError {
     #[error("the memory for request bodies is in use: retry later")]
     NoMemory,
     #[error(transparent)]
+    TooMuchMemory(NeedsTooMuchMemory),
+    #[error(transparent)]
     Append(#[from] AppendError),
+}
+
+/// The error for a request that cannot fit into the node's memory, so that a retry would not help.
+#[derive(Debug, thiserror::Error)]
+#[error("the request needs more than {max} bytes of memory: send smaller requests, or raise --memory.limit")]
+pub struct NeedsTooMuchMemory {
+    pub max: usize,
 }
 
 /// The default retry delay.
@@ -111,7 +120,9 @@ impl WriteError {
         match self {
             Self::MediaType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) if error.is_too_large() => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooMany { .. } | Self::Protobuf(WireError::TooMany { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooMany { .. } | Self::TooMuchMemory(_) | Self::Protobuf(WireError::TooMany { .. }) => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
             Self::Body(_)
             | Self::Protobuf(_)
             | Self::PartlyRejected { .. }

@@ -27,6 +27,7 @@ pub struct Metrics {
     rejected: IntCounterVec,
     limit: IntGauge,
     waiting: IntGauge,
+    pub(super) lent: IntGauge,
     /// The child metrics for each kind, which avoid a label lookup on every charge.
     used_by: [IntGauge; MemoryKind::ALL.len()],
     rejected_by: [IntCounter; MemoryKind::ALL.len()],
@@ -51,6 +52,10 @@ impl Metrics {
             rejected,
             limit,
             waiting: gauge("pharos_query_memory_waiting", "Requests that wait for memory."),
+            lent: gauge(
+                "pharos_query_memory_lent_bytes",
+                "Memory of the queries that a large request body or copies of heads have borrowed.",
+            ),
         }
     }
 
@@ -70,8 +75,8 @@ impl Metrics {
         self.waiting.set(count as i64);
     }
 
-    fn parts(&self) -> [&dyn Collector; 4] {
-        [&self.used, &self.rejected, &self.limit, &self.waiting]
+    fn parts(&self) -> [&dyn Collector; 5] {
+        [&self.used, &self.rejected, &self.limit, &self.waiting, &self.lent]
     }
 }
 

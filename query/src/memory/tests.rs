@@ -107,3 +107,29 @@ fn the_cache_does_not_take_what_others_wait_for() {
     drop((account, cache));
     assert_eq!(budget.used(), 0);
 }
+
+#[test]
+fn a_loan_holds_back_large_requests_until_it_ends_and_spares_small_ones() {
+    let budget = MemoryBudget::new(LIMIT);
+    let mut loan = budget.loan();
+    loan.resize(2 * LIMIT);
+    let rule = budget.account(MemoryKind::Query);
+    rule.try_grow(LIMIT / 4).unwrap();
+    budget.account(MemoryKind::Query).try_grow(SMALL).unwrap();
+    assert_eq!(budget.account(MemoryKind::Query).try_grow(SMALL + 1), busy());
+    let mut waiting = Box::pin(budget.reserve(MemoryKind::Query, ONE));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    drop(loan);
+    assert!(waiting.now_or_never().flatten().is_some());
+}
+
+#[test]
+fn memory_that_a_query_holds_cannot_be_borrowed() {
+    let budget = MemoryBudget::new(LIMIT);
+    let (query, mut loan) = (budget.account(MemoryKind::Query), budget.loan());
+    query.try_grow(ONE).unwrap();
+    assert!(loan.try_grow(LIMIT - ONE) && !loan.try_grow(1));
+    drop(query);
+    assert!(loan.try_grow(1));
+    assert_eq!(budget.metrics().lent.get() as usize, LIMIT - ONE + 1);
+}

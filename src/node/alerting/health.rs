@@ -134,6 +134,7 @@ impl HealthMonitor {
         {
             alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
         }
+        alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
         self.raise(alerts, previous);
     }
 

@@ -109,9 +109,8 @@ async fn run(
         return Some(Err(HeadLogError(message).into()));
     }
     // A recovery may start from a replica that has missed the deletion.
-    let newest_ms = reader.partition().extent(deletion.tenant).and_then(|extent| extent.max_ts);
-    Some(match newest_ms.filter(|_| local.shippers.interval().is_some()) {
-        Some(newest_ms) => record_deletion(reader.catalog(), deletion, newest_ms, now_ms).await,
+    Some(match reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some()) {
+        Some(extent) => record_deletion(reader.catalog(), deletion, extent.max_ts, now_ms).await,
         None => Ok(()),
     })
 }

@@ -54,6 +54,8 @@ pub(crate) struct ClusterOpener<'a> {
     pub read_load: ReadLoad,
     /// The memory for the WAL entries that all partitions keep cached.
     pub wal_cache_bytes: usize,
+    /// The memory for the WAL entries that are being replayed.
+    pub replay_bytes: usize,
     pub phase: watch::Sender<Phase>,
     pub web: SocketAddr,
     pub clock: Arc<AgreedClock>,
@@ -100,7 +102,11 @@ impl ClusterOpener<'_> {
                 ..LogOptions::default()
             },
             proposer: ProposerOptions::default(),
-            checkpoints: CheckpointPolicy { age_max: self.config.checkpoint_interval, ..CheckpointPolicy::default() },
+            checkpoints: CheckpointPolicy {
+                age_max: self.config.checkpoint_interval,
+                replay_bytes_max: self.replay_bytes,
+                ..CheckpointPolicy::default()
+            },
             leader_wait_max: LEADER_WAIT_MAX,
             drain_max: DRAIN_MAX,
             cluster: ClusterOptions { remove: self.stores.remover(), ..ClusterOptions::alone() },

@@ -13,6 +13,7 @@ use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 
 use crate::node::replicas::replay::SCRATCH_DIR;
@@ -24,6 +25,7 @@ pub struct StoreOptions {
     /// The parent of each partition's directory.
     pub root: PathBuf,
     pub metrics: partition::Metrics,
+    pub copies: CopyBudget,
     /// A random seed for hashing.
     pub hash_seed: u64,
 }
@@ -85,7 +87,7 @@ impl Stores {
             let options = PartitionOptions { hash_seed: stores.options.hash_seed, ..PartitionOptions::default() };
             let (dir, files) = (stores.dir(id), Arc::new(Disk));
             let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
-            let store = Arc::new(opened.partition);
+            let store = Arc::new(opened.partition.with_copy_budget(stores.options.copies.clone()));
             let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
             let (rules, sent) = (Arc::clone(machine.rules()), Arc::clone(machine.sent()));
             let pushed = Arc::clone(machine.pushed());

@@ -31,7 +31,8 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 use metrics::GuardMetrics;
 use offenders::OffenderTracker;
 pub(crate) use plan::{Ceiling, Plan, Scope};
-use report::{Load, Offender, Report};
+pub(crate) use report::Offender;
+use report::{Load, Report};
 
 /// The first peer protocol version with reports, lookups of series and ceilings in records.
 const GUARDED_SINCE: u32 = 7;

@@ -18,6 +18,7 @@ use super::histograms::OutOfOrderHistograms;
 use super::lookup::{ChunkWalk, first_ts};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkHeader, ChunkKind, ChunkPtr};
 use crate::chunk::files::{ChunkFileList, RecoveredChunks};
+use crate::copy_budget::CopyCharge;
 use crate::read::histograms::{self, HistogramDetail, HistogramRequest};
 use crate::read::{Estimate, ReadError, SampleColumns, share_within};
 use crate::record::SeriesRef;
@@ -57,6 +58,8 @@ pub struct HeadSelection {
     /// The result of a full scan, computed only if a chunk is corrupt.
     found: OnceLock<RecoveredChunks>,
     late: LateSelections,
+    /// Set for the input of a data file. Queries charge their selections to their own budget.
+    _charge: Option<CopyCharge>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +95,12 @@ impl HeadSelection {
             tombstones: HashMap::new(),
             found: OnceLock::new(),
             late: LateSelections::default(),
+            _charge: None,
         }
+    }
+
+    pub(crate) fn with_charge(self, charge: CopyCharge) -> Self {
+        Self { _charge: Some(charge), ..self }
     }
 
     /// Returns this selection, changed to read all histogram buckets.

@@ -24,6 +24,7 @@ use super::restore::{decode, restore};
 use super::state::State;
 use super::{OpenError, PartitionOptions, Quarantined};
 use crate::chunk::files::ChunkFiles;
+use crate::copy_budget::CopyCharge;
 
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";
@@ -283,13 +284,13 @@ impl CheckpointStore {
     }
 
     /// Creates a directory for an incoming Raft snapshot, alongside the current state.
-    pub(super) fn begin_import(&mut self) -> io::Result<Import> {
+    pub(super) fn begin_import(&mut self, charge: CopyCharge) -> io::Result<Import> {
         // The directory of the current generation may be missing, because a backup can omit an empty directory.
         self.newest_generation = self.newest_generation.max(self.generation) + 1;
         let generation = self.newest_generation;
         let chunks = chunks_dir(&self.dir, generation);
         self.files.create_dir_all(&chunks)?;
-        Ok(Import::new(Arc::clone(&self.files), self.options, chunks, generation))
+        Ok(Import::new(Arc::clone(&self.files), self.options, chunks, generation, charge))
     }
 
     /// Replaces the state with a received Raft snapshot. No old file is touched until the new checkpoint is durable.

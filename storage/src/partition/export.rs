@@ -12,6 +12,7 @@ use super::checkpoint::{self, SECTION_CHECKPOINT, SECTION_SEGMENT, TRANSFER_MAGI
 use super::sections::{put_end, put_section};
 use super::state::State;
 use crate::chunk::chunk_file::ChunkFile;
+use crate::copy_budget::CopyCharge;
 
 /// A point-in-time Raft snapshot of a partition.
 #[derive(Debug)]
@@ -20,15 +21,17 @@ pub struct Export {
     /// Each chunk file with its length at the time of the snapshot.
     segments: Vec<(Arc<ChunkFile>, usize)>,
     damage: Mutex<Option<String>>,
+    _charge: CopyCharge,
 }
 
 impl Export {
-    pub(super) fn new(state: &State) -> Self {
+    pub(super) fn new(state: &State, mut charge: CopyCharge) -> Self {
         let mut head = TRANSFER_MAGIC.to_vec();
         // The Raft state is sent separately, so it is empty here.
         put_section(&mut head, SECTION_CHECKPOINT, |out| checkpoint::put(out, state, &[]));
+        charge.resize(head.len());
         let segments = state.files.list().iter().map(|segment| (Arc::clone(segment), segment.len())).collect();
-        Self { head: Bytes::from(head), segments, damage: Mutex::default() }
+        Self { head: Bytes::from(head), segments, damage: Mutex::default(), _charge: charge }
     }
 
     /// Returns the piece with this number, counted from 0, or `None` after the last. Repeated calls return the same

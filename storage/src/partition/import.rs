@@ -13,10 +13,12 @@ use tracing::warn;
 
 use super::PartitionOptions;
 use super::checkpoint::{self, SECTION_CHECKPOINT, SECTION_SEGMENT, SegmentRecord, TRANSFER_MAGIC};
+use super::memory::CHECKPOINT_EXPANSION;
 use super::restore::{decode, invalid, restore};
 use super::sections::{Part, SectionStream};
 use super::state::State;
 use crate::chunk::files::segment_path;
+use crate::copy_budget::CopyCharge;
 
 /// A Raft snapshot that is being received.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub struct Import {
     pub(super) generation: u32,
     /// Set once the whole snapshot has arrived and is verified.
     pub(super) state: Option<State>,
+    /// Covers the checkpoint and then the heads, which the memory guard counts only once they are installed.
+    charge: CopyCharge,
 }
 
 /// The sections received so far. Dropping this removes their files unless the snapshot was installed.
@@ -44,7 +48,13 @@ struct ReceivedSections {
 
 impl Import {
     /// Starts an import. `chunks` must be an empty directory of its own, and `generation` must be unused.
-    pub(super) fn new(files: Arc<dyn FileSystem>, options: PartitionOptions, chunks: PathBuf, generation: u32) -> Self {
+    pub(super) fn new(
+        files: Arc<dyn FileSystem>,
+        options: PartitionOptions,
+        chunks: PathBuf,
+        generation: u32,
+        charge: CopyCharge,
+    ) -> Self {
         let arrived = ReceivedSections {
             files,
             options,
@@ -54,13 +64,15 @@ impl Import {
             awaited: Vec::new(),
             open: None,
         };
-        Self { sections: SectionStream::new(TRANSFER_MAGIC), arrived, generation, state: None }
+        Self { sections: SectionStream::new(TRANSFER_MAGIC), arrived, generation, state: None, charge }
     }
 
     /// Processes the next bytes of the snapshot, which may be split at any point.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let arrived = &mut self.arrived;
-        self.sections.feed(bytes, |kind, part| arrived.take(kind, part))
+        self.sections.feed(bytes, |kind, part| arrived.take(kind, part))?;
+        self.charge.resize(arrived.checkpoint.len());
+        Ok(())
     }
 
     /// Verifies that the snapshot is complete and makes it durable.
@@ -73,11 +85,13 @@ impl Import {
         if let Some(dir) = arrived.chunks.parent() {
             arrived.files.sync_dir(dir)?;
         }
+        self.charge.resize(arrived.checkpoint.len() * (1 + CHECKPOINT_EXPANSION));
         let decoded = decode(&arrived.checkpoint, &arrived.options)?;
         let (state, _) = restore(&*arrived.files, &arrived.options, arrived.chunks.clone(), decoded)?;
         state.files.list().iter().try_for_each(|segment| segment.check())?;
-        self.state = Some(state);
         self.arrived.checkpoint = Vec::new();
+        self.charge.resize(state.charged_bytes() as usize);
+        self.state = Some(state);
         Ok(())
     }
 

@@ -8,10 +8,8 @@ use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use super::Partition;
 use super::late_heads::{LateHead, LateHeads, LateSize};
-use super::reading::block_request;
 use super::state::State;
 use crate::head::{AppendCounts, Head, HeadSelection, LateSamples};
-use crate::read::CancelCheck;
 use crate::record::{AppendLimits, AppendRecord, AppendResponse, RejectedSample};
 
 impl State {
@@ -132,13 +130,6 @@ impl Partition {
 
     /// Selects from a late head what [`Self::select_block`] selects from the head.
     pub(crate) fn select_late_block(&self, tenant: &TenantId, generation: u64, span: BlockSpan) -> HeadSelection {
-        let request = block_request(tenant, span);
-        let selected = self.look(&CancelCheck::default(), |state, matches| match state.late_head(tenant, generation) {
-            Some(head) => head.select(&request, state.files.list(), matches),
-            None => Ok(HeadSelection::empty(request.range)),
-        });
-        let mut selection = selected.expect("the caller waits");
-        selection.sort_by_labels();
-        selection
+        self.copy_block(tenant, span, |state| state.late_head(tenant, generation))
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use pharos_model::{LabelSet, TenantId};
 
 use super::Partition;
+use crate::copy_budget::CopyBudget;
 use crate::head::Head;
 
 /// Maximum number of metrics whose growth is recorded by name until it is taken.
@@ -16,6 +17,9 @@ const NAMED_METRICS_MAX: usize = 4_096;
 const NAME_BYTES_MAX: usize = 512;
 /// Maximum time for which a measurement waits for the partition, which a checkpoint may hold for much longer.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(20);
+
+/// A head takes about this many times as much memory as its checkpoint.
+pub(super) const CHECKPOINT_EXPANSION: usize = 3;
 
 /// The charge for the series that were created in a partition. It is not part of the replicated state.
 #[derive(Debug, Default)]
@@ -56,6 +60,15 @@ pub struct LargestMetric {
 }
 
 impl Partition {
+    /// Charges the temporary copies of the heads to `copies`.
+    pub fn with_copy_budget(self, copies: CopyBudget) -> Self {
+        Self { copies, ..self }
+    }
+
+    pub(super) fn estimated_checkpoint_bytes(&self) -> usize {
+        self.charged_bytes() as usize / CHECKPOINT_EXPANSION
+    }
+
     /// Returns the charge for all heads, which is the same on all replicas that have applied the same commands.
     pub fn charged_bytes(&self) -> u64 {
         self.charged_bytes.load(Ordering::Relaxed)

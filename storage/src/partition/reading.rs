@@ -50,14 +50,27 @@ impl Partition {
     /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file. Late
     /// samples are left out.
     pub fn select_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
+        self.copy_block(tenant, span, |state| state.head(tenant))
+    }
+
+    /// Selects the input of a data file from one of the tenant's heads, within the budget for copies.
+    pub(super) fn copy_block(
+        &self,
+        tenant: &TenantId,
+        span: BlockSpan,
+        head_of: impl Fn(&State) -> Option<&Head>,
+    ) -> HeadSelection {
+        let estimated_bytes = head_of(&self.state.read()).map_or(0, Head::charged_bytes);
+        let mut charge = self.copies.charge_in_turn(estimated_bytes as usize);
         let request = block_request(tenant, span);
-        let selected = self.look(&CancelCheck::default(), |state, regex_matches| match state.head(tenant) {
+        let selected = self.look(&CancelCheck::default(), |state, regex_matches| match head_of(state) {
             Some(head) => head.select(&request, state.files.list(), regex_matches),
             None => Ok(HeadSelection::empty(request.range)),
         });
         let mut selection = selected.expect("the caller waits");
         selection.sort_by_labels();
-        selection
+        charge.resize(selection.memory_bytes());
+        selection.with_charge(charge)
     }
 
     /// Returns the sorted label names of the matching series.
@@ -141,7 +154,7 @@ fn overlaps(head: &Head, state: &State, range: TimeRange) -> bool {
 }
 
 /// Returns the request for everything that belongs in the data file of a block.
-pub(super) fn block_request(tenant: &TenantId, span: BlockSpan) -> SelectRequest {
+fn block_request(tenant: &TenantId, span: BlockSpan) -> SelectRequest {
     SelectRequest {
         tenant: tenant.clone(),
         matchers: Vec::new(),

@@ -258,10 +258,12 @@ impl AppendRecordBuilder {
 
     /// Returns whether the next sample belongs in another record. A record is full at 768 KiB before compression, so
     /// that it fits into a Raft log entry.
+    #[inline]
     pub fn is_full(&self) -> bool {
         self.body_bytes() >= RECORD_BODY_BYTES_FULL
     }
 
+    #[inline]
     fn body_bytes(&self) -> usize {
         let values = (self.known + self.fresh_ts.len()) * VALUE_BYTES;
         let histograms = self.known_histograms.byte_len() + self.fresh_histograms.byte_len();

@@ -10,9 +10,6 @@ use tokio::sync::Semaphore;
 use super::names::ObjectKind;
 use crate::partition::RecordingBudget;
 
-/// The memory for commands that wait to be shipped, over all partitions. A partition that finds it full drops its
-/// commands and ships a new base instead.
-const BUFFER_BYTES_MAX: usize = 64 << 20;
 /// Number of bases that are uploaded at once. Each holds a checkpoint of its partition in memory.
 const BASES_AT_ONCE: usize = 1;
 
@@ -40,11 +37,19 @@ pub(super) struct ShippingMetrics {
 
 impl ShippingContext {
     /// Creates the context and registers its metrics. Fails only if they are already registered.
-    pub fn new(interval: Option<Duration>, clock: Arc<dyn Clock>, registry: &Registry) -> prometheus::Result<Self> {
+    ///
+    /// `buffer_bytes_max` is the memory for commands that wait to be shipped, over all partitions. A partition that
+    /// finds it full drops its commands and ships a new base instead.
+    pub fn new(
+        interval: Option<Duration>,
+        buffer_bytes_max: usize,
+        clock: Arc<dyn Clock>,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
         Ok(Self {
             interval,
             clock,
-            budget: Arc::new(RecordingBudget::new(BUFFER_BYTES_MAX)),
+            budget: Arc::new(RecordingBudget::new(buffer_bytes_max)),
             bases: Semaphore::new(BASES_AT_ONCE),
             metrics: ShippingMetrics::register(registry)?,
         })
@@ -88,7 +93,7 @@ impl ShippingMetrics {
             )?,
             buffer_bytes: gauge(
                 "pharos_storage_shipping_buffer_bytes",
-                "Memory used by WAL records that wait to be shipped. The limit is 64 MiB.",
+                "Memory used by WAL records that wait to be shipped.",
             )?,
             objects: by_kind("pharos_storage_shipped_objects_total", "Objects written by WAL shipping.")?,
             bytes: by_kind("pharos_storage_shipped_bytes_total", "Bytes written by WAL shipping.")?,

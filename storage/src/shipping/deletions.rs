@@ -1,7 +1,7 @@
 //! Records deletions in the object store, for a replay into a replica that has missed them.
 //!
 //! A chain only lacks the deleted samples, and a replay of its samples removes nothing from a replica. The command
-//! itself disappears with the next base. Each deletion therefore has its own object until its samples are sealed.
+//! itself disappears with the next base. Each deletion therefore has its own object.
 
 use bytes::Bytes;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
@@ -14,29 +14,38 @@ use crate::manifest::{Catalog, CommitError};
 use crate::object::Bucket;
 use crate::record;
 
+/// A record is kept for at least this long, even if its time range is sealed. A replica that is down may
+/// have late samples of sealed blocks, which it would write to data files after a recovery.
+pub(super) const RECORD_AGE_MIN_MS: i64 = 7 * 24 * 3_600_000;
+
 /// Records a deletion that has been applied and shipped, and deletes the tenant's records that are no longer needed.
 /// `newest_ms` is the newest timestamp of the tenant's head.
 ///
-/// The record ends at that timestamp and at `now_ms`, because a replica may already have the deletion and later samples
-/// of the same series.
+/// The record ends at the newest stored time and at `now_ms`, because a replica may already have the deletion and later
+/// samples of the same series.
 pub async fn record_deletion(
     catalog: &Catalog,
     deletion: Deletion<'_>,
-    newest_ms: TimestampMs,
+    newest_ms: Option<TimestampMs>,
     now_ms: TimestampMs,
 ) -> Result<(), DeleteError> {
     let Deletion { tenant, matchers, range } = deletion;
-    let range = TimeRange::new(range.start_ms, range.end_ms.min(newest_ms).min(now_ms));
     let sealed_until_ms = catalog.current(tenant).await?.sealed_until_ms();
-    let is_sealed = |end_ms: TimestampMs| Some(end_ms) < sealed_until_ms;
+    let Some(newest_ms) = newest_ms.max(sealed_until_ms.map(|until_ms| until_ms.saturating_sub(1))) else {
+        return Ok(());
+    };
+    let range = TimeRange::new(range.start_ms, range.end_ms.min(newest_ms).min(now_ms));
+    let is_obsolete = |name: RecordName| {
+        Some(name.end_ms) < sealed_until_ms && now_ms.saturating_sub(name.deleted_at_ms) >= RECORD_AGE_MIN_MS
+    };
     let (bucket, folder) = (catalog.bucket(), tenant_folder(catalog.partition(), tenant));
-    if !range.is_empty() && !is_sealed(range.end_ms) {
+    if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
         let key = format!("{folder}/{}_{now_ms}_{:08x}{SUFFIX}", range.end_ms, crc32fast::hash(&command));
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
     }
     for key in bucket.list(&folder).await.map_err(CommitError::from)? {
-        if end_ms(&key).is_some_and(is_sealed) {
+        if RecordName::parse(&key).is_some_and(is_obsolete) {
             bucket.delete(&key).await.map_err(CommitError::from)?;
         }
     }
@@ -46,7 +55,9 @@ pub async fn record_deletion(
 /// Returns the commands of a partition's recorded deletions.
 pub(super) async fn recorded_deletions(bucket: &Bucket, partition: PartitionId) -> Result<Vec<Bytes>, LoadError> {
     let mut commands = Vec::new();
-    for key in bucket.list(&deletions_folder(partition)).await?.into_iter().filter(|key| end_ms(key).is_some()) {
+    for key in
+        bucket.list(&deletions_folder(partition)).await?.into_iter().filter(|key| RecordName::parse(key).is_some())
+    {
         match decode(&key, &bucket.get(&key).await?) {
             Ok(command) => commands.push(command),
             Err(error) => return Err(LoadError::DamagedDeletion { key, reason: error.to_string() }),
@@ -65,7 +76,16 @@ fn tenant_folder(partition: PartitionId, tenant: &TenantId) -> String {
     format!("{}/{tenant}", deletions_folder(partition))
 }
 
-/// Returns the end of the deleted time range, if the key is that of a record.
-fn end_ms(key: &str) -> Option<TimestampMs> {
-    key.strip_suffix(SUFFIX)?.rsplit('/').next()?.split('_').next()?.parse().ok()
+/// The times in the key of a record.
+struct RecordName {
+    /// The end of the deleted time range.
+    end_ms: TimestampMs,
+    deleted_at_ms: TimestampMs,
+}
+
+impl RecordName {
+    fn parse(key: &str) -> Option<Self> {
+        let mut fields = key.strip_suffix(SUFFIX)?.rsplit('/').next()?.split('_');
+        Some(Self { end_ms: fields.next()?.parse().ok()?, deleted_at_ms: fields.next()?.parse().ok()? })
+    }
 }

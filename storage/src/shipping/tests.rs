@@ -57,7 +57,7 @@ impl Leader {
     }
 
     fn with(node: TestNode, term: u64, clock: Arc<ManualClock>, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
-        let mut context = ShippingContext::new(Some(INTERVAL), clock.clone(), &Registry::new()).unwrap();
+        let mut context = ShippingContext::new(Some(INTERVAL), 64 << 20, clock.clone(), &Registry::new()).unwrap();
         adjust(&mut context);
         let (context, leadership) = (Arc::new(context), Arc::new(TestLeadership::default()));
         let (partition, catalog) = (node.partition.clone(), node.catalog.clone());

@@ -106,7 +106,10 @@ fn a_node_whose_head_exceeds_its_budget_starts_and_recovers_by_a_deletion() {
     assert_eq!((write_one(&node, "steady", start).0, explode(&node, 0..12_000, start).0), (204, 204));
     assert_eq!(node.terminate(), 0);
 
-    let node = Node::start_in(folder.path(), NO_SCRAPES, &[flags[0], flags[1], SMALL_HEADS]);
+    let routes = folder.path().join("alertmanager.yml");
+    std::fs::write(&routes, "route: {receiver: all}\nreceivers: [{name: all}]\n").unwrap();
+    let alertmanager = format!("--alertmanager.config.file={}", routes.display());
+    let node = Node::start_in(folder.path(), NO_SCRAPES, &[flags[0], flags[1], SMALL_HEADS, &alertmanager]);
     assert!(metric(&node, "pharos_memory_head_usage_ratio") > 1.5);
     let appended = || metric(&node, "pharos_log_written_bytes_total");
     let before = appended();
@@ -118,6 +121,8 @@ fn a_node_whose_head_exceeds_its_budget_starts_and_recovers_by_a_deletion() {
     for continuing in ["steady", "up", "ALERTS"] {
         assert_eq!(write_one(&node, continuing, start + 1), (204, String::new()), "{continuing}");
     }
+    let naming_the_cause = "/api/v2/alerts?filter=metric%3Dhttp_requests_total&filter=label%3Drequest_id";
+    eventually("the built-in alert fires", || node.get(naming_the_cause).1.contains("PharosMemoryShort"));
 
     delete_explosion(&node);
     assert!(appended() > before);

@@ -10,7 +10,13 @@ use super::super::WriteError;
 use super::super::labels::{self, LabelsError};
 use super::super::request::{RequestField, RequestReader, Series};
 use super::{Decoded, Origin, Scratch, series_at};
+use crate::receive::memory::Meter;
 use crate::wire::WireError;
+
+/// Labels that are not cached are copied into the batch, into its records and into their Raft entries.
+const LABEL_COPIES: usize = 3;
+/// The estimated additional memory of a sample that is sent with its labels, including its part of the response.
+const FRESH_SAMPLE_BYTES: usize = 96;
 
 /// No clock is more than 100 years behind, so a timestamp that is further ahead is not in milliseconds.
 const CLOCK_BEHIND_MAX_MS: i64 = 100 * 365 * 86_400_000;
@@ -26,14 +32,14 @@ pub(super) struct BatchBuilder<'b> {
 
 impl BatchBuilder<'_> {
     pub(super) fn build(mut self) -> Result<Decoded, WriteError> {
-        let mut from = 0;
+        let (mut from, mut meter) = (0, self.scratch.memory.meter());
         for (at, (position, handle)) in self.scratch.series.iter().zip(&self.scratch.handles).enumerate() {
             let samples = from..position.samples_end;
             from = position.samples_end;
             match handle {
                 Some(handle) if !position.has_exemplars => self.known(at as u32, *handle, samples)?,
                 _ if samples.is_empty() && !position.has_exemplars => {}
-                _ => self.with_labels(at as u32, *handle, samples)?,
+                _ => self.with_labels(at as u32, *handle, samples, &mut meter)?,
             }
         }
         Ok(self.decoded)
@@ -58,11 +64,18 @@ impl BatchBuilder<'_> {
     }
 
     /// Adds a series whose labels must be parsed, because it is not cached or has exemplars.
-    fn with_labels(&mut self, at: u32, handle: Option<SeriesHandle>, samples: Range<u32>) -> Result<(), WriteError> {
+    fn with_labels(
+        &mut self,
+        at: u32,
+        handle: Option<SeriesHandle>,
+        samples: Range<u32>,
+        meter: &mut Meter,
+    ) -> Result<(), WriteError> {
         let mut walker = RequestReader::series_at(self.body, self.scratch.series[at as usize].at as usize);
         let Some(RequestField::Series(series)) = walker.next()? else {
             unreachable!("the first pass found a series here")
         };
+        meter.add(LABEL_COPIES * series.labels.len() + FRESH_SAMPLE_BYTES * samples.len())?;
         let labels = match labels::of_series(series.labels, self.limits) {
             Ok(labels) => labels,
             Err(LabelsError::Wire(error)) => return Err(error.into()),

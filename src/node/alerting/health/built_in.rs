@@ -6,6 +6,8 @@ use pharos_cluster::majority::is_majority;
 use pharos_cluster::meta::{NodeSpec, Topology};
 use pharos_model::{LabelSet, NodeId};
 
+use crate::node::write::guard::Offender;
+
 /// The labels of alerts, each with its summary.
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
@@ -36,6 +38,21 @@ pub(super) fn missing_nodes(topology: &Topology, alive: &BTreeSet<NodeId>) -> Bu
 pub(super) fn ingestion_stalled(own: &NodeSpec, error: &str) -> BuiltInAlerts {
     let summary = format!("Node {} cannot store samples, so rules do not see current data: {error}", own.id);
     BTreeMap::from([(labels("PharosIngestionStalled", own), summary)])
+}
+
+/// Returns an alert for each likely cause of refused series. It names no node, so all nodes raise the same alert.
+pub(super) fn memory_short<'a>(causes: impl Iterator<Item = &'a Offender>) -> BuiltInAlerts {
+    let alert = |cause: &Offender| {
+        let labels = LabelSet::from_pairs([
+            ("alertname", "PharosMemoryShort"),
+            ("label", &*cause.label),
+            ("metric", &*cause.metric),
+            ("severity", "critical"),
+            ("tenant", &*cause.tenant),
+        ]);
+        (labels, format!("New series are refused. The likely cause is the {cause} of tenant {}.", cause.tenant))
+    };
+    causes.map(alert).collect()
 }
 
 fn labels(name: &str, node: &NodeSpec) -> LabelSet {

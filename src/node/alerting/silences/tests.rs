@@ -10,6 +10,7 @@ use pharos_cluster::proposer::ProposerOptions;
 use pharos_fs::Disk;
 use pharos_model::clock::{ManualClock, SystemClock};
 use pharos_model::{Matcher, NodeId, Supervisor};
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition as store;
 use pharos_wal::LogOptions;
 use prometheus::Registry;
@@ -24,6 +25,7 @@ async fn open(dir: &Path) -> RaftNode {
     let stores = Arc::new(Stores::new(StoreOptions {
         root: dir.join("head"),
         metrics: store::Metrics::register(&Registry::new()).unwrap(),
+        copies: CopyBudget::default(),
         hash_seed: 1,
     }));
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());

@@ -16,6 +16,7 @@ use pharos_model::{LabelSet, NodeId, Sample};
 use pharos_query::engine::{Engine, EngineOptions, QueryOptions};
 use pharos_query::source::Local;
 use pharos_query::value::{Point, Value};
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -67,6 +68,7 @@ impl Cluster {
         let stores = Arc::new(Stores::new(StoreOptions {
             root: dir.path().join("head"),
             metrics: partition::Metrics::register(&Registry::new()).unwrap(),
+            copies: CopyBudget::default(),
             hash_seed: 1,
         }));
         let options = NodeOptions {
@@ -91,7 +93,7 @@ impl Cluster {
         let bucket = Bucket::open(&url, [], Arc::new(Disk), object_metrics).unwrap();
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
         let metrics = metrics.unwrap();
-        let shipping = ShippingContext::new(None, first.clone(), &registry).unwrap();
+        let shipping = ShippingContext::new(None, 0, first.clone(), &registry).unwrap();
         let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),

@@ -179,7 +179,7 @@ impl Plan {
     }
 
     /// Returns the metrics that are named as the cause of refusals.
-    pub(super) fn suspects(&self) -> impl Iterator<Item = &Offender> {
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = &Offender> {
         let Offenders { metrics, largest, .. } = &self.offenders;
         let is_refusing = self.widest_scope().is_some();
         metrics.iter().chain(largest.as_ref().filter(|_| metrics.is_empty())).filter(move |_| is_refusing)

@@ -45,7 +45,7 @@ pub(super) struct Offenders {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Offender {
+pub(crate) struct Offender {
     pub tenant: String,
     pub metric: String,
     /// The metric's label with the most values. It is empty until it has been determined.

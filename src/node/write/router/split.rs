@@ -169,28 +169,36 @@ impl<'a> Splitter<'a> {
         }
     }
 
+    /// Returns the record that takes the next sample of a partition. This runs for every sample.
+    #[inline]
     fn open(&mut self, partition: usize) -> &mut OpenRecord {
-        let full = self.open[partition].take_if(|open| open.record.is_full());
-        self.full[partition].extend(full.map(OpenRecord::finish));
-        self.open[partition].get_or_insert_with(|| {
-            let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
-                Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
-                Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.terms.limits }, None),
-                None => (self.terms.limits, None),
-            };
-            let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
-            record.set_ceiling(ceiling_bytes);
-            record.use_start_timestamps(self.terms.start_timestamps);
-            record.use_version_7_rules(self.terms.has_version_7_rules);
-            let (request, time) = (self.batch.request.as_ref(), self.terms.time);
-            let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
-            let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
-            record.set_time(RecordTime { settled_ms, ..time });
-            record.set_delta(self.batch.is_delta);
-            let expected = self.expected[partition];
-            record.reserve_known(expected);
-            OpenRecord { record, positions: SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() } }
-        })
+        if self.open[partition].as_ref().is_none_or(|open| open.record.is_full()) {
+            self.start_record(partition);
+        }
+        self.open[partition].as_mut().expect("a record has been started")
+    }
+
+    #[cold]
+    fn start_record(&mut self, partition: usize) {
+        self.full[partition].extend(self.open[partition].take().map(OpenRecord::finish));
+        let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
+            Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
+            Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.terms.limits }, None),
+            None => (self.terms.limits, None),
+        };
+        let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
+        record.set_ceiling(ceiling_bytes);
+        record.use_start_timestamps(self.terms.start_timestamps);
+        record.use_version_7_rules(self.terms.has_version_7_rules);
+        let (request, time) = (self.batch.request.as_ref(), self.terms.time);
+        let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
+        let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
+        record.set_time(RecordTime { settled_ms, ..time });
+        record.set_delta(self.batch.is_delta);
+        let expected = self.expected[partition];
+        record.reserve_known(expected);
+        let positions = SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() };
+        self.open[partition] = Some(OpenRecord { record, positions });
     }
 
     fn finish(self) -> Vec<PartitionParts> {

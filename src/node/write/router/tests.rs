@@ -9,6 +9,7 @@ use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, FloatHistogram, LabelSet, NodeId, Sample, Supervisor, TenantId, TimeRange, partition};
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition as store;
 use pharos_storage::record::Command;
 use pharos_storage::select::{SampleColumns, SelectRequest};
@@ -37,6 +38,7 @@ impl Bench {
         let stores = Arc::new(Stores::new(StoreOptions {
             root: dir.path().join("head"),
             metrics: store::Metrics::register(&Registry::new()).unwrap(),
+            copies: CopyBudget::default(),
             hash_seed: 1,
         }));
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());

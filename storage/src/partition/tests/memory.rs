@@ -136,3 +136,28 @@ fn growth_is_attributed_to_its_metric_and_label() {
     partition.apply(&record.finish());
     assert_eq!(partition.largest_metric().unwrap().label, "__name__");
 }
+
+#[test]
+fn every_copy_of_a_head_is_charged_for_as_long_as_it_exists() {
+    let (dir, used) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let reported = Arc::clone(&used);
+    let budget = CopyBudget::new(1_000, move |bytes| reported.store(bytes, Ordering::Relaxed));
+    let partition = open(dir.path()).partition.with_copy_budget(budget);
+    create(&partition, &tenant(), 0..2_000, None);
+    let exported = partition.export_checkpoint();
+    let estimate = partition.estimated_checkpoint_bytes();
+    assert!((estimate / 2..estimate * 2).contains(&exported.len()), "{estimate} for {}", exported.len());
+
+    let check = |name: &str, copy: Box<dyn std::any::Any>| {
+        assert!(used.load(Ordering::Relaxed) > exported.len() * 9 / 10, "{name} is not charged");
+        drop(copy);
+        assert_eq!(used.load(Ordering::Relaxed), 0, "{name} is still charged");
+    };
+    check("a checkpoint", Box::new(partition.begin_checkpoint(b"").unwrap()));
+    check("an outgoing snapshot", Box::new(partition.export()));
+    check("a shipped base", Box::new(partition.export_and_record(&Arc::new(RecordingBudget::new(0)))));
+    check("a block", Box::new(partition.select_block(&tenant(), BlockSpan { start_ms: 0, end_ms: HOUR_MS })));
+    let mut import = partition.import().unwrap();
+    import.write(&exported).and_then(|()| import.finish()).unwrap();
+    check("an incoming snapshot", Box::new(import));
+}

@@ -5,17 +5,22 @@ use pharos_model::{MatchOp, Matcher};
 use super::*;
 use crate::deletion::Deletion;
 use crate::record::{self, AppendLimits, AppendRecordBuilder};
+use crate::shipping::deletions::RECORD_AGE_MIN_MS;
 use crate::test_node::{BLOCK_MS, tenant};
 
 /// Deletes all samples of a metric, as a leader does.
 async fn delete(leader: &Leader, name: &str) {
+    delete_at(leader, name, TimeRange::ALL, NOW_MS).await;
+}
+
+async fn delete_at(leader: &Leader, name: &str, range: TimeRange, now_ms: i64) {
     let (tenant, matchers) = (tenant(), [Matcher::new(MatchOp::Equal, "__name__", name).unwrap()]);
     let partition = &leader.node.partition;
-    partition.apply(&record::delete_and_remove_series(&tenant, &matchers, TimeRange::ALL).unwrap());
+    partition.apply(&record::delete_and_remove_series(&tenant, &matchers, range).unwrap());
     leader.ship().await;
-    let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
-    let newest_ms = partition.extent(&tenant).unwrap().max_ts.unwrap();
-    record_deletion(&leader.node.catalog, deletion, newest_ms, NOW_MS).await.unwrap();
+    let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
+    let newest_ms = partition.extent(&tenant).unwrap().max_ts;
+    record_deletion(&leader.node.catalog, deletion, newest_ms, now_ms).await.unwrap();
 }
 
 async fn records(leader: &Leader) -> Vec<String> {
@@ -57,16 +62,34 @@ async fn a_replica_that_has_the_deletion_keeps_what_was_written_after_it() {
 }
 
 #[tokio::test]
-async fn the_next_deletion_removes_the_records_whose_samples_are_sealed() {
+async fn the_next_deletion_removes_the_old_records_whose_samples_are_sealed() {
     let leader = Leader::new();
     leader.append(1);
     delete(&leader, "first").await;
     let first = records(&leader).await;
     leader.append(BLOCK_MS + 50_000);
     assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
-    delete(&leader, "second").await;
+    delete_at(&leader, "second", TimeRange::ALL, NOW_MS + RECORD_AGE_MIN_MS).await;
     let second = records(&leader).await;
     assert!(first.len() == 1 && second.len() == 1 && first != second, "{first:?} {second:?}");
+}
+
+#[tokio::test]
+async fn a_replica_that_missed_the_deletion_of_late_samples_loses_them() {
+    let leader = Leader::new();
+    [1, BLOCK_MS + 50_000].into_iter().for_each(|ts| leader.append(ts));
+    assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
+    let mut late = AppendRecordBuilder::new(tenant(), AppendLimits::NONE);
+    late.use_version_7_rules(true);
+    late.push_fresh(&series("deleted"), 2, 1.0);
+    leader.node.partition.apply(&late.finish());
+    let lagging = leader.successor(9, |_| {}).node;
+    assert!(lagging.dump().await.contains_key(&series("deleted")));
+    delete_at(&leader, "deleted", TimeRange::new(0, 5), NOW_MS).await;
+    delete(&leader, "other").await;
+
+    replay(&lagging).await.unwrap();
+    assert_eq!(Vec::from_iter(lagging.dump().await.into_keys()), [series("up")]);
 }
 
 #[tokio::test]

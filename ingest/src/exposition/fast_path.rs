@@ -37,8 +37,7 @@ const NAME_BYTES: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0;
     while byte < 256 {
-        let b = byte as u8;
-        table[byte] = b.is_ascii_alphanumeric() || b == b'_' || b == b':';
+        table[byte] = is_name_byte(byte as u8);
         byte += 1;
     }
     table
@@ -47,7 +46,6 @@ const NAME_BYTES: [bool; 256] = {
 /// Parses the sample line at `start`. Returns `None` if it needs the strict parser.
 #[inline]
 pub(super) fn sample(body: &[u8], start: usize, dialect: Dialect) -> Option<Sample> {
-    debug_assert!((0..=255).all(|byte| NAME_BYTES[usize::from(byte)] == is_name_byte(byte)));
     let first = *body.get(start)?;
     let name_end = match first {
         b'{' => start,

@@ -1,24 +1,25 @@
 //! The Microsoft Teams integrations: legacy connectors, which accept a message card, and workflows, which accept an
 //! adaptive card.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::SendResult;
 use super::renderer::Renderer;
 use super::request::{Request, Response};
 use super::service::Service;
-use super::truncate::truncate_bytes;
+use super::truncate::truncate_json_bytes;
 use crate::config::{Msteams, MsteamsV2};
 
-/// Teams accepts about 28 KB, but counts more bytes than are sent. A text is truncated to this size only after Teams
-/// has rejected it.
+/// Teams accepts about 28 KB, but counts more bytes than are sent. A connector's message is truncated to these sizes
+/// only after Teams has rejected it.
 const TEXT_BYTES_MAX: usize = 16 << 10;
+const TITLE_BYTES_MAX: usize = 1 << 10;
 /// The text that precedes the real status code in the body of a 200 response.
 const ERROR_WITHIN: &str = "endpoint returned HTTP error ";
 
 impl Service for Msteams {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
-        self.request(renderer, usize::MAX)
+        Ok(vec![self.request(renderer, |text, _| text.to_owned())?])
     }
 
     fn send_result(&self, response: &Response) -> SendResult {
@@ -28,26 +29,28 @@ impl Service for Msteams {
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         match responses {
             [] => self.requests(renderer),
-            [rejected] if outcome(rejected).status == 413 => self.request(renderer, TEXT_BYTES_MAX),
+            [rejected] if outcome(rejected).status == 413 => {
+                Ok(vec![self.request(renderer, truncate_json_bytes)?.step("short")])
+            }
             [.., last] => Err(self.send_result(last)),
         }
     }
 }
 
 impl Msteams {
-    fn request(&self, renderer: &Renderer<'_>, text_bytes_max: usize) -> Result<Vec<Request>, SendResult> {
+    fn request(&self, renderer: &Renderer<'_>, truncate: fn(&str, usize) -> String) -> Result<Request, SendResult> {
         let default = Self::default();
         let url = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let url = renderer.secret("webhook_url", url, &self.webhook_url_file)?;
         let body = json!({
             "@context": "http://schema.org/extensions",
             "type": "MessageCard",
-            "title": renderer.text(&self.title, &default.title),
-            "summary": renderer.text(&self.summary, &default.summary),
-            "text": truncate_bytes(&renderer.text(&self.text, &default.text), text_bytes_max),
+            "title": truncate(&renderer.text(&self.title, &default.title), TITLE_BYTES_MAX),
+            "summary": truncate(&renderer.text(&self.summary, &default.summary), TITLE_BYTES_MAX),
+            "text": truncate(&renderer.text(&self.text, &default.text), TEXT_BYTES_MAX),
             "themeColor": if renderer.is_resolved() { "2DC72D" } else { "8C1A1A" },
         });
-        Ok(vec![post(url, &body, text_bytes_max)])
+        Ok(Request::post(url, &body))
     }
 }
 
@@ -56,13 +59,14 @@ impl Service for MsteamsV2 {
         let default = Self::default();
         let url = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let url = renderer.secret("webhook_url", url, &self.webhook_url_file)?;
+        // A workflow accepts a message that is too long and fails later, so it is cut before the first request.
+        let title = truncate_json_bytes(&renderer.text(&self.title, &default.title), TITLE_BYTES_MAX);
+        let text = truncate_json_bytes(&renderer.text(&self.text, &default.text), TEXT_BYTES_MAX);
         let title = json!({
-            "type": "TextBlock", "text": renderer.text(&self.title, &default.title),
+            "type": "TextBlock", "text": title,
             "weight": "Bolder", "size": "Medium", "wrap": true, "style": "heading",
             "color": if renderer.is_resolved() { "Good" } else { "Attention" },
         });
-        // A workflow accepts a message that is too long and fails later, so the text is cut before the first request.
-        let text = truncate_bytes(&renderer.text(&self.text, &default.text), TEXT_BYTES_MAX);
         let card = json!({
             "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
             "type": "AdaptiveCard",
@@ -74,10 +78,6 @@ impl Service for MsteamsV2 {
             json!({ "contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card });
         Ok(vec![Request::post(url, &json!({ "type": "message", "attachments": [attachment] }))])
     }
-}
-
-fn post(url: String, body: &Value, text_bytes_max: usize) -> Request {
-    Request::post(url, body).step(if text_bytes_max == usize::MAX { "" } else { "short" })
 }
 
 /// Returns the response with its real status. A connector responds with 200 even if Teams has rejected the message. See
@@ -168,5 +168,18 @@ mod tests {
         let bytes: Vec<_> = sent.bodies.iter().map(|body| body.to_string().len()).collect();
         assert!(matches!(bytes[..], [15_000..18_000]), "{bytes:?}");
         assert_eq!(sent.send_result, SendResult::accepted());
+    }
+
+    #[tokio::test]
+    async fn the_title_and_escaped_characters_count_towards_the_limit() {
+        for character in ["x", "ä", "\"", "\n", "\u{1b}"] {
+            let long = json!(character.repeat(30_000));
+            for (key, responses) in [("msteamsv2", &[(202, "")][..]), ("msteams", &[(413, ""), (200, "1")])] {
+                let receiver = format!("{key}_configs: [{{webhook_url: '{URL}', title: {long}, text: {long}}}]");
+                let sent = test_context().send_to(&receiver, &message(1), responses).await;
+                let bytes = sent.bodies.last().unwrap().to_string().len();
+                assert!((17_000..19_000).contains(&bytes), "{key} {character:?}: {bytes}");
+            }
+        }
     }
 }

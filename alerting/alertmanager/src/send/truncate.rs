@@ -25,6 +25,20 @@ pub(super) fn truncate_bytes(text: &str, max: usize) -> String {
     format!("{}{MARK}", &text[..text.floor_char_boundary(max - MARK.len())])
 }
 
+/// Truncates `text` so that it takes at most `max` bytes inside a JSON string.
+pub(super) fn truncate_json_bytes(text: &str, max: usize) -> String {
+    let mut bytes = 0;
+    let overflow = text.char_indices().find(|(_, character)| {
+        bytes += match character {
+            '"' | '\\' | '\n' | '\r' | '\t' => 2,
+            '\0'..' ' => "\\u0000".len(),
+            other => other.len_utf8(),
+        };
+        bytes > max
+    });
+    truncate_bytes(text, overflow.map_or(text.len(), |(at, _)| at))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -66,6 +66,10 @@ impl HttpSender {
             for request in requests {
                 let response = self.exchange(request, renderer, until).await?;
                 let is_accepted = self.service.send_result(&response).failure().is_none();
+                // A service that looks for its confirmation in the body would send the message again.
+                if response.is_see_other && !is_accepted {
+                    return Ok(());
+                }
                 responses.push(response);
                 if !is_accepted {
                     break;
@@ -116,11 +120,12 @@ impl HttpSender {
         body.truncate(RESPONSE_BYTES_MAX);
         let content_type = response.headers().get(http::header::CONTENT_TYPE);
         // 303 points to the result of a request that was carried out.
-        let is_done = response.status() == StatusCode::SEE_OTHER && HttpClient::points_to_result(&response);
+        let is_see_other = response.status() == StatusCode::SEE_OTHER && HttpClient::points_to_result(&response);
         Ok(Response {
-            status: if is_done { StatusCode::OK } else { response.status() }.as_u16(),
+            status: if is_see_other { StatusCode::OK } else { response.status() }.as_u16(),
             retry_after: retry_after(response.headers(), self.context.clock.now_ms()),
             is_json: content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json")),
+            is_see_other,
             body: String::from_utf8_lossy(&body).into_owned(),
         })
     }

@@ -93,6 +93,8 @@ pub(super) struct Response {
     /// The delay that the `Retry-After` header requests.
     pub(super) retry_after: Option<Duration>,
     pub(super) is_json: bool,
+    /// Whether this stands for a 303, which confirms the request without the service's usual body.
+    pub(super) is_see_other: bool,
     /// The body, or only its beginning if it was too long or was cut off.
     pub(super) body: String,
 }

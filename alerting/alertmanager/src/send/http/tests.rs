@@ -70,6 +70,25 @@ async fn a_redirect_counts_as_success_only_if_it_keeps_the_message_or_points_to_
     }
 }
 
+async fn redirecting_server(status: StatusCode) -> TestServer {
+    TestServer::start(move |_| {
+        let mut response = redirect("/next");
+        *response.status_mut() = status;
+        response
+    })
+    .await
+}
+
+#[tokio::test]
+async fn see_other_is_a_success_for_services_that_read_the_body() {
+    let server = redirecting_server(StatusCode::SEE_OTHER).await;
+    for (key, settings) in [("slack", "channel: c"), ("telegram", "bot_token: t, chat_id: 1")] {
+        let receiver = format!("{key}_configs: [{{api_url: '{}', {settings}}}]", server.url("/hook"));
+        assert_eq!(test_context().sender(&receiver).unwrap().send(&message(1)).await, SendResult::accepted(), "{key}");
+    }
+    assert_eq!(server.requests().len(), 2);
+}
+
 #[tokio::test]
 async fn a_receiver_that_asks_for_time_gets_it() {
     let server = TestServer::start(|_| {

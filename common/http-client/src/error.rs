@@ -58,13 +58,20 @@ impl RequestError {
     }
 
     pub(super) fn redirects(url: &Url) -> Self {
-        let problem = format!("stopped after {} redirects", super::REDIRECTS_MAX);
-        Self { url: shown(url), problem, may_have_arrived: true }
+        Self { url: shown(url), problem: too_many_redirects(), may_have_arrived: true }
+    }
+
+    pub fn is_redirect_loop(&self) -> bool {
+        self.problem == too_many_redirects()
     }
 
     pub(super) fn transport(url: &Url, error: &SendError) -> Self {
         Self { url: shown(url), problem: transport_problem(url, error), may_have_arrived: !error.is_connect() }
     }
+}
+
+fn too_many_redirects() -> String {
+    format!("stopped after {} redirects", super::REDIRECTS_MAX)
 }
 
 /// A transport error of a request that got no response.

@@ -100,6 +100,10 @@ impl HttpSender {
                 let text = format!("no response within {:?}", self.limit);
                 return Err(SendResult::unknown(FailureReason::ContextDeadlineExceeded, text));
             }
+            // Each retry would send the message around the whole loop again.
+            Ok(Err(error)) if error.is_redirect_loop() => {
+                return Err(SendResult::rejected(FailureReason::Other, error.problem));
+            }
             Ok(Err(error)) if error.may_have_arrived => {
                 return Err(SendResult::unknown(FailureReason::Other, error.problem));
             }

@@ -90,6 +90,13 @@ async fn see_other_is_a_success_for_services_that_read_the_body() {
 }
 
 #[tokio::test]
+async fn a_redirect_loop_is_not_retried() {
+    let server = redirecting_server(StatusCode::TEMPORARY_REDIRECT).await;
+    let send_result = attempt(&test_context(), &format!("url: '{}'", server.url("/hook"))).await;
+    assert_eq!(send_result, SendResult::rejected(FailureReason::Other, "stopped after 10 redirects"));
+}
+
+#[tokio::test]
 async fn a_receiver_that_asks_for_time_gets_it() {
     let server = TestServer::start(|_| {
         let mut response = respond(429, "text/plain", "slowly");

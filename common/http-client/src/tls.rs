@@ -25,15 +25,28 @@ use rustls::{
 use super::ClientError;
 
 /// The system's trusted root certificates, loaded once per process.
-static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
+static SYSTEM_ROOTS: LazyLock<Trusted> = LazyLock::new(|| {
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
         tracing::warn!(%error, "cannot read a system root certificate");
     }
-    roots.add_parsable_certificates(found.certs);
-    Arc::new(roots)
+    Trusted::new(found.certs)
 });
+
+/// Certificates that are trusted both as issuers and as a server's own certificate.
+#[derive(Clone)]
+struct Trusted {
+    roots: Arc<RootCertStore>,
+    own: Arc<[CertificateDer<'static>]>,
+}
+
+impl Trusted {
+    fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self { roots: Arc::new(roots), own: certificates.into() }
+    }
+}
 
 pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
@@ -151,14 +164,8 @@ impl TlsFiles<'_> {
         if self.config.insecure_skip_verify {
             return Ok(ServerVerifier::Anyone);
         }
-        let own = if self.ca.is_empty() { Vec::new() } else { certificates("CA cert", &self.ca)? };
-        let roots = if self.ca.is_empty() {
-            SYSTEM_ROOTS.clone()
-        } else {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(own.iter().cloned());
-            Arc::new(roots)
-        };
+        let Trusted { roots, own } =
+            if self.ca.is_empty() { SYSTEM_ROOTS.clone() } else { Trusted::new(certificates("CA cert", &self.ca)?) };
         if roots.is_empty() && self.ca.is_empty() {
             // A machine without root certificates can still scrape over plain HTTP.
             return Ok(ServerVerifier::Nobody);
@@ -187,9 +194,9 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
 /// The policy for verifying server certificates.
 #[derive(Debug)]
 enum ServerVerifier {
-    /// Accepts a certificate that chains to one of the roots or is itself one of the configured certificates. It must
+    /// Accepts a certificate that chains to one of the roots or is itself one of them. It must
     /// be valid for the configured server name, or else for the URL's host.
-    Vouched { roots: Arc<WebPkiServerVerifier>, own: Vec<CertificateDer<'static>>, name: Option<ServerName<'static>> },
+    Vouched { roots: Arc<WebPkiServerVerifier>, own: Arc<[CertificateDer<'static>]>, name: Option<ServerName<'static>> },
     /// Accepts every certificate (`insecure_skip_verify`).
     Anyone,
     /// Rejects every certificate, because the machine has no root certificates.

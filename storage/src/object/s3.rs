@@ -1,5 +1,6 @@
 //! Opens an S3 bucket, configured by the environment variables and files that the standard AWS tools read.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -27,7 +28,7 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     let settings = Settings { environment, profile };
     let (builder, options) = settings.builder(bucket);
     let builder = builder.with_credentials(Arc::new(settings.credentials().map_err(unusable)?));
-    let ca_file = settings.ca_file().map(str::to_owned);
+    let ca_file = settings.ca_file().or_else(|| settings.system_ca_file()).map(str::to_owned);
     let clients = Clients::open(url, |ClientSettings { retry, timeout, connector }| {
         let timeout = timeout.filter(|_| !environment.contains_key("AWS_TIMEOUT"));
         let key = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
@@ -67,6 +68,13 @@ impl Settings<'_> {
 
     fn ca_file(&self) -> Option<&str> {
         self.get(&["AWS_CA_BUNDLE"], "ca_bundle")
+    }
+
+    /// Returns the file that replaces all of the system's authorities. `object_store` reads it too, but rejects a
+    /// self-signed certificate in it.
+    fn system_ca_file(&self) -> Option<&str> {
+        let file = self.environment.get("SSL_CERT_FILE")?;
+        (Path::new(file).is_file() && !self.environment.contains_key("SSL_CERT_DIR")).then_some(file)
     }
 
     fn credentials(&self) -> Result<AwsCredentials, CloudError> {

@@ -24,7 +24,7 @@ async fn a_self_signed_certificate_is_trusted_through_the_variable_or_the_profil
     std::fs::write(&config, format!("[default]\nca_bundle = {bundle}\n")).unwrap();
     let endpoint = server.url("/").to_string();
 
-    for variable in [("AWS_CA_BUNDLE", &*bundle), ("AWS_CONFIG_FILE", &*config)] {
+    for variable in [("AWS_CA_BUNDLE", &*bundle), ("AWS_CONFIG_FILE", &*config), ("SSL_CERT_FILE", &*bundle)] {
         let bucket = open_s3(&endpoint, &[variable]).unwrap();
         bucket.put("a", Bytes::new()).await.unwrap();
         bucket.get("a").await.unwrap();

@@ -96,7 +96,7 @@ fn what_is_no_store_is_said() {
 
 #[test]
 fn exported_blocks_are_imported_again() {
-    let [first, second] = [(); 2].map(|()| Node::start(NO_SCRAPES, &[]));
+    let [first, second] = [(); 2].map(|()| Node::start(NO_SCRAPES, &[ADMIN]));
     assert!(import(&kept_block(), &first, &[]).status.success());
     let folder = tempfile::tempdir().unwrap();
     let (data, blocks) = (data(&first), folder.path().join("blocks"));
@@ -116,6 +116,11 @@ fn exported_blocks_are_imported_again() {
     assert!(store(&["export", &self::data(&second), other.to_str().unwrap()]).status.success());
     let names = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>();
     assert_ne!(names(&blocks), names(&other));
+
+    let deletion = [("match[]", "{__name__=~'.+'}"), ("start", "1700006400"), ("end", "1700010000")];
+    assert_eq!(first.post_form("/api/v1/admin/tsdb/delete_series", &deletion).0, 204);
+    let (code, said) = export(&[]);
+    assert!(code == Some(0) && said.ends_with(" samples in 1 blocks\n"), "{said}");
 
     let (code, said) = export(&["--match=nothing{job=\"a\"}"]);
     assert!(code == Some(0) && said.ends_with("exported 0 samples in 0 blocks\n"), "{said}");

@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_model::{BlockSpan, Matcher, TimeRange};
 use pharos_promql::ParserOptions;
 use pharos_storage::inspect::{SeriesRequest, StoredSeries};
-use pharos_storage::manifest::{FileEntry, Manifest};
+use pharos_storage::manifest::{FileEntry, Manifest, Tombstone};
 use pharos_tsdb_block::chunk::SeriesSamples;
 use pharos_tsdb_block::{BlockWriter, WrittenBlock, ulid};
 use ring::digest::{SHA256, digest};
@@ -20,6 +20,8 @@ use super::opened::OpenedStore;
 
 /// Maximum time range of a block. The longest data files are aligned to it, so each file is read for only one block.
 const BLOCK_MS: i64 = 7 * 24 * 3600 * 1000;
+/// The characters of a block's ULID that encode the time and the first hash of [`name`].
+const STABLE_NAME_CHARS: usize = 18;
 
 /// Returns the `export` command. `store` already has the arguments that select the data.
 pub fn command(store: Command) -> Command {
@@ -78,8 +80,9 @@ pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Resul
     let (mut samples, mut blocks) = (0, 0);
     for (at, range) in spans.iter().enumerate() {
         let name = name(&opened, &claim, &export, *range)?;
-        let progress = format!("{}/{} {name}", at + 1, spans.len());
-        if folder.join(&name).exists() {
+        let existing = existing_block(folder, &name)?;
+        let progress = format!("{}/{} {}", at + 1, spans.len(), existing.as_ref().unwrap_or(&name));
+        if existing.is_some() {
             print_line(format_args!("{progress}: is there already"))?;
             continue;
         }
@@ -134,15 +137,31 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
     Ok(spans)
 }
 
-/// Derives the ULID of a block. It is stable, so that a repeated export writes each block once. It differs between
-/// clusters, whose `claim` differs, and when samples were added, because an import skips a ULID that it has seen.
+/// Derives the ULID of a block from two hashes. The first identifies the cluster and the selection, and is not changed
+/// by compaction, so that a repeated export recognizes its blocks. The second covers the content of the files, because
+/// an import skips a ULID that it has seen.
 fn name(opened: &OpenedStore, claim: &[u8], export: &Export<'_>, range: TimeRange) -> anyhow::Result<String> {
     let tenant = opened.manifests().next().map(|manifest| &manifest.tenant);
-    let samples: u64 = files(opened, range).iter().flat_map(|(_, files)| files).map(|file| file.samples).sum();
-    let what = serde_json::to_vec(&(claim, samples, tenant, &export.selectors, range.start_ms, range.end_ms))?;
-    let hash = digest(&SHA256, &what);
-    let others = hash.as_ref().first_chunk().expect("a hash has 32 bytes");
-    Ok(ulid(u64::try_from(range.start_ms).unwrap_or_default(), *others))
+    let (mut samples, mut tombstones, mut checksums) = (0, Vec::new(), Vec::new());
+    for (manifest, files) in files(opened, range) {
+        samples += files.iter().map(|file| file.samples).sum::<u64>();
+        checksums.extend(files.iter().map(|file| file.crc));
+        let applies = |tombstone: &&Tombstone| files.iter().any(|file| tombstone.applies_to(file));
+        tombstones.extend(manifest.tombstones.iter().filter(applies).cloned());
+    }
+    let selection = (claim, samples, tombstones, tenant, &export.selectors, range.start_ms, range.end_ms);
+    let parts = [serde_json::to_vec(&selection)?, serde_json::to_vec(&checksums)?];
+    let mut others = [0; 10];
+    for (half, part) in others.chunks_mut(5).zip(parts) {
+        half.copy_from_slice(&digest(&SHA256, &part).as_ref()[..half.len()]);
+    }
+    Ok(ulid(u64::try_from(range.start_ms).unwrap_or_default(), others))
+}
+
+/// Returns the name under which an earlier export wrote the block, possibly from files that were compacted since.
+fn existing_block(folder: &Path, name: &str) -> std::io::Result<Option<String>> {
+    let mut names = std::fs::read_dir(folder)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    Ok(names.find(|found| found.len() == name.len() && found.starts_with(&name[..STABLE_NAME_CHARS])))
 }
 
 /// Writes a block. A running cluster may replace data files in the meantime, so after an error this reloads the

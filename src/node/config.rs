@@ -40,8 +40,6 @@ pub(crate) fn read_file(flags: &ServerFlags) -> Result<Loaded, ConfigError> {
 
 /// Number of low bits that are dropped from the hash, so that it fits the 53-bit mantissa of a float.
 const HASH_BITS_CUT: u32 = 16;
-/// The default out-of-order window.
-const OUT_OF_ORDER_WINDOW_DEFAULT: Duration = Duration::from_secs(3600);
 
 /// A configuration and the status of the last attempt to load one.
 #[derive(Debug)]
@@ -182,7 +180,8 @@ pub(crate) fn out_of_order_window(loaded: &Loaded) -> Duration {
         .tsdb
         .as_ref()
         .and_then(|tsdb| tsdb.out_of_order_time_window)
-        .map_or(OUT_OF_ORDER_WINDOW_DEFAULT, |window| window.as_std())
+        .unwrap_or(source::OUT_OF_ORDER_WINDOW_DEFAULT)
+        .as_std()
 }
 
 impl App {

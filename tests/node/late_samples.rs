@@ -90,3 +90,12 @@ fn a_request_is_not_judged_against_itself() {
     let (status, body) = write(&node, "next", [start_ms, start_ms + 24 * HOUR_MS].into_iter());
     assert_eq!((status, count(&node, "next")), (400, Some(1.0)), "{body}");
 }
+
+#[test]
+fn the_status_shows_the_window_in_effect() {
+    let node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
+    let shown = || node.data("/api/v1/status/config")["yaml"].as_str().unwrap().to_owned();
+    assert!(shown().contains("outofordertimewindow: 3600000\n    out_of_order_time_window: 1h\n"), "{}", shown());
+    node.reconfigure(&window("0s"));
+    assert!(shown().contains("outofordertimewindow: 0\n"), "{}", shown());
+}

@@ -15,7 +15,7 @@ use super::error::{ConfigError, in_file};
 use super::scrape::{PROTOBUF_FIRST_PROTOCOLS, ScrapeConfig};
 use super::server::RetentionConfig;
 use super::yaml::parse_first;
-use super::{Config, error::Invalid, unused};
+use super::{Config, PromDuration, error::Invalid, unused};
 use pharos_fs::{ConfigFiles, read_text};
 
 pub use super::yaml::parse;
@@ -50,6 +50,8 @@ pub struct Defaults {
     pub log_level: String,
     /// The retention settings from the flags, used only in the printed configuration.
     pub retention: RetentionConfig,
+    /// The out-of-order window of a file that sets none, used only in the printed configuration.
+    pub out_of_order_window: Option<PromDuration>,
 }
 
 /// Loads the configuration at `path`. An error names the file and, if it has a position, the line. A failed load has no
@@ -111,14 +113,17 @@ pub fn load_text(
     let scrape_configs = all_scrape_configs(&config, fs, &mut texts)?;
     let rule_files = all_matches("rule files", &config.rule_files, fs)?;
     warnings.extend(unused::warnings(&config, &scrape_configs));
-    let yaml = print(&shown(&config, defaults.retention)).map_err(invalid)?;
+    let yaml = print(&shown(&config, defaults.retention, defaults.out_of_order_window)).map_err(invalid)?;
     Ok(Loaded { config, scrape_configs, rule_files, text, hash: texts.finish(), yaml, warnings })
 }
 
-/// Returns the configuration as Prometheus displays it, with the retention from the flags if the file sets none.
-fn shown(config: &Config, retention: RetentionConfig) -> Config {
+/// Returns the configuration as Prometheus displays it, with the node's defaults for storage filled in.
+fn shown(config: &Config, retention: RetentionConfig, out_of_order_window: Option<PromDuration>) -> Config {
     let mut shown = config.clone();
-    shown.storage.tsdb.get_or_insert_default().retention.get_or_insert(retention);
+    let tsdb = shown.storage.tsdb.get_or_insert_default();
+    tsdb.retention.get_or_insert(retention);
+    tsdb.out_of_order_time_window = tsdb.out_of_order_time_window.or(out_of_order_window);
+    tsdb.outofordertimewindow = tsdb.out_of_order_time_window.unwrap_or_default().0;
     crate::credentials::mask(&mut shown);
     shown
 }

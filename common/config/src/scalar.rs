@@ -166,7 +166,7 @@ pub fn without_password(url: &str) -> String {
 /// Any string that Go accepts as a URL, including an empty one or one without a scheme. Prometheus loads such URLs and
 /// fails only when it uses them.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct AnyUrl(String);
+pub struct AnyUrl(pub(crate) String);
 
 impl AnyUrl {
     /// Returns the URL string, including the password.

@@ -270,12 +270,14 @@ fn items_without_a_value_are_refused() {
 #[test]
 fn credentials_in_headers_and_parameters_are_not_shown() {
     let loaded = load_text(
-        "remote_write: [{url: 'http://a/', headers: {X-Api-Key: hidden1, X-Scope-OrgID: team}}]\n\
+        "remote_write: [{url: 'http://a/?db=x&token=hidden4', headers: {X-Api-Key: hidden1, X-Scope-OrgID: team}}]\n\
          remote_read: [{url: 'http://a/', headers: {X-Auth: hidden2}}]\n\
-         scrape_configs: [{job_name: j, params: {access_token: [hidden3], module: [http_2xx]}}]\n",
+         scrape_configs: [{job_name: j, params: {access_token: [hidden3], module: [http_2xx]}, \
+         static_configs: [{targets: ['user:hidden5@host:80']}]}]\n",
     )
     .unwrap();
     let shown = &loaded.yaml;
+    assert!(shown.contains("?db=x&token=<secret>") && shown.contains("user:xxxxx@host:80"), "{shown}");
     assert!(!shown.contains("hidden") && shown.contains("team") && shown.contains("http_2xx"), "{shown}");
     assert_eq!(loaded.scrape_configs[0].params["access_token"], ["hidden3"]);
 }

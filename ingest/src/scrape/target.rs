@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_config::credentials::address_without_password;
 use pharos_config::discovery::{ADDRESS_LABEL, check_address};
 use pharos_config::error::Invalid;
 use pharos_config::relabel;
@@ -148,7 +149,7 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
     let socket = labels.get(UNIX_SOCKET_LABEL).map(PathBuf::from);
     labels.retain(|label| !label.name.starts_with(META_LABEL_PREFIX));
     if labels.get(INSTANCE_LABEL).is_none() {
-        labels.set(INSTANCE_LABEL, &without_password(&address));
+        labels.set(INSTANCE_LABEL, &address_without_password(&address));
     }
     let all = labels.build();
     Ok(Some(RelabelledTarget { all, interval_text, timeout_text, interval, timeout, histograms, socket }))
@@ -212,14 +213,8 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
     }
     let query = url.query().map_or(String::new(), |query| format!("?{query}"));
     let path = if labels.get(METRICS_PATH_LABEL).is_none() { "" } else { url.path() };
-    let text = format!("{scheme}://{}{path}{query}", without_password(address));
+    let text = format!("{scheme}://{}{path}{query}", address_without_password(address));
     Ok((url, text))
-}
-
-/// Masks the password of an address such as `user:password@host`, which would otherwise be stored in every series.
-fn without_password(address: &str) -> String {
-    let masked = |(user, host): (&str, &str)| Some(format!("{}:xxxxx@{host}", user.split_once(':')?.0));
-    address.rsplit_once('@').and_then(masked).unwrap_or_else(|| address.to_owned())
 }
 
 /// The address at which users reach this node. Used for targets whose host is `localhost`.

@@ -297,7 +297,8 @@ impl Decoder {
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-            rejections.add_one(*rejection, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
+            rejections
+                .add_from_store(*rejection, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
         }
         self.send_again(sent, outcome, rejections, scratch)
     }

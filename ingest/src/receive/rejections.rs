@@ -61,6 +61,22 @@ impl Rejections {
         Ok(())
     }
 
+    /// Like [`Self::add_one`], for a sample that a wider out-of-order window might have admitted.
+    pub(crate) fn add_from_store(
+        &mut self,
+        rejection: RejectReason,
+        sample: Sample,
+        label_fields: impl FnOnce() -> Result<Vec<u8>, WireError>,
+    ) -> Result<(), WireError> {
+        let names_window =
+            self.first.is_none() && matches!(rejection, RejectReason::TooOld | RejectReason::OutOfBounds);
+        self.add_one(rejection, sample, label_fields)?;
+        if let Some(text) = self.first.as_mut().filter(|_| names_window) {
+            text.push_str(", outside storage.tsdb.out_of_order_time_window");
+        }
+        Ok(())
+    }
+
     /// Returns the number of samples rejected for `reason`.
     pub(crate) fn count(&self, reason: &str) -> usize {
         self.by_reason.get(reason).copied().unwrap_or_default()
@@ -68,9 +84,5 @@ impl Rejections {
 }
 
 fn describe(rejection: RejectReason, fields: &[u8], sample: Sample) -> String {
-    let cause = match rejection {
-        RejectReason::TooOld | RejectReason::OutOfBounds => ", outside storage.tsdb.out_of_order_time_window",
-        _ => "",
-    };
-    format!("{rejection}: series {}, timestamp {}{cause}", labels::series_name(fields), sample.ts)
+    format!("{rejection}: series {}, timestamp {}", labels::series_name(fields), sample.ts)
 }

@@ -338,6 +338,13 @@ async fn what_the_store_refuses_is_named() {
 }
 
 #[tokio::test]
+async fn the_error_for_a_future_sample_does_not_name_the_window() {
+    let far_ahead = request(vec![series(&[("__name__", "a")], &[(i64::MAX / 1000, 1.0)])]);
+    let error = Bench::new().send(&far_ahead).await.unwrap_err().to_string();
+    assert!(error.starts_with("out of bounds") && !error.contains("out_of_order_time_window"), "{error}");
+}
+
+#[tokio::test]
 async fn senders_that_are_all_ahead_come_again_until_the_clock_is_right() {
     let bench = Bench::new();
     let day = Duration::from_secs(24 * 3600);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use pharos_config::DiscoveryConfigs;
 use pharos_promql::{Function, ParserOptions};
 
 use super::success;
@@ -29,6 +30,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
     let experimental = parser.experimental_functions;
     let functions = Function::all().iter().map(|function| (function.name, !function.experimental || experimental));
     let (fill, type_and_unit_labels) = (parser.binop_fill_modifiers, flags.feature("type-and-unit-labels"));
+    let providers = DiscoveryConfigs::KEYS.iter().map(|key| key.trim_end_matches("_configs").trim_end_matches("_sd"));
     BTreeMap::from([
         (
             "api",
@@ -88,7 +90,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
                 ("type_and_unit_labels", type_and_unit_labels),
             ]),
         ),
-        ("service_discovery_providers", all("dns file http static", true).collect()),
+        ("service_discovery_providers", providers.map(|name| (name, true)).collect()),
         (
             "tsdb",
             all("exemplar_storage isolation native_histograms", true)
@@ -113,6 +115,12 @@ mod tests {
         let flags = ServerFlags::from_matches(&matches).unwrap();
         let experimental_functions = flags.feature("promql-experimental-functions");
         areas(&flags, ParserOptions { experimental_functions, ..ParserOptions::default() })
+    }
+
+    #[test]
+    fn all_discovery_providers_are_listed() {
+        let providers = &areas_with(&[])["service_discovery_providers"];
+        assert!(["static", "file", "kubernetes", "ec2"].iter().all(|name| providers[name]));
     }
 
     #[test]

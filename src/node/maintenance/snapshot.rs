@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chrono::DateTime;
 use pharos_fs::Disk;
 use pharos_model::PartitionId;
+use pharos_query::source::{ReadError, Readers as _};
 use pharos_storage::manifest::{PointerError, WriterTerm};
 use pharos_storage::object::{Bucket, Claim, ObjectError, ObjectMetrics, UrlError};
 use pharos_storage::seal::SealError;
@@ -14,6 +15,7 @@ use pharos_storage::snapshot::DataSnapshot;
 
 use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::tasks::tenants;
+use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::restore_error::RestoreError;
 use crate::node::{Node, random_bytes};
 
@@ -37,6 +39,8 @@ pub enum SnapshotError {
     Claim(#[from] ObjectError),
     #[error(transparent)]
     State(#[from] RestoreError),
+    #[error("cannot confirm that this node has all acknowledged samples: {0}")]
+    Behind(#[from] ReadError),
     #[error("cannot name the snapshot: {0}")]
     Name(String),
     #[error(
@@ -72,11 +76,12 @@ impl Node {
         let number = random_bytes::<8>().map_err(|error| SnapshotError::Name(error.to_string()))?;
         let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
         let name = format!("{}-{:016x}", time.format("%Y%m%dT%H%M%SZ"), u64::from_le_bytes(number));
-        let readers = self.local.all();
-        let missing = |partition: &PartitionId| readers.iter().all(|reader| reader.catalog().partition() != *partition);
-        if let Some(partition) = self.local.partitions().find(missing) {
+        let partitions = || LocalPartitions::partitions(&self.local);
+        if let Some(partition) = partitions().find(|partition| self.local.stores.get(*partition).is_none()) {
             return Err(SnapshotError::NoLocalReplica(partition));
         }
+        // Like a query, this waits until the local replicas have every acknowledged sample.
+        let readers = self.local.readers(&partitions().map(|partition| partition.0.into()).collect::<Vec<_>>()).await?;
         let target = self.snapshots.create(&name)?;
         target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
         for reader in &readers {

@@ -1,7 +1,10 @@
 //! Tests that a cluster whose disks are all lost is restored from its object store.
 
-use super::Cluster;
-use crate::harness::{NO_SCRAPES, Node, eventually};
+use serde_json::Value;
+
+use super::{Cluster, write};
+use crate::command_line::text;
+use crate::harness::{NO_SCRAPES, Node, binary, eventually, eventually_some, now_ms};
 use crate::restore::{ALERTMANAGER, RETENTION, SERIES, Store, delete_first_series, document, push, silence};
 
 #[test]
@@ -45,4 +48,20 @@ fn a_cluster_is_restored_from_its_store_and_loses_nothing_to_elections_and_compa
     for node in &new.nodes {
         assert_eq!(store.count(node), 3 * (SERIES - 1) + SERIES);
     }
+}
+
+#[test]
+fn the_snapshot_of_a_lagging_node_has_all_acknowledged_samples() {
+    let cluster = Cluster::of(3);
+    let lagging = &cluster.nodes[2];
+    lagging.signal("STOP");
+    write(&cluster.nodes[0], "missed", now_ms());
+    lagging.signal("CONT");
+    let name = eventually_some("the node takes a snapshot", || {
+        let response: Value = serde_json::from_str(&lagging.post("/api/v1/admin/tsdb/snapshot", &[], b"").1).unwrap();
+        response["data"]["name"].as_str().map(str::to_owned)
+    });
+    let snapshot = format!("file://{}/data/snapshots/{name}", lagging.folder.display());
+    let output = binary().args(["store", "export", &snapshot]).arg(cluster.own.path().join("blocks")).output().unwrap();
+    assert!(text(&output.stdout).contains("exported 12 samples"), "{output:?}");
 }

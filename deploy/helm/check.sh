@@ -42,6 +42,7 @@ for text in 'azure.workload.identity/use: "true"' 'secretName: store-ca' 'mountP
 	'--alertmanager.config.file' 'secret: {name: try-pharos-alertmanager}'; do
 	expect statefulset.yaml "$text" "${extras[@]}"
 done
+expect statefulset.yaml 'nodeTaintsPolicy: Honor'
 expect secrets.yaml 'receiver: pager' "${extras[@]}"
 expect statefulset.yaml 'secret: {name: mine}' --set alertmanagerExistingSecret=mine
 if helm template try pharos 2>/dev/null >/dev/null; then

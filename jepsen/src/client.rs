@@ -5,7 +5,7 @@ pub mod cluster;
 mod encode;
 mod reading;
 
-pub use encode::{EXPLODING_METRIC, encode, encode_ballast, encode_explosion};
+pub use encode::{EXPLODING_METRIC, encode, encode_ballast, encode_explosion, encode_oversized};
 pub use reading::Reading;
 
 use std::time::Duration;

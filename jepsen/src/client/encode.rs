@@ -54,6 +54,13 @@ pub fn encode_explosion(ts_ms: i64) -> Bytes {
     compress(&body)
 }
 
+/// Encodes one series with `count` empty samples. It is a small request that takes much memory to decode.
+pub fn encode_oversized(count: usize) -> Bytes {
+    let mut body = Vec::new();
+    field(&mut body, 0x0a, &[labels(EXPLODING_METRIC, 0, 0), [0x12, 0].repeat(count)].concat());
+    compress(&body)
+}
+
 fn compress(body: &[u8]) -> Bytes {
     snap::raw::Encoder::new().compress_vec(body).expect("a body far below snappy's limit").into()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, EXPLODING_METRIC, WriteOutcome, encode_explosion};
+use crate::client::{Client, EXPLODING_METRIC, WriteOutcome, encode_explosion, encode_oversized};
 use crate::env::Environment;
 use crate::env::coverage::sum_of;
 use crate::workload::wall_ms;
@@ -15,6 +15,10 @@ const FILL_TIMEOUT: Duration = Duration::from_secs(300);
 const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between requests, which leaves the steady writers some CPU.
 const PAUSE: Duration = Duration::from_millis(50);
+const OVERSIZED_PAUSE: Duration = Duration::from_secs(1);
+/// One request is below the fixed limit for samples, and one is far above it.
+const OVERSIZED_SAMPLES: [usize; 2] = [900_000, 10_000_000];
+const OVERSIZED_QUERY: &str = r"m{a=~`\pL{1000}`}";
 
 /// Sends new series until the cluster refuses them.
 pub(super) async fn fill_heads(environment: &Environment) -> Result<()> {
@@ -23,9 +27,22 @@ pub(super) async fn fill_heads(environment: &Environment) -> Result<()> {
     Ok(())
 }
 
-/// Keeps sending new series, whether or not they are refused.
+/// Keeps sending new series, whether or not they are refused, and adds requests that would exhaust the memory alone.
 pub(super) async fn keep_sending(environment: &Environment, until: Instant) -> Result<()> {
-    send(environment, until, false).await.map(drop)
+    tokio::try_join!(send(environment, until, false), send_oversized(environment, until)).map(drop)
+}
+
+async fn send_oversized(environment: &Environment, until: Instant) -> Result<()> {
+    let (client, bodies) = (&environment.client, OVERSIZED_SAMPLES.map(encode_oversized));
+    for node in environment.nodes.iter().cycle().take_while(|_| Instant::now() < until) {
+        let api = node.address.api.to_string();
+        for body in &bodies {
+            ensure!(client.write(&api, body.clone()).await != WriteOutcome::Acked, "an oversized write was accepted");
+        }
+        ensure!(client.query(&api, OVERSIZED_QUERY, wall_ms()).await.is_err(), "an oversized query was accepted");
+        sleep(OVERSIZED_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Returns whether it stopped because of a refusal. Fails if a node exceeds its `--memory.limit`, at which the kernel

@@ -58,7 +58,7 @@ impl Lasting {
             Self::StoreDown => "every request to the object store fails",
             Self::BucketDown => "every request to the S3 bucket fails, and a node is killed and restarted meanwhile",
             Self::NoQuorum => "a majority of the nodes is killed",
-            Self::Explosion => "a sender creates more series than fit into the nodes' memory",
+            Self::Explosion => "a sender creates more series, and larger requests, than fit into the nodes' memory",
         }
     }
 

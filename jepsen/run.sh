@@ -87,10 +87,11 @@ few=(--flag=--cluster.partitions=6)
 disasters() {
 	# These runs need no namespaces, and the S3 service is reachable only on loopback.
 	local isolated=() disaster
-	for disaster in all-disks one-survivor lost-partitions old-disks first-disk lost-claim; do
+	for disaster in all-disks default-shipping snapshot one-survivor lost-partitions old-disks first-disk lost-claim oversized-heads; do
 		run "$disaster" --disaster="$disaster" "${few[@]}"
 	done
 	run all-disks-s3 --disaster=all-disks --store=s3 "${few[@]}"
+	run watchdog --disaster=watchdog --store=s3 "${few[@]}"
 	cluster bucket --seconds=60 --quiet-ms=1000 --store=s3 --faults=lasting-bucket-down,guarded-rolling "${few[@]}"
 	cluster explosion --seconds=40 --quiet-ms=1000 --faults=lasting-explosion --flag=--memory.limit=160MB "${few[@]}"
 }

@@ -17,6 +17,14 @@ impl Client {
         self.post(api, &format!("/api/v1/admin/cluster/remove?node={node}&force=true"), None).await
     }
 
+    /// Takes a snapshot and returns its name.
+    pub async fn snapshot(&self, api: &str) -> Result<String, String> {
+        let request = Request::post(format!("http://{api}/api/v1/admin/tsdb/snapshot")).body(Full::default());
+        let (status, text) = self.send(request.expect("a well-formed request")).await.map_err(|it| it.to_string())?;
+        let data: Value = super::cluster::data(status, &text)?;
+        data["name"].as_str().map(str::to_owned).ok_or_else(|| format!("no name in {data}"))
+    }
+
     pub async fn create_silence(&self, api: &str, silence: &Value) -> Result<(), String> {
         self.post(api, "/api/v2/silences", Some(silence)).await
     }

@@ -8,8 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::time::timeout;
 
+use super::DEFAULT_SHIP_INTERVAL;
 use super::stage::{Stage, retry};
 use super::witnesses::{self, KEPT, SERIES};
+use crate::client::{EXPLODING_METRIC, WriteOutcome, encode_explosion};
 use crate::env::coverage::{BYTES_COMPACTED, SAMPLES_SEALED};
 use crate::workload::wall_ms;
 
@@ -19,12 +21,71 @@ const START_GAP: Duration = Duration::from_secs(8);
 /// cluster can copy the samples.
 const FIRST_WRITE_PAUSE: Duration = Duration::from_millis(10);
 const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time that one round of shipping may take.
+const SHIPPING_TIME: Duration = Duration::from_secs(15);
+/// These requests create about twice as many series as fit into [`SMALL_HEADS`].
+const EXPLOSION_REQUESTS: usize = 40;
+const SMALL_HEADS: &str = "--storage.head.max-memory=8MB";
 
 pub(super) async fn all_disks(stage: &mut Stage<'_>) -> Result<()> {
     let cluster = build_history(stage).await?;
     stage.delete_witnesses(0).await?;
     stage.destroy(&stage.all()).await?;
     stage.restore_from(&cluster).await?;
+    verify_recovery(stage).await
+}
+
+pub(super) async fn default_shipping(stage: &mut Stage<'_>) -> Result<()> {
+    let cluster = build_history(stage).await?;
+    stage.delete_witnesses(0).await?;
+    // Neither a seal nor a deletion takes these samples to the object store.
+    let (client, api, ts_ms) = (stage.client.clone().for_tenant("shipped"), stage.api(0), wall_ms());
+    retry("write the witnesses", || witnesses::write(&client, &api, KEPT, ts_ms)).await?;
+    stage.say("wait for one shipping interval");
+    tokio::time::sleep(DEFAULT_SHIP_INTERVAL + SHIPPING_TIME).await;
+    stage.destroy(&stage.all()).await?;
+    stage.restore_from(&cluster).await?;
+    verify_recovery(stage).await?;
+    stage.expect("samples that only shipping saved", SERIES, witnesses::count(&client, &api, KEPT).await?);
+    Ok(())
+}
+
+pub(super) async fn snapshot(stage: &mut Stage<'_>) -> Result<()> {
+    let store = store_directory(stage)?;
+    let (cluster, all, api) = (build_history(stage).await?, stage.all(), stage.api(0));
+    stage.delete_witnesses(0).await?;
+    stage.say("take a snapshot");
+    stage.mark_recovery_point();
+    let name = retry("take a snapshot", || stage.client.snapshot(&api)).await?;
+    stage.kill(&all).await;
+    fs::remove_dir_all(store.join("v1"))?;
+    stage.environment.nodes[0].copy_snapshot(&name, &store).await?;
+    stage.destroy(&all).await?;
+    stage.restore_from(&cluster).await?;
+    verify_recovery(stage).await
+}
+
+pub(super) async fn oversized_heads(stage: &mut Stage<'_>) -> Result<()> {
+    build_history(stage).await?;
+    stage.delete_witnesses(0).await?;
+    let (client, all, api) = (stage.client.clone().for_tenant("exploding"), stage.all(), stage.api(0));
+    let explode = || async {
+        match client.write(&api, encode_explosion(wall_ms())).await {
+            WriteOutcome::Acked => Ok(()),
+            WriteOutcome::NotSent(reason) | WriteOutcome::Unknown(reason) => Err(reason),
+        }
+    };
+    for _ in 0..EXPLOSION_REQUESTS {
+        retry("create series", explode).await?;
+    }
+    stage.say("restart with a budget that is too small");
+    stage.kill(&all).await;
+    stage.environment.set_flags([stage.environment.flags(), &[SMALL_HEADS.to_owned()]].concat());
+    stage.start_and_settle(&all).await?;
+    let is_refused = explode().await.is_err_and(|reason| reason.contains("not enough memory"));
+    stage.expect("new series are refused", true, is_refused);
+    retry("delete the series", || client.delete_series(&api, EXPLODING_METRIC)).await?;
+    retry("create series again", explode).await?;
     verify_recovery(stage).await
 }
 
@@ -116,7 +177,7 @@ pub(super) async fn first_disk(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 pub(super) async fn lost_claim(stage: &mut Stage<'_>) -> Result<()> {
-    let store = stage.environment.objects.as_ref().context("this disaster needs --store=directory")?.path.clone();
+    let store = store_directory(stage)?;
     let (cluster, all) = (build_history(stage).await?, stage.all());
     stage.delete_witnesses(0).await?;
     stage.destroy(&all).await?;
@@ -129,6 +190,10 @@ pub(super) async fn lost_claim(stage: &mut Stage<'_>) -> Result<()> {
     stage.wipe(&all).await?;
     stage.restore_from(&cluster).await?;
     verify_recovery(stage).await
+}
+
+fn store_directory(stage: &Stage<'_>) -> Result<PathBuf> {
+    Ok(stage.environment.objects.as_ref().context("this disaster needs --store=directory")?.path.clone())
 }
 
 /// Starts the cluster, and waits until it has witnesses and data files. Returns its id.

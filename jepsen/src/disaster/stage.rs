@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tokio::time::{Instant, sleep};
 
-use super::{Disaster, SHIP_INTERVAL};
+use super::Disaster;
 use crate::client::Client;
 use crate::env::{Alerting, Environment};
 use crate::history::{Action, EventDetails, FaultEvent, Kind, Mark, Recorder};
@@ -99,11 +99,16 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
+    /// Permits the loss of the samples that are acknowledged from now until [`Self::destroy`].
+    pub(super) fn mark_recovery_point(&self) {
+        self.record(Action::DisksLost { ship_interval_ms: 0 });
+    }
+
     /// Wipes a quorum of disks. This is the only step that D-loss permits to lose samples.
     pub(super) async fn destroy(&mut self, nodes: &[usize]) -> Result<()> {
         self.say(&format!("destroy {} disks", nodes.len()));
         self.record(Action::Fault(self.fault()));
-        self.record(Action::DisksLost { ship_interval_ms: SHIP_INTERVAL.as_millis() as u64 });
+        self.record(Action::DisksLost { ship_interval_ms: self.disaster.ship_interval().as_millis() as u64 });
         self.wipe(nodes).await?;
         sleep(LAST_RESPONSES).await;
         self.record(Action::Mark(Mark::RepairBegins));

@@ -188,6 +188,11 @@ impl Node {
         copy(&self.data(), &self.file(BACKUP)).await
     }
 
+    /// Copies a snapshot of the admin API into the empty object store `to`.
+    pub async fn copy_snapshot(&self, name: &str, to: &Path) -> Result<()> {
+        copy(&self.data().join("snapshots").join(name).join("v1"), &to.join("v1")).await
+    }
+
     /// Puts the copy of [`Self::back_up`] on the node's empty disk.
     pub async fn restore_backup(&self) -> Result<()> {
         copy(&self.file(BACKUP), &self.data()).await?;

@@ -113,7 +113,7 @@ impl RunOptions {
             nodes: disaster.nodes(),
             faults: vec!["none".to_owned()],
             workloads: vec![FamilyName::Set],
-            flags: [Disaster::flags(help), self.flags.clone()].concat(),
+            flags: [disaster.flags(help), self.flags.clone()].concat(),
             ..self.clone()
         }
     }

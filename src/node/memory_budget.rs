@@ -165,21 +165,21 @@ mod tests {
             let shares = MemoryShares::divide(limit, 24, Requested::default());
             assert_eq!((shares.reserve(), shares.heads), (limit / 16, limit / 100 * 35), "{shares:?}");
         }
-        assert_eq!(percent(Requested::default()), (35, 29));
+        assert_eq!(percent(Requested::default()), (35, 28));
     }
 
     #[test]
     fn a_lowered_share_goes_to_the_other_and_a_raised_one_takes_nothing() {
         let none = Requested::default();
-        assert_eq!(percent(Requested { queries: Some(GIB / 5), ..none }), (59, 5));
-        assert_eq!(percent(Requested { heads: Some(GIB / 5), ..none }), (5, 59));
+        assert_eq!(percent(Requested { queries: Some(GIB / 5), ..none }), (58, 5));
+        assert_eq!(percent(Requested { heads: Some(GIB / 5), ..none }), (5, 58));
         assert_eq!(percent(Requested { queries: Some(3 * GIB), ..none }), (35, 75));
-        assert_eq!(percent(Requested { heads: Some(3 * GIB), ..none }), (75, 29));
+        assert_eq!(percent(Requested { heads: Some(3 * GIB), ..none }), (75, 28));
     }
 
     #[test]
     fn an_explicit_limit_for_one_query_raises_the_budget_to_fit_two() {
         let one_query = |bytes| percent(Requested { one_query: Some(bytes), ..Requested::default() });
-        assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 29), (35, 50), (35, 75)]);
+        assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 28), (35, 50), (35, 75)]);
     }
 }

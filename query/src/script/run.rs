@@ -29,13 +29,16 @@ const AROUND_MS: i64 = 60_000;
 pub(super) struct Runner {
     source: MemorySource,
     engine: Engine,
+    /// Whether a pinned expression runs at all of its times, or at one that varies with its line. It reads the same
+    /// samples at each of them, so one is enough for the slow runners that test other sources.
+    runs_all_pinned_times: bool,
 }
 
 impl Runner {
     pub(super) fn new(options: EngineOptions) -> Result<Self, QueryError> {
         let source = MemorySource::new(PARTITIONS);
         let engine = Engine::new(Arc::new(source.clone()), options, Arc::new(SystemClock::default()))?;
-        Ok(Self { source, engine })
+        Ok(Self { source, engine, runs_all_pinned_times: true })
     }
 
     /// Creates a runner that reads its series through a wrapper around its in-memory source.
@@ -46,7 +49,7 @@ impl Runner {
     ) -> Result<Self, QueryError> {
         let memory = MemorySource::new(PARTITIONS);
         let engine = Engine::new(source(memory.clone()), options, Arc::new(SystemClock::default()))?;
-        Ok(Self { source: memory, engine })
+        Ok(Self { source: memory, engine, runs_all_pinned_times: false })
     }
 
     /// Creates a runner whose series are read by workers.
@@ -58,7 +61,7 @@ impl Runner {
         let source = MemorySource::new(2 * PARTITIONS);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let cluster = cluster(source.clone(), &clock);
-        Ok((Self { source, engine: cluster.engine(options, clock)? }, cluster))
+        Ok((Self { source, engine: cluster.engine(options, clock)?, runs_all_pinned_times: false }, cluster))
     }
 
     /// Executes a `clear` or `load` command, or returns the evaluation of an `eval` command.
@@ -94,7 +97,8 @@ impl Runner {
                 self.instant(eval, written, at_ms).await.map_err(failure(String::new()))?;
                 let Some((pinned, at_times)) = variants::pinned(&eval.expr, at_ms) else { return Ok(()) };
                 let pinned = Expression { text: &eval.text, tree: Some(&pinned) };
-                for at in at_times {
+                let one_time = [at_times[eval.line % at_times.len()]];
+                for &at in if self.runs_all_pinned_times { &at_times[..] } else { &one_time[..] } {
                     let how = format!("pinned with @ {at_ms}ms and evaluated at {at}ms");
                     self.instant(eval, pinned, at).await.map_err(failure(how))?;
                 }

@@ -67,7 +67,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -155,14 +155,17 @@ differential:
 	PHAROS_DIFFERENTIAL_SECS=$(DIFFERENTIAL_SECONDS) $(CARGO) test --workspace --test differential
 
 # With `tokio_unstable` a seed determines the whole run. The flag rebuilds every user of tokio, so the build has its own folder.
+SIMULATION_TEST = RUSTFLAGS="--cfg tokio_unstable" $(CARGO) test --profile simulation --target-dir $(TARGET)/simulation --lib
 simulate:
-	RUSTFLAGS="--cfg tokio_unstable" PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
-		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-cluster --lib simulation -- --nocapture
+	PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(SIMULATION_TEST) -p pharos-cluster simulation -- --nocapture
+
+simulate-build:
+	$(SIMULATION_TEST) -p pharos-cluster --no-run
 
 # This shares the build folder of `make simulate`.
 simulate-alerts:
-	RUSTFLAGS="--cfg tokio_unstable" PHAROS_SIM_SEEDS=$(SEEDS) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
-		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-alertmanager --lib simulation -- --nocapture
+	PHAROS_SIM_SEEDS=$(SEEDS) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
+		$(SIMULATION_TEST) -p pharos-alertmanager simulation -- --nocapture
 
 jepsen jepsen-short:
 	$(if $(PROGRAMS),,$(CARGO) build --release --workspace --bin pharos --bin jepsen)

@@ -13,9 +13,9 @@ timed() {
 	echo "== $* took $((SECONDS - started)) s"
 }
 
-timed make verify
 in_background "$simulation_log" make simulate
 simulation=$!
+timed make verify
 timed make test-workspace
 
 echo "== make simulate"

@@ -17,7 +17,9 @@ const REPEATS: usize = 10;
 
 pub(super) async fn watchdog(stage: &mut Stage<'_>) -> Result<()> {
     let (webhook, all) = (Webhook::start().await, stage.all());
-    let rule_file = std::path::absolute(stage.environment.nodes[0].file("rules.yml"))?;
+    // A group is identified by its path relative to the configuration, so the file is outside every node's folder.
+    let first_log = std::path::absolute(stage.environment.nodes[0].log())?;
+    let rule_file = first_log.parent().context("a node has a folder")?.with_file_name("rules.yml");
     stage.environment.configure(&format!("rule_files: ['{}']\n", rule_file.display()));
     stage.environment.notify_by([Alerting { alertmanager: webhook.config(), rule_file, rules: RULES.to_owned() }])?;
     stage.start_and_settle(&all).await?;

@@ -21,7 +21,7 @@ const PARTITIONS: usize = 2;
 const SERIES: usize = 3;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn random_histories_match_the_model_at_every_resolution(

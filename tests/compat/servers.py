@@ -42,17 +42,18 @@ class Server:
     """A server process, whose configuration `config` is written to `{folder}/config`.
 
     In `config` and `command`, `{port}` and `{folder}` are replaced by the server's port and directory.
+    `environment` replaces the variables that the process would inherit.
     """
 
-    def __init__(self, folder: Path, command: list[str], config: str) -> None:
-        self.folder, self.port = folder, free_port()
+    def __init__(self, folder: Path, command: list[str], config: str, environment: Mapping[str, str] | None = None) -> None:
+        self.folder, self.port, self.environment = folder, free_port(), environment
         *self.command, config = (text.replace("{port}", str(self.port)).replace("{folder}", str(folder)) for text in [*command, config])
         (folder / "config").write_text(config)
         self.start()
 
     def start(self) -> None:
         with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
+            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
 
     def kill(self) -> None:
         self.process.kill()
@@ -102,15 +103,15 @@ class Servers:
         self.folder = folder
         self.started: list[Server] = []
 
-    def start(self, command: list[str], config: str = "") -> Server:
-        self.started.append(Server(Path(tempfile.mkdtemp(dir=self.folder)), command, config))
+    def start(self, command: list[str], config: str = "", environment: Mapping[str, str] | None = None) -> Server:
+        self.started.append(Server(Path(tempfile.mkdtemp(dir=self.folder)), command, config, environment))
         return self.started[-1]
 
     def prometheus(self, program: str, *flags: str, config: str = "") -> Server:
         return self.start([program, *COMMON_FLAGS, *flags], config)
 
-    def pharos(self, program: str, *flags: str, config: str = "") -> Server:
-        return self.start([program, "server", *COMMON_FLAGS, *flags], config)
+    def pharos(self, program: str, *flags: str, config: str = "", environment: Mapping[str, str] | None = None) -> Server:
+        return self.start([program, "server", *COMMON_FLAGS, *flags], config, environment)
 
 
 COMMON_FLAGS = ["--config.file={folder}/config", "--storage.tsdb.path={folder}/data", "--web.listen-address=127.0.0.1:{port}"]

@@ -1,0 +1,85 @@
+"""How a node addresses its bucket, and which failures of the store it outlasts."""
+
+import pytest
+from mocks import CLAIM, ONE_PARTITION, STATIC_KEYS, Response, Store, environment, mock_fixture, starts  # noqa: F401
+
+SLOW_DOWN = "<Error><Key>p/v1/cluster.json</Key><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>"
+
+
+@pytest.fixture
+def node(group, pharos):
+    def start(cloud, **variables):
+        variables = environment(group.folder, cloud, **STATIC_KEYS, **variables)
+        return group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables)
+
+    return start
+
+
+def test_a_throttled_read_is_retried_more_than_ten_times(node, mock):
+    """The release gave up after ten retries, which took about 3 seconds."""
+    store, throttled = Store(), []
+
+    def respond(request):
+        # The response to the new claim says that it exists, as after a lost response, so the node reads it back.
+        if request.method == "PUT" and CLAIM not in store.objects:
+            store(request)
+        elif request.method == "GET" and request.path in store.objects and len(throttled) < 11:
+            throttled.append(request)
+            return Response(503, SLOW_DOWN)
+        return store(request)
+
+    has_started = starts(node(mock(respond)))
+    assert len(throttled) == 11
+    assert has_started
+
+
+@pytest.mark.parametrize("variable", ["AWS_BUCKET", "AWS_BUCKET_NAME"])
+def test_the_flag_names_the_bucket_whatever_the_environment_says(node, mock, variable):
+    """The release silently wrote to the bucket that the variable named."""
+    store = Store()
+    node(mock(store), **{variable: "other"}).ready()
+    assert {path.split("/")[1] for path in store.objects} == {"right"}
+
+
+def test_virtual_hosted_style_puts_the_bucket_in_the_host_name(node, mock):
+    """The release named the bucket neither in the host nor in the path."""
+    cloud = mock(Store())
+    # The mock is also the proxy, so that no host name is resolved.
+    endpoint = f"localhost:{cloud.server_port}"
+    node(cloud, AWS_ENDPOINT_URL=f"http://{endpoint}", AWS_PROXY_URL=cloud.url, AWS_VIRTUAL_HOSTED_STYLE_REQUEST="true").ready()
+    assert cloud.requests[0].path == "/p/v1/cluster.json"
+    assert {request.headers["Host"] for request in cloud.requests} == {f"right.{endpoint}"}
+
+
+def test_a_deletion_that_is_throttled_inside_a_200_is_retried(node, mock):
+    """The release took SlowDown in the result of DeleteObjects as final, and left the object behind."""
+    store, throttled = Store(), []
+
+    def respond(request):
+        # A node deletes its claim again if the store ignores conditions, which is the quickest way to cause a deletion.
+        del request.headers["If-None-Match"]
+        if "delete" in request.query and not throttled:
+            throttled.append(request)
+            return Response(200, f"<DeleteResult>{SLOW_DOWN}</DeleteResult>")
+        return store(request)
+
+    assert not starts(node(mock(respond)))
+    assert throttled
+    assert CLAIM not in store.objects
+
+
+def test_a_resumed_download_that_starts_at_another_offset_is_not_used(node, mock):
+    """The release appended the whole object to its first bytes, took another cluster's claim for corrupt, and overwrote it."""
+    store, reads = Store(), []
+    claim = store.objects[CLAIM] = b'{"format":1,"cluster":"another","mark":"m"}'
+
+    def respond(request):
+        if (request.method, request.path) != ("GET", CLAIM):
+            return store(request)
+        reads.append(request)
+        # Each download is cut. HTTP allows a server or a proxy to ignore the range of the request that resumes it.
+        return Response(200, claim, Store.HEADERS, cut_at=None if "Range" in request.headers else 10)
+
+    starts(node(mock(respond)))
+    assert reads[1].headers["Range"].startswith("bytes=10-")
+    assert store.objects[CLAIM] == claim

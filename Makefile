@@ -24,6 +24,7 @@
 #
 # Longer checks
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
+#   make test-regressions PHAROS=FILE Reproduces the faults that were reported against releases, from outside the binary FILE.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes. SEED=7 runs one and prints its events.
@@ -67,7 +68,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -107,6 +108,10 @@ test-workspace:
 test-upgrade:
 	$(if $(wildcard $(RELEASED)),,$(error set RELEASED to the pharos binary of an earlier release))
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
+
+test-regressions: peers
+	$(if $(wildcard $(PHAROS)),,$(error set PHAROS to a pharos binary))
+	PHAROS=$(abspath $(PHAROS)) $(PYTHON) -m pytest -p no:cacheprovider tests/regressions
 
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
 # `--examples` gives the dependencies the same features as in the clippy run, so `cargo doc` does not check DataFusion again.

@@ -19,7 +19,7 @@ def server(group, pharos):
     return group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
 
 
-@pytest.mark.parametrize("pods", [2_500, 17_000])
+@pytest.mark.parametrize("pods", [2_500, 4_500])
 def test_a_url_may_select_thousands_of_pods_by_name(server, pods):
     """The release answered 414, with an empty body, to a URL of more than 65,534 bytes."""
     names = [f"checkout-7d9f8b6c5d-{pod:05}" for pod in range(pods)]

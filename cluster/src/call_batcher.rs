@@ -48,6 +48,18 @@ where
     where
         F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
     {
+        Ok(self.submit_all(vec![question.clone()], call).await?.get(&question).cloned())
+    }
+
+    /// Adds several requests like [`Self::submit`], and returns the responses of their whole batch.
+    pub(crate) async fn submit_all<F>(
+        self: &Arc<Self>,
+        questions: Vec<Q>,
+        call: impl FnOnce(Vec<Q>) -> F + Send + 'static,
+    ) -> Answers<Q, A, E>
+    where
+        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
+    {
         let begin = || {
             let rounds = Arc::clone(self);
             let round = async move {
@@ -63,12 +75,12 @@ where
         let round = {
             let mut waiting = self.waiting.lock();
             let waiting = waiting.get_or_insert_with(begin);
-            waiting.questions.insert(question.clone());
+            waiting.questions.extend(questions);
             waiting.round.clone()
         };
         // Yield, so that callers arriving at the same time as the first join this batch.
         tokio::task::yield_now().await;
-        Ok(round.await?.get(&question).cloned())
+        round.await
     }
 }
 

@@ -1,6 +1,8 @@
 //! Encodings of the group messages that are not openraft's own: leadership confirmations, read indexes, proposals and
 //! election requests. The layout is in `docs/format/wire.md`. Decoding never panics, whatever the input.
 
+mod vote_check;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +10,9 @@ use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry::GroupId;
 
+pub(crate) use self::vote_check::{
+    VoteCheck, VoteChecked, decode_vote_checks, decode_votes_checked, encode_vote_checks, encode_votes_checked,
+};
 use crate::generation::Generation;
 use crate::proposer::ProposeError;
 use crate::read_error::ReadError;

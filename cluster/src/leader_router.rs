@@ -304,6 +304,11 @@ impl LeaderRouter {
         }
     }
 
+    /// Returns the time since the last message from a node, or the longest possible time if there was none.
+    pub(crate) fn silence_of(&self, node: NodeId) -> Duration {
+        self.routes.peers.since_last_message(node).unwrap_or(Duration::MAX)
+    }
+
     pub(crate) fn search(&self, group: GroupId, timeout: Duration) -> LeaderSearch<'_> {
         let deadline = Instant::now() + timeout;
         LeaderSearch {

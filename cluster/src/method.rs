@@ -22,3 +22,5 @@ pub(crate) const LOG_ENDS: Method = Method(12);
 pub(crate) const TIME: Method = Method(10);
 /// Measures the round trip to the node, and requests its view of its links; see [`crate::links`].
 pub(crate) const PROBE_LINK: Method = Method(13);
+/// Compares the receiver's votes with the caller's, and returns the read indexes of the groups that it leads.
+pub(crate) const CHECK_VOTES: Method = Method(14);

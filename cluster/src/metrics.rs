@@ -51,6 +51,7 @@ pub struct RaftMetrics {
     pub proposals_forwarded: IntCounter,
     pub read_indexes: IntCounter,
     pub read_points_unconfirmed: IntCounter,
+    pub read_fallbacks: IntCounter,
     pub confirm_calls: IntCounter,
 }
 
@@ -161,6 +162,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_read_points_unconfirmed_total",
                 "Read indexes that no quorum of voters confirmed.",
+            )?,
+            read_fallbacks: counter(
+                registry,
+                "pharos_raft_read_fallbacks_total",
+                "Read indexes that needed a search for the leader, because one call did not confirm them in time.",
             )?,
             confirm_calls: counter(
                 registry,

@@ -329,7 +329,7 @@ impl RaftNode {
         partitions: impl IntoIterator<Item = PartitionId>,
         timeout: Duration,
     ) -> BTreeMap<PartitionId, Result<u64, ReadError>> {
-        let points = self.reads.read_indexes(partitions.into_iter().map(group_of), timeout).await;
+        let points = self.reads.read_indexes(partitions.into_iter().map(group_of).collect(), timeout).await;
         points.into_iter().filter_map(|(group, point)| Some((partition_of(group)?, point))).collect()
     }
 

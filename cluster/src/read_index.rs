@@ -10,22 +10,31 @@
 //!
 //! Calls are batched: requests for a node that arrive while a call to it is in flight are sent in the next call, for
 //! all groups together.
+//!
+//! In the usual case, [`pair`] gets the index and the confirmation with a single call. This module handles all other
+//! cases: it searches for the leader, which then calls all of its voters.
+
+mod pair;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::GroupId;
+use tokio::time::Instant;
 
+use self::pair::{OwnVote, PairReader};
 use crate::call_batcher::CallBatcher;
 use crate::group::{Group, GroupStatus};
-use crate::group_messages::{self, ConfirmLeadership};
+use crate::group_messages::{self, ConfirmLeadership, VoteCheck, VoteChecked};
 use crate::leader_router::LeaderRouter;
 use crate::majority::has_quorum;
 use crate::method;
@@ -35,13 +44,21 @@ use crate::read_error::ReadError;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that cannot provide a read index within this time returns an error.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
+/// A read that has waited this long for one node also searches for the leader, so that a stalled node delays it little.
+const PAIR_WAIT: Duration = Duration::from_millis(50);
+/// The first protocol version in which nodes check each other's votes.
+const PAIRS_SINCE: u32 = 7;
 
+type ReadIndexes = BTreeMap<GroupId, Result<u64, ReadError>>;
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;
 type Points = CallBatcher<GroupId, Result<u64, ReadError>, CallError>;
 
 #[derive(Debug)]
 pub(crate) struct ReadIndexer {
     router: Arc<LeaderRouter>,
+    /// The protocol version that is in effect.
+    protocol: Arc<AtomicU32>,
+    pairs: PairReader,
     shared: Mutex<BTreeMap<NodeId, NodeBatches>>,
 }
 
@@ -59,22 +76,63 @@ impl std::fmt::Debug for NodeBatches {
 }
 
 impl ReadIndexer {
-    pub(crate) fn new(router: Arc<LeaderRouter>) -> Self {
-        Self { router, shared: Mutex::default() }
+    pub(crate) fn new(router: Arc<LeaderRouter>, protocol: Arc<AtomicU32>) -> Self {
+        Self { pairs: PairReader::new(Arc::clone(&router)), router, protocol, shared: Mutex::default() }
     }
 
-    /// Requests the read index of each group from its leader, within `timeout`.
-    pub(crate) async fn read_indexes(
-        &self,
-        groups: impl IntoIterator<Item = GroupId>,
-        timeout: Duration,
-    ) -> BTreeMap<GroupId, Result<u64, ReadError>> {
-        let asked = groups.into_iter().map(|group| async move { (group, self.read_index(group, timeout).await) });
+    /// Returns the read index of each group, within `timeout`.
+    pub(crate) async fn read_indexes(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
+        if self.protocol.load(Ordering::Relaxed) < PAIRS_SINCE {
+            return self.ask_leaders(groups, timeout).await;
+        }
+        let pairs = self.pairs.pairs(groups);
+        let paired = pairs.by_peer.iter().map(|(peer, votes)| self.confirm_with(*peer, votes, timeout));
+        let (paired, mut indexes) = join(join_all(paired), self.ask_leaders(pairs.unpaired, timeout)).await;
+        indexes.extend(paired.into_iter().flatten());
+        indexes
+    }
+
+    /// Returns the read index of one group.
+    pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
+        self.read_indexes(vec![group], timeout).await.remove(&group).expect("each group has a result")
+    }
+
+    /// Responds to a node that needs this node's half of a confirmation.
+    pub(crate) fn check_vote(&self, from: NodeId, check: VoteCheck) -> VoteChecked {
+        self.pairs.check(from, check)
+    }
+
+    /// Lets `peer` confirm the votes, and asks the leaders of the groups for which it does not.
+    async fn confirm_with(&self, peer: NodeId, votes: &[OwnVote], timeout: Duration) -> ReadIndexes {
+        let deadline = Instant::now() + timeout;
+        let groups = || votes.iter().map(|vote| vote.check.group);
+        let fall_back = |groups: Vec<GroupId>| {
+            self.router.metrics.read_fallbacks.inc_by(groups.len() as u64);
+            self.ask_leaders(groups, deadline.saturating_duration_since(Instant::now()))
+        };
+        let mut confirming = pin!(self.pairs.confirm(peer, votes));
+        let Ok(confirmed) = tokio::time::timeout(PAIR_WAIT.min(timeout / 2), &mut confirming).await else {
+            // A late response ends the searches only if it confirms all groups, so that no search starts twice.
+            let searching = fall_back(groups().collect());
+            let all_confirmed = async { Some(confirming.await).filter(|confirmed| confirmed.len() == votes.len()) };
+            return tokio::select! {
+                biased;
+                Some(confirmed) = all_confirmed => confirmed.into_iter().map(|(group, at)| (group, Ok(at))).collect(),
+                indexes = searching => indexes,
+            };
+        };
+        let mut indexes = fall_back(groups().filter(|group| !confirmed.contains_key(group)).collect()).await;
+        indexes.extend(confirmed.into_iter().map(|(group, index)| (group, Ok(index))));
+        indexes
+    }
+
+    async fn ask_leaders(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
+        let asked = groups.into_iter().map(|group| async move { (group, self.ask_leader(group, timeout).await) });
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Requests the read index of one group from its leader.
-    pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
+    /// Searches for the leader of a group, and requests the read index from it.
+    async fn ask_leader(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let mut last = ReadError::NotLeader { group, leader: None };
         let asked = async {
             let mut search = self.router.search(group, timeout);

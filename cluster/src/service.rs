@@ -75,6 +75,7 @@ impl Service for GroupService {
             method::APPEND => serving.append(from, &body).await,
             method::VOTE => serving.vote(from, &body).await,
             method::CONFIRM => serving.confirm(from, &body),
+            method::CHECK_VOTES => serving.check_votes(from, &body),
             method::READ_INDEXES => serving.read_indexes(&body).await,
             method::PROPOSE => serving.propose(&body).await,
             method::ELECT => serving.elect(from, &body).await,
@@ -136,6 +137,11 @@ impl Serving {
         let votes =
             asked.iter().map(|&(id, term)| self.router.groups.get(id).is_some_and(|g| g.has_voted_for(from, term)));
         Ok(group_messages::encode_bools(votes))
+    }
+
+    fn check_votes(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
+        let checks = readable(group_messages::decode_vote_checks(body))?;
+        Ok(group_messages::encode_votes_checked(checks.into_iter().map(|check| self.reads.check_vote(from, check))))
     }
 
     async fn read_indexes(&self, body: &Bytes) -> Result<Bytes, CallError> {

@@ -136,6 +136,13 @@ impl Group {
         Err(ReadError::LeadershipUnconfirmed { group: self.id, reason })
     }
 
+    /// Returns what [`Self::applied_in_term`] would return at once, or `None` if it would wait.
+    pub(crate) fn applied_as_leader(&self, term: u64) -> Option<u64> {
+        let applied = (*self.applied().borrow())?;
+        let leader = LeaderTerm { term, node: self.node_id };
+        has_applied_own_entry(Some(applied), leader, self.resumed_at).then_some(applied.index)
+    }
+
     /// Returns whether this node's current vote is for `leader` in `term`. If so, its vote has not elected a later
     /// leader.
     pub(crate) fn has_voted_for(&self, leader: NodeId, term: u64) -> bool {

@@ -55,7 +55,7 @@ impl RaftNode {
             silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
         };
         let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
-        let reads = Arc::new(ReadIndexer::new(Arc::clone(&router)));
+        let reads = Arc::new(ReadIndexer::new(Arc::clone(&router), Arc::clone(&context.protocol)));
         options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads));
         let stopping = watch::Sender::new(false);
         let (monitor, statuses) = monitor(&context, &groups, &stopping, &options.supervisor);

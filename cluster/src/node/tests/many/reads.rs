@@ -3,9 +3,32 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use pharos_fs::sim::Random;
+use pharos_rpc::peers::Method;
 
 use super::*;
 use crate::method;
+
+impl TestCluster {
+    /// Makes the three nodes use the messages of a protocol version.
+    fn speak(&self, protocol: u32) {
+        (1..=3).for_each(|node| self.node(NodeId(node)).context.protocol.store(protocol, Ordering::Relaxed));
+    }
+
+    /// Never delivers the messages of these methods.
+    fn hold_back(&self, methods: &'static [Method]) {
+        self.web.set_hook(Some(Arc::new(move |_, _, method| {
+            if methods.contains(&method) { Box::pin(std::future::pending()) } else { Box::pin(async {}) }
+        })));
+    }
+
+    /// Writes a command through node 1, and checks that a read on `reader` sees it.
+    async fn check_read(&self, reader: NodeId, command: Bytes) {
+        self.propose(NodeId(1), 0, command.clone()).await.unwrap();
+        let index = self.node(reader).read_indexes([PartitionId(0)], SOON).await[&PartitionId(0)].clone().unwrap();
+        self.group(reader, 0).wait_applied(index, SOON).await.unwrap();
+        assert_eq!(self.commands(reader, 0).last(), Some(&command));
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_after_a_write_sees_it_on_every_node() {
@@ -24,6 +47,7 @@ async fn a_read_after_a_write_sees_it_on_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 8).await;
+    town.speak(6);
     let all = || (0..8).map(PartitionId);
     let sent = || (town.web.sent(method::READ_INDEXES), town.web.sent(method::CONFIRM), town.web.sent(method::APPEND));
     let first = town.node(NodeId(2)).read_indexes(all(), SOON).await;
@@ -43,15 +67,43 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_its_voters_gives_no_read_point() {
+async fn a_leader_and_a_follower_confirm_a_read_without_the_third_node() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    town.web.cut_one_way(NodeId(2), NodeId(1));
-    let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], SOON).await;
-    points[&PartitionId(0)].clone().unwrap();
-    town.web.isolate(NodeId(1));
-    let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(500)).await;
-    points[&PartitionId(0)].clone().unwrap_err();
+    town.speak(7);
+    town.hold_back(&[method::READ_INDEXES, method::CONFIRM]);
+    for (reader, command) in (1..=3).map(NodeId).zip(numbered(3)) {
+        let before = town.web.sent(method::CHECK_VOTES);
+        town.check_read(reader, command).await;
+        assert_eq!(town.web.sent(method::CHECK_VOTES) - before, 1, "a read on node {reader}");
+    }
     town.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_asks_the_leader_if_the_check_of_votes_stalls() {
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    town.speak(7);
+    town.hold_back(&[method::CHECK_VOTES]);
+    for (reader, command) in (1..=3).map(NodeId).zip(numbered(3)) {
+        town.check_read(reader, command).await;
+        assert!(town.running(reader).metrics.raft.read_fallbacks.get() > 0, "a read on node {reader}");
+    }
+    town.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_its_voters_gives_no_read_point() {
+    for protocol in [6, 7] {
+        let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+        town.speak(protocol);
+        town.web.cut_one_way(NodeId(2), NodeId(1));
+        let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], SOON).await;
+        points[&PartitionId(0)].clone().unwrap();
+        town.web.isolate(NodeId(1));
+        let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(500)).await;
+        points[&PartitionId(0)].clone().unwrap_err();
+        town.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,6 +116,7 @@ async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered()
         }
         town.kill(leader, None).await;
         town.start(leader, StartMode::Join).await;
+        town.speak(6 + round as u32 % 2);
         let points = town.node(leader).read_indexes([PartitionId(0)], SOON).await;
         let index = points[&PartitionId(0)].clone().unwrap();
         town.group(leader, 0).wait_applied(index, SOON).await.unwrap();
@@ -74,8 +127,9 @@ async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered()
 
 /// Runs writers and readers while links are cut and leaders change. Each reader notes how many commands were
 /// acknowledged before its read, and must then find at least that many.
-async fn reads_are_never_stale(seed: u64) {
+async fn reads_are_never_stale(seed: u64, protocol: u32) {
     let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
+    town.speak(protocol);
     let acked = Arc::new(AtomicU64::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let reads = Arc::new(AtomicU64::new(0));
@@ -148,6 +202,6 @@ async fn reads_are_never_stale(seed: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_are_never_stale_whatever_is_cut() {
     for seed in 0..3 {
-        reads_are_never_stale(seed).await;
+        futures::join!(reads_are_never_stale(seed, 6), reads_are_never_stale(seed, 7));
     }
 }

@@ -85,6 +85,18 @@ impl Matcher {
         self.matches("")
     }
 
+    /// Returns the only value that satisfies the matcher, as for `job="a"` and `job=~"a"`.
+    pub fn single_value(&self) -> Option<&str> {
+        match self.op {
+            MatchOp::Equal => Some(&self.value),
+            MatchOp::Regex => match self.regex()?.literal_set()? {
+                [value] => Some(value),
+                _ => None,
+            },
+            MatchOp::NotEqual | MatchOp::NotRegex => None,
+        }
+    }
+
     /// Returns the compiled pattern if this is a regex matcher.
     pub fn regex(&self) -> Option<&LabelRegex> {
         match self.regex.as_ref()? {

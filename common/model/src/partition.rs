@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::labels::{BUCKET_LABEL, LabelSet, METRIC_NAME};
-use crate::matcher::{MatchOp, Matcher};
+use crate::matcher::Matcher;
 use crate::tenant::TenantId;
 
 /// The 0-based ID of one of the cluster's partitions.
@@ -34,9 +34,8 @@ pub fn of_series(tenant: &TenantId, labels: &LabelSet, partitions: u16) -> Parti
 /// Returns the only partition that can contain series that satisfy the matchers, or `None` if any partition can.
 pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> Option<PartitionId> {
     let fixed = |name: &str| {
-        let fixes =
-            |matcher: &&Matcher| matcher.name == name && matcher.op == MatchOp::Equal && !matcher.value.is_empty();
-        matchers.iter().find(fixes).map(|matcher| matcher.value.as_str())
+        let of_name = matchers.iter().filter(|matcher| matcher.name == name);
+        of_name.filter_map(Matcher::single_value).find(|value| !value.is_empty())
     };
     Some(of_target(tenant, fixed("job")?, fixed("instance")?, partitions))
 }
@@ -73,6 +72,7 @@ fn pick(key: u64, partitions: u16) -> PartitionId {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::matcher::MatchOp;
 
     #[test]
     fn a_target_and_its_series_share_a_partition() {
@@ -91,7 +91,14 @@ mod tests {
         assert_eq!(of(&[other, instance.clone(), job.clone()]), Some(of_series(&tenant, &series, 24)));
         assert_eq!(of(std::slice::from_ref(&job)), None);
         assert_eq!(of(&[job.clone(), Matcher::equal("instance", "")]), None);
-        assert_eq!(of(&[job, Matcher::new(MatchOp::Regex, "instance", "a:9100").unwrap()]), None);
+        let with = |op, pattern: &str| of(&[job.clone(), Matcher::new(op, "instance", pattern).unwrap()]);
+        for one_value in ["a:9100", "(a:9100)", r"a\:9100"] {
+            assert_eq!(with(MatchOp::Regex, one_value), Some(of_series(&tenant, &series, 24)), "{one_value}");
+        }
+        for others in ["a:9100|b:9100", "a:9100|", "a.9100", "(?i)a:9100", ""] {
+            assert_eq!(with(MatchOp::Regex, others), None, "{others}");
+        }
+        assert_eq!((with(MatchOp::NotRegex, "a:9100"), with(MatchOp::NotEqual, "a:9100")), (None, None));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! series. A series needs no heap allocation of its own. Removing a series leaves its pieces behind, and the head
 //! rebuilds the index when too much of it is unused.
 
+mod cost;
 mod distinct_values;
 mod labels;
 mod memory;
@@ -65,6 +66,8 @@ pub(crate) struct Index {
     dead_labels: usize,
     /// Number of series inserted since the bitmaps were last optimized.
     unpacked: usize,
+    /// The size of the largest label set that was ever inserted.
+    labels_bytes_max: usize,
 }
 
 impl Index {
@@ -81,6 +84,7 @@ impl Index {
             live: RoaringBitmap::new(),
             dead_labels: 0,
             unpacked: 0,
+            labels_bytes_max: 0,
         }
     }
 
@@ -114,7 +118,7 @@ impl Index {
             let pair = self.intern(label);
             push_tight(&mut self.label_pairs, pair);
         }
-        self.attach(labels_at, self.hash(labels))
+        self.attach(labels_at, labels)
     }
 
     /// Interns the canonical piece of a label and returns its pair number, for use with [`Self::insert_pairs`].
@@ -134,11 +138,13 @@ impl Index {
             scratch.extend_from_slice(self.pairs.text(PairId(pair)));
             push_tight(&mut self.label_pairs, pair);
         }
-        self.attach(labels_at, self.hash(scratch))
+        self.attach(labels_at, scratch)
     }
 
-    /// Creates a series from the pairs at the end of `label_pairs`.
-    fn attach(&mut self, labels_at: usize, hash: u32) -> Slot {
+    /// Creates a series from the pairs at the end of `label_pairs`, whose canonical bytes are `label_bytes`.
+    fn attach(&mut self, labels_at: usize, label_bytes: &[u8]) -> Slot {
+        let hash = self.hash(label_bytes);
+        self.labels_bytes_max = self.labels_bytes_max.max(label_bytes.len());
         let slot = self.free_slots.pop().unwrap_or(Slot(self.entries.len() as u32));
         for &pair in &self.label_pairs[labels_at..] {
             let postings = &mut self.postings[pair as usize];

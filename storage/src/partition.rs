@@ -15,6 +15,7 @@ mod late;
 mod late_heads;
 mod memory;
 mod metrics;
+mod quick_reading;
 mod reading;
 mod recorder;
 mod restore;
@@ -42,6 +43,7 @@ pub use export::Export;
 pub use import::Import;
 pub use memory::{Growth, LargestMetric};
 pub use metrics::Metrics;
+pub(crate) use quick_reading::QuickBudget;
 pub(crate) use recorder::{Recorder, RecordingBudget};
 
 use checkpoint_store::{CheckpointName, CheckpointStore};

@@ -116,6 +116,12 @@ impl HeadSelection {
         self.series.is_empty()
     }
 
+    /// Returns whether reading the samples needs neither a chunk file nor any decoding.
+    pub(crate) fn is_decoded(&self) -> bool {
+        let has_no_chunks = |series: &SelectedSeries| series.last_chunk == ChunkPtr::NONE && series.open_count == 0;
+        self.late.heads.is_empty() && self.series.iter().all(has_no_chunks)
+    }
+
     /// Returns the canonical label bytes of series `i`.
     pub fn label_bytes(&self, i: usize) -> &[u8] {
         let series = &self.series[i];

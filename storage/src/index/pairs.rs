@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use pharos_model::labels::push_label;
+use pharos_model::labels::{iter_encoded, push_label};
 use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
@@ -50,6 +50,10 @@ impl Pairs {
         self.ends.len()
     }
 
+    pub(super) fn name_count(&self) -> usize {
+        self.by_name.len()
+    }
+
     pub(super) fn live_len(&self) -> usize {
         self.live_len
     }
@@ -82,6 +86,11 @@ impl Pairs {
 
     pub(super) fn name(&self, pair: PairId) -> &str {
         labels::parse(self.text(pair)).name
+    }
+
+    /// Compares the name of a pair without validating its text.
+    pub(super) fn has_name(&self, pair: PairId, name: &str) -> bool {
+        iter_encoded(self.text(pair)).next().is_some_and(|label| label.name == name.as_bytes())
     }
 
     fn hash(seed: u64, piece: &[u8]) -> u64 {

@@ -2,7 +2,7 @@
 //!
 //! A matcher that requires the label to be present intersects the result with the series of its matching pairs. A
 //! matcher that also accepts an absent label subtracts the series of its non-matching pairs. Intersections run first,
-//! starting with the cheapest.
+//! starting with the one that leaves the fewest series.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -12,6 +12,9 @@ use roaring::RoaringBitmap;
 
 use super::PairId;
 use super::{Index, RegexMatches, Slot, Undecided};
+
+/// The postings of a matcher that lists more values than this are not counted beforehand.
+const COUNTED_VALUES_MAX: usize = 64;
 
 impl Index {
     /// Returns the series that satisfy all matchers. All patterns are matched within this call.
@@ -28,7 +31,7 @@ impl Index {
         regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
         let (mut keeping, removing): (Vec<_>, Vec<_>) = matchers.iter().partition(|m| !m.matches_empty());
-        keeping.sort_by_key(|matcher| selection_cost(matcher));
+        keeping.sort_by_cached_key(|matcher| (self.listed_series(matcher).unwrap_or(usize::MAX), lookups(matcher)));
         let mut selected: Option<RoaringBitmap> = None;
         for matcher in keeping {
             let kept = match selected {
@@ -47,13 +50,11 @@ impl Index {
         Ok(selected)
     }
 
-    /// Returns whether the table of pairs alone proves that no series satisfies all matchers. Takes only a few lookups.
-    pub(crate) fn is_certainly_empty(&self, matchers: &[Matcher]) -> bool {
-        let is_missing =
-            |value: &str, name: &str| self.pairs.find(name, value).is_none_or(|pair| !self.has_series(pair, None));
-        matchers.iter().any(|matcher| {
-            !matcher.matches_empty() && single_value(matcher).is_some_and(|value| is_missing(value, &matcher.name))
-        })
+    /// Returns the number of series that have one of the values that a matcher accepts, if it lists a few.
+    pub(super) fn listed_series(&self, matcher: &Matcher) -> Option<usize> {
+        let values = accepted(matcher).filter(|values| values.len() <= COUNTED_VALUES_MAX)?;
+        let pairs = values.iter().filter_map(|value| self.pairs.find(&matcher.name, value));
+        Some(pairs.map(|pair| self.postings[pair.0 as usize].len() as usize).sum())
     }
 
     fn keep(
@@ -62,7 +63,7 @@ impl Index {
         matcher: &Matcher,
         regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
-        if let Some(value) = single_value(matcher) {
+        if let Some(value) = matcher.single_value() {
             match self.pairs.find(&matcher.name, value) {
                 Some(pair) => self.postings[pair.0 as usize].intersect_into(&mut selected),
                 None => selected.clear(),
@@ -139,9 +140,7 @@ impl Index {
         let names_satisfied = matches!(matcher.op, MatchOp::Equal | MatchOp::Regex);
         match listed {
             Some(values) if names_satisfied == satisfied => {
-                // A pattern may list a value twice.
-                let values: BTreeSet<&str> = values.into_iter().collect();
-                values.into_iter().filter_map(|value| self.pairs.find(&matcher.name, value)).for_each(&mut add);
+                values.iter().filter_map(|value| self.pairs.find(&matcher.name, value)).for_each(&mut add);
             }
             _ if needs_engine(matcher) => {
                 let all: RoaringBitmap = self.pairs.of_name(&matcher.name).iter().copied().collect();
@@ -166,7 +165,7 @@ impl Index {
     }
 
     fn pair_of(&self, slot: Slot, name: &str) -> Option<PairId> {
-        self.pairs_of(slot).find(|&pair| self.pairs.name(pair) == name)
+        self.pairs_of(slot).find(|&pair| self.pairs.has_name(pair, name))
     }
 
     /// Returns the sorted label names of the series in `among`, or of all series.
@@ -191,7 +190,7 @@ impl Index {
             return values.into_iter().collect();
         }
         let Some(values) = self.pairs.sorted_values(name) else { return StringList::default() };
-        values.iter().filter(|(_, pair)| self.has_series(*pair, among)).map(|(value, _)| value).collect()
+        values.filtered(|pair| self.has_series(pair, among))
     }
 
     fn has_series(&self, pair: PairId, among: Option<&RoaringBitmap>) -> bool {
@@ -203,25 +202,23 @@ impl Index {
 }
 
 /// Returns a sort key that orders matchers that look up literals before matchers that scan values.
-fn selection_cost(matcher: &Matcher) -> usize {
-    literals(matcher).filter(|_| matches!(matcher.op, MatchOp::Equal | MatchOp::Regex)).map_or(usize::MAX, |l| l.len())
+fn lookups(matcher: &Matcher) -> usize {
+    accepted(matcher).map_or(usize::MAX, <[String]>::len)
 }
 
-fn needs_engine(matcher: &Matcher) -> bool {
+pub(super) fn needs_engine(matcher: &Matcher) -> bool {
     matcher.regex().is_some_and(|pattern| !pattern.is_cheap())
 }
 
 /// Returns the values that the matcher lists, if it is a finite set of literals.
-fn literals(matcher: &Matcher) -> Option<Vec<&str>> {
+fn literals(matcher: &Matcher) -> Option<&[String]> {
     match matcher.op {
-        MatchOp::Equal | MatchOp::NotEqual => Some(vec![&matcher.value]),
-        MatchOp::Regex | MatchOp::NotRegex => {
-            Some(matcher.regex()?.literal_set()?.iter().map(String::as_str).collect())
-        }
+        MatchOp::Equal | MatchOp::NotEqual => Some(std::slice::from_ref(&matcher.value)),
+        MatchOp::Regex | MatchOp::NotRegex => matcher.regex()?.literal_set(),
     }
 }
 
-fn single_value(matcher: &Matcher) -> Option<&str> {
-    let literals = literals(matcher).filter(|_| matches!(matcher.op, MatchOp::Equal | MatchOp::Regex))?;
-    if let [value] = literals[..] { Some(value) } else { None }
+/// Returns the values that satisfy the matcher, if it lists them.
+fn accepted(matcher: &Matcher) -> Option<&[String]> {
+    literals(matcher).filter(|_| matches!(matcher.op, MatchOp::Equal | MatchOp::Regex))
 }

@@ -69,7 +69,8 @@ proptest! {
         let mut found: Vec<_> = selected.iter().map(|slot| labels_of(&index, Slot(slot))).collect();
         found.sort();
         prop_assert_eq!(found, expected.iter().map(|(labels, _)| (*labels).clone()).collect::<Vec<_>>());
-        prop_assert!(selected.is_empty() || !index.is_certainly_empty(&matchers));
+        prop_assert!(index.series_bound(&matchers) >= Some(selected.len() as usize));
+        prop_assert!(index.select_cost(&matchers).is_none_or(|cost| cost >= selected.len() as usize));
 
         for among in [Some(&selected), None] {
             let of: Vec<_> = if among.is_some() { expected.iter().map(|e| e.0).collect() } else { model.keys().collect() };
@@ -99,7 +100,7 @@ fn a_value_that_no_series_has_any_more_is_seen_at_a_glance() {
     let mut index = Index::new(1);
     let slot = index.insert(LabelSet::from_pairs([("a", "x"), ("b", "y")]).as_bytes());
     let has_none = |index: &Index, op, name: &str, value: &str| {
-        index.is_certainly_empty(&[Matcher::equal("b", "y"), Matcher::new(op, name, value).unwrap()])
+        index.select_cost(&[Matcher::equal("b", "y"), Matcher::new(op, name, value).unwrap()]) == Some(0)
     };
     assert!(has_none(&index, MatchOp::Equal, "a", "z") && has_none(&index, MatchOp::Regex, "c", "x"));
     assert!(!has_none(&index, MatchOp::Equal, "a", "x") && !has_none(&index, MatchOp::Equal, "c", ""));
@@ -174,4 +175,25 @@ fn a_pattern_that_takes_long_is_matched_before_the_selection() {
     let mut anew = Index::new(1);
     (100..200).for_each(|i| _ = insert(&mut anew, i));
     anew.select_by(&matchers, &regex_matches).unwrap_err();
+}
+
+#[test]
+fn the_cost_of_a_read_follows_its_most_selective_matcher_and_the_size_of_labels() {
+    let mut index = Index::new(1);
+    for i in 0..1000 {
+        index.insert(
+            LabelSet::from_pairs([("job", "a".to_owned()), ("host", (i / 10).to_string()), ("i", i.to_string())])
+                .as_bytes(),
+        );
+    }
+    let matcher = |op, name: &str, value: &str| Matcher::new(op, name, value).unwrap();
+    let (job, hosts) = (Matcher::equal("job", "a"), matcher(MatchOp::Regex, "host", "7|8"));
+    let one_host = [job.clone(), Matcher::equal("host", "7")];
+    assert_eq!(index.series_bound(&one_host), Some(10));
+    assert_eq!(index.series_bound(&[job.clone(), hosts]), Some(20));
+    assert_eq!(index.series_bound(&[job.clone(), matcher(MatchOp::NotEqual, "host", "7")]), Some(1000));
+    assert_eq!(index.select_cost(&one_host), Some(11));
+    assert_eq!(index.select_cost(&[job, matcher(MatchOp::Regex, "host", "(1+2*)+")]), None);
+    index.insert(LabelSet::from_pairs([("long", "v".repeat(5120))]).as_bytes());
+    assert_eq!(index.select_cost(&one_host), Some(111));
 }

@@ -69,6 +69,14 @@ impl SortedValues {
         self.texts.iter().zip(self.pairs.iter().map(|&pair| PairId(pair)))
     }
 
+    /// Returns the values of the pairs for which `keep` is true.
+    pub(super) fn filtered(&self, keep: impl Fn(PairId) -> bool) -> StringList {
+        // Usually all values are kept, and are then copied in one piece.
+        let Some(first) = self.pairs.iter().position(|pair| !keep(PairId(*pair))) else { return self.texts.clone() };
+        let rest = self.iter().skip(first + 1).filter(|(_, pair)| keep(*pair));
+        self.iter().take(first).chain(rest).map(|(value, _)| value).collect()
+    }
+
     /// Returns the pairs whose values match the pattern, or those that do not if `wanted` is false.
     pub(super) fn matching(&self, pattern: &LabelRegex, wanted: bool) -> impl Iterator<Item = PairId> {
         let matching = self.positions(pattern);

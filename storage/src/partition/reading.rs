@@ -12,14 +12,6 @@ use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
 
 impl Partition {
-    /// Returns an empty selection if a quick check proves that no series matches. Returns `None` instead of waiting
-    /// while a command is being applied.
-    pub(crate) fn select_none(&self, request: &SelectRequest) -> Option<HeadSelection> {
-        let state = self.state.try_read()?;
-        let has_none = state.heads_of(&request.tenant).all(|head| head.index().is_certainly_empty(&request.matchers));
-        has_none.then(|| HeadSelection::empty(request.range))
-    }
-
     /// Runs `look` on the state, retrying until no expensive pattern is undecided. Appends and other reads continue
     /// while patterns are matched.
     pub(super) fn look<T>(
@@ -37,14 +29,8 @@ impl Partition {
 
     /// Selects series like `select`, but fails once the caller cancels.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
-        let (head, late) = self.look(caller, |state, regex_matches| {
-            let select = |head: &Head| head.select(request, state.files.list(), regex_matches);
-            let mut heads = state.heads_of(&request.tenant);
-            let head = heads.next().map(select).transpose()?;
-            let late = heads.filter(|late| overlaps(late, state, request.range)).map(select);
-            Ok((head, late.collect::<Result<Vec<_>, _>>()?))
-        })?;
-        Ok(head.unwrap_or_else(|| HeadSelection::empty(request.range)).with_late(late))
+        let (head, late) = self.look(caller, |state, regex_matches| select_in(state, request, regex_matches))?;
+        Ok(head.with_late(late))
     }
 
     /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file. Late
@@ -75,7 +61,9 @@ impl Partition {
 
     /// Returns the sorted label names of the matching series.
     pub(crate) fn label_names(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<StringList, ReadError> {
-        self.look_in_range(request, caller, |index, among| index.label_names(among).into_iter().collect())
+        self.look(caller, |state, regex_matches| {
+            labels_in(state, request, regex_matches, |index, among| index.label_names(among).into_iter().collect())
+        })
     }
 
     /// Returns the sorted values of one label among the matching series.
@@ -85,27 +73,9 @@ impl Partition {
         request: &SelectRequest,
         caller: &CancelCheck,
     ) -> Result<StringList, ReadError> {
-        self.look_in_range(request, caller, |index, among| index.label_values(name, among))
-    }
-
-    /// Runs a label query. The time range is checked against each head as a whole: either all of its series count or,
-    /// if it lies outside the range, none.
-    fn look_in_range(
-        &self,
-        request: &SelectRequest,
-        caller: &CancelCheck,
-        answer: impl Fn(&Index, Option<&RoaringBitmap>) -> StringList,
-    ) -> Result<StringList, ReadError> {
-        let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
-        let mut lists = self.look(caller, |state, regex_matches| {
-            let mut lists = Vec::new();
-            for head in state.heads_of(&request.tenant).filter(|head| overlaps(head, state, request.range)) {
-                let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
-                lists.push(answer(head.index(), among.as_ref()));
-            }
-            Ok(lists)
-        })?;
-        Ok(if lists.len() > 1 { StringList::merge(&lists, usize::MAX) } else { lists.pop().unwrap_or_default() })
+        self.look(caller, |state, regex_matches| {
+            labels_in(state, request, regex_matches, |index, among| index.label_values(name, among))
+        })
     }
 
     /// Returns the label sets of up to `limit` matching series that have samples in the range, in no particular order.
@@ -116,20 +86,7 @@ impl Partition {
         limit: usize,
         caller: &CancelCheck,
     ) -> Result<Vec<LabelSet>, ReadError> {
-        let selection = self.select_for(request, caller)?;
-        let mut samples = SampleColumns::default();
-        let mut found = Vec::new();
-        for i in 0..selection.len() {
-            if found.len() >= limit {
-                break;
-            }
-            caller.check()?;
-            selection.read(i, request.range, &mut samples)?;
-            if !samples.is_empty() {
-                found.push(selection.labels(i));
-            }
-        }
-        Ok(found)
+        with_samples(&self.select_for(request, caller)?, request.range, limit, caller)
     }
 
     /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.
@@ -145,6 +102,60 @@ impl Partition {
         });
         found.expect("the caller waits")
     }
+}
+
+/// Selects from the tenant's head and from each of its late heads.
+pub(super) fn select_in(
+    state: &State,
+    request: &SelectRequest,
+    regex_matches: &RegexMatches,
+) -> Result<(HeadSelection, Vec<HeadSelection>), Undecided> {
+    let select = |head: &Head| head.select(request, state.files.list(), regex_matches);
+    let mut heads = state.heads_of(&request.tenant);
+    let head = heads.next().map_or_else(|| Ok(HeadSelection::empty(request.range)), select)?;
+    let late = heads.filter(|late| overlaps(late, state, request.range)).map(select);
+    Ok((head, late.collect::<Result<_, _>>()?))
+}
+
+/// Runs a label query. The time range is checked against each head as a whole: either all of its series count or, if it
+/// lies outside the range, none.
+pub(super) fn labels_in(
+    state: &State,
+    request: &SelectRequest,
+    regex_matches: &RegexMatches,
+    answer: impl Fn(&Index, Option<&RoaringBitmap>) -> StringList,
+) -> Result<StringList, Undecided> {
+    let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
+    let mut lists = Vec::new();
+    for head in state.heads_of(&request.tenant).filter(|head| overlaps(head, state, request.range)) {
+        let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
+        if among.as_ref().is_none_or(|among| !among.is_empty()) {
+            lists.push(answer(head.index(), among.as_ref()));
+        }
+    }
+    Ok(if lists.len() > 1 { StringList::merge(&lists, usize::MAX) } else { lists.pop().unwrap_or_default() })
+}
+
+/// Returns the label sets of up to `limit` selected series that have samples in the range.
+pub(super) fn with_samples(
+    selection: &HeadSelection,
+    range: TimeRange,
+    limit: usize,
+    caller: &CancelCheck,
+) -> Result<Vec<LabelSet>, ReadError> {
+    let mut samples = SampleColumns::default();
+    let mut found = Vec::new();
+    for i in 0..selection.len() {
+        if found.len() >= limit {
+            break;
+        }
+        caller.check()?;
+        selection.read(i, range, &mut samples)?;
+        if !samples.is_empty() {
+            found.push(selection.labels(i));
+        }
+    }
+    Ok(found)
 }
 
 /// Returns whether a head may have samples in the range.

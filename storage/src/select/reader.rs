@@ -1,24 +1,24 @@
 //! Queries on one partition: samples, series, label names and label values.
 
+mod labels;
 mod selection;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 
-use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
-use super::files::{OpenedFiles, ROWS_PER_CHECK, SelectedFile, open_files};
+use super::files::{OpenedFiles, open_files};
 use super::resolution::{self, files_of};
 use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
 use crate::manifest::{Catalog, FileEntry, Manifest};
-use crate::partition::Partition;
-use crate::read::{Aggregate, Downsampling, ReadError, SelectRequest};
+use crate::partition::{Partition, QuickBudget};
 use crate::read::{CancelCheck, run_blocking_cancellable};
+use crate::read::{Downsampling, ReadError, SelectRequest};
 
 /// Maximum memory for the indexes of selections that are created together, in bytes. The indexes are held until the
 /// last of those selections is read.
@@ -94,7 +94,7 @@ impl PartitionReader {
     }
 
     /// Runs [`Self::select`] on the longest prefix of `readers` that fits the memory limits, and returns the selections
-    /// in order. Uses one blocking task for all heads that may match and one for all files, instead of one per
+    /// in order. Uses one blocking task for all heads with many matches and one for all files, instead of one per
     /// partition.
     pub async fn select_some(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<Selection>, ReadError> {
         if let Some(selected) = Self::try_select(readers.clone(), request, false).await? {
@@ -133,7 +133,9 @@ impl PartitionReader {
 
     /// Selects from the heads of the longest prefix of `readers` that fits the memory limit.
     async fn select_heads(readers: &[Self], request: &SelectRequest) -> Result<Vec<HeadSelection>, ReadError> {
-        let mut heads: Vec<_> = readers.iter().map(|reader| reader.partition.select_none(request)).collect();
+        let mut budget = QuickBudget::default();
+        let mut heads: Vec<_> =
+            readers.iter().map(|reader| reader.partition.try_select(request, &mut budget)).collect();
         let left: Vec<_> = readers.iter().zip(&heads).filter(|(_, head)| head.is_none()).collect();
         let left: Vec<_> = left.into_iter().map(|(reader, _)| Arc::clone(&reader.partition)).collect();
         if !left.is_empty() {
@@ -155,103 +157,6 @@ impl PartitionReader {
             slots.zip(selected.await?).for_each(|(slot, head)| *slot = Some(head));
         }
         Ok(heads.into_iter().map_while(|head| head).collect())
-    }
-
-    /// Returns the label names of the matching series in several partitions, as sorted lists.
-    pub async fn label_names(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<StringList>, ReadError> {
-        let of_head = |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-            partition.label_names(request, caller)
-        };
-        let of_file = |selected: &SelectedFile, rows: &[u32], names: &mut BTreeSet<String>| {
-            selected.file.index().names_of(rows, names);
-        };
-        let (heads, files) = Self::find_series(readers, request, of_head, of_file).await?;
-        Ok(with_files(heads, &files))
-    }
-
-    /// Returns the values of one label among the matching series in several partitions, as sorted lists.
-    pub async fn label_values(
-        readers: Vec<Self>,
-        name: &str,
-        request: &SelectRequest,
-    ) -> Result<Vec<StringList>, ReadError> {
-        let label: Arc<str> = name.into();
-        let of_head = {
-            let label = Arc::clone(&label);
-            move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-                partition.label_values(&label, request, caller)
-            }
-        };
-        let of_file = move |selected: &SelectedFile, rows: &[u32], values: &mut BTreeSet<String>| {
-            selected.file.index().values_of(&label, rows, values);
-        };
-        let (heads, files) = Self::find_series(readers, request, of_head, of_file).await?;
-        Ok(with_files(heads, &files))
-    }
-
-    /// Returns up to `limit` sorted label sets of the matching series in several partitions.
-    pub async fn series(
-        readers: Vec<Self>,
-        request: &SelectRequest,
-        limit: usize,
-    ) -> Result<BTreeSet<LabelSet>, ReadError> {
-        let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-            partition.series(request, limit, caller)
-        };
-        let of_file = move |selected: &SelectedFile, rows: &[u32], series: &mut BTreeSet<LabelSet>| {
-            let mut bytes = Vec::new();
-            for &row in rows {
-                if series.len() >= limit {
-                    break;
-                }
-                selected.file.index().label_bytes(row, &mut bytes);
-                series.insert(LabelSet::from_canonical_trusted(&bytes));
-            }
-        };
-        let (heads, mut series) = Self::find_series(readers, request, of_head, of_file).await?;
-        series.extend(heads.into_iter().flatten());
-        while series.len() > limit {
-            series.pop_last();
-        }
-        Ok(series)
-    }
-
-    /// Calls `of_head` on every head, then `of_file` on the matching rows of every file, in chunks. Uses one blocking
-    /// task for the heads and one for the files.
-    async fn find_series<H: Send + 'static, F: Default + Send + 'static>(
-        readers: Vec<Self>,
-        request: &SelectRequest,
-        of_head: impl Fn(&Partition, &SelectRequest, &CancelCheck) -> Result<H, ReadError> + Send + 'static,
-        of_file: impl Fn(&SelectedFile, &[u32], &mut F) + Send + 'static,
-    ) -> Result<(Vec<H>, F), ReadError> {
-        let partitions: Vec<_> = readers.iter().map(|reader| Arc::clone(&reader.partition)).collect();
-        let of_heads = request.clone();
-        let ask = move |caller: &CancelCheck| {
-            let one = |partition: &Arc<Partition>| caller.check().and_then(|()| of_head(partition, &of_heads, caller));
-            partitions.iter().map(one).collect()
-        };
-        // Read the heads before the manifests: see the documentation of the `select` module.
-        let heads = run_blocking_cancellable(ask).await?;
-        // Series whose raw samples have expired may still exist in downsampled files.
-        let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
-        let files = Self::open_many(&readers, request, Some(any), false).await?;
-        if files.iter().all(|opened| opened.files.is_empty()) {
-            return Ok((heads, F::default()));
-        }
-        let request = request.clone();
-        let found = run_blocking_cancellable(move |caller| {
-            let mut found = F::default();
-            for selected in files.iter().flat_map(|opened| &opened.files) {
-                let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
-                selected.drop_deleted(&mut rows, request.range);
-                for rows in rows.chunks(ROWS_PER_CHECK) {
-                    caller.check()?;
-                    of_file(selected, rows, &mut found);
-                }
-            }
-            Ok(found)
-        });
-        Ok((heads, found.await?))
     }
 
     /// Returns the totals of the tenant's data files.
@@ -337,12 +242,4 @@ pub(super) fn count_within(needs: impl Iterator<Item = u64>) -> usize {
         sum <= INDEX_BYTES_TOGETHER_MAX
     });
     fit.count().max(1)
-}
-
-/// Combines the lists from the heads with the strings found in files.
-fn with_files(mut heads: Vec<StringList>, files: &BTreeSet<String>) -> Vec<StringList> {
-    if !files.is_empty() {
-        heads.push(files.iter().map(String::as_str).collect());
-    }
-    heads
 }

@@ -1,0 +1,60 @@
+//! Bounds the work of reads before they start, so that small ones need not move to another thread.
+//!
+//! One unit of cost is about the work of copying one series into a selection, or 0.1 µs. A cost of `None` means that
+//! finding a bound would itself be slow, or that a pattern may take long for a single value.
+
+use pharos_model::Matcher;
+
+use super::Index;
+use super::select::needs_engine;
+
+/// Reads with more matchers than this get no bound.
+const MATCHERS_MAX: usize = 16;
+/// Each of these many bytes in a label set adds one unit of cost.
+const BYTES_PER_UNIT: usize = 512;
+/// The number of series that a set operation on postings handles for one unit.
+const POSTINGS_PER_UNIT: usize = 64;
+/// The number of label values that are listed for one unit.
+const VALUES_PER_UNIT: usize = 4;
+
+impl Index {
+    /// Returns an upper bound of the number of matching series, from the lengths of the postings.
+    pub(crate) fn series_bound(&self, matchers: &[Matcher]) -> Option<usize> {
+        let listed = |matcher: &Matcher| self.listed_series(matcher).filter(|_| !matcher.matches_empty());
+        (matchers.len() <= MATCHERS_MAX).then(|| matchers.iter().filter_map(listed).fold(self.len(), usize::min))
+    }
+
+    /// Returns the cost of copying the matching series. It is 0 only if there are none.
+    pub(crate) fn select_cost(&self, matchers: &[Matcher]) -> Option<usize> {
+        let series = self.series_bound(matchers)?;
+        self.cost(matchers, series, series)
+    }
+
+    /// Returns the cost of listing the label names of the matching series.
+    pub(crate) fn label_names_cost(&self, matchers: &[Matcher]) -> Option<usize> {
+        let series = self.series_bound(matchers)?;
+        let names = if matchers.is_empty() { self.pairs.name_count() } else { series.min(self.pairs.len()) };
+        self.cost(matchers, series, names)
+    }
+
+    /// Returns the cost of listing the values of a label among the matching series.
+    pub(crate) fn label_values_cost(&self, name: &str, matchers: &[Matcher]) -> Option<usize> {
+        let (series, values) = (self.series_bound(matchers)?, self.pairs.of_name(name).len());
+        self.cost(matchers, series, if matchers.is_empty() { values / VALUES_PER_UNIT } else { series.min(values) })
+    }
+
+    /// Returns the cost of finding at most `series` series, and of then copying `items` series or strings.
+    fn cost(&self, matchers: &[Matcher], series: usize, items: usize) -> Option<usize> {
+        if series == 0 {
+            return Some(0);
+        }
+        let of_matcher = |matcher: &Matcher| match matcher.single_value() {
+            Some(_) => Some(series / POSTINGS_PER_UNIT),
+            None if needs_engine(matcher) => None,
+            // Either each series or each value is checked, whichever are fewer.
+            None => Some(series.min(self.pairs.of_name(&matcher.name).len())),
+        };
+        let matching = matchers.iter().map(of_matcher).sum::<Option<usize>>()?;
+        Some(1 + (matching + items) * (1 + self.labels_bytes_max / BYTES_PER_UNIT))
+    }
+}

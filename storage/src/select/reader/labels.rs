@@ -1,0 +1,143 @@
+//! Reads that need only indexes: label names, label values and series.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, StringList, TimestampMs};
+
+use super::PartitionReader;
+use crate::partition::{Partition, QuickBudget};
+use crate::read::{Aggregate, CancelCheck, Downsampling, ReadError, SelectRequest, run_blocking_cancellable};
+use crate::select::files::{ROWS_PER_CHECK, SelectedFile};
+
+impl PartitionReader {
+    /// Returns the label names of the matching series in several partitions, as sorted lists.
+    pub async fn label_names(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<StringList>, ReadError> {
+        let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_label_names(request, budget);
+        let heads = Self::of_heads(&readers, request, quickly, Partition::label_names).await?;
+        let of_file = |selected: &SelectedFile, rows: &[u32], names: &mut BTreeSet<String>| {
+            selected.file.index().names_of(rows, names);
+        };
+        Ok(with_files(heads, &Self::of_files(&readers, request, of_file).await?))
+    }
+
+    /// Returns the values of one label among the matching series in several partitions, as sorted lists.
+    pub async fn label_values(
+        readers: Vec<Self>,
+        name: &str,
+        request: &SelectRequest,
+    ) -> Result<Vec<StringList>, ReadError> {
+        let label: Arc<str> = name.into();
+        let quickly =
+            |partition: &Partition, budget: &mut QuickBudget| partition.try_label_values(name, request, budget);
+        let of_head = {
+            let label = Arc::clone(&label);
+            move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
+                partition.label_values(&label, request, caller)
+            }
+        };
+        let heads = Self::of_heads(&readers, request, quickly, of_head).await?;
+        let of_file = move |selected: &SelectedFile, rows: &[u32], values: &mut BTreeSet<String>| {
+            selected.file.index().values_of(&label, rows, values);
+        };
+        Ok(with_files(heads, &Self::of_files(&readers, request, of_file).await?))
+    }
+
+    /// Returns up to `limit` sorted label sets of the matching series in several partitions.
+    pub async fn series(
+        readers: Vec<Self>,
+        request: &SelectRequest,
+        limit: usize,
+    ) -> Result<BTreeSet<LabelSet>, ReadError> {
+        // One sample shows that a series exists, and the newest needs no decoding. A series without samples has the
+        // earliest possible time as its newest.
+        let mut newest = SelectRequest { newest_only: true, ..request.clone() };
+        newest.range.start_ms = newest.range.start_ms.max(TimestampMs::MIN + 1);
+        let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_series(&newest, limit, budget);
+        let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
+            partition.series(request, limit, caller)
+        };
+        let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
+        let of_file = move |selected: &SelectedFile, rows: &[u32], series: &mut BTreeSet<LabelSet>| {
+            let mut bytes = Vec::new();
+            for &row in rows {
+                if series.len() >= limit {
+                    break;
+                }
+                selected.file.index().label_bytes(row, &mut bytes);
+                series.insert(LabelSet::from_canonical_trusted(&bytes));
+            }
+        };
+        let mut series = Self::of_files(&readers, request, of_file).await?;
+        series.append(&mut heads.into_iter().flatten().collect());
+        while series.len() > limit {
+            series.pop_last();
+        }
+        Ok(series)
+    }
+
+    /// Reads every head, in no particular order. One blocking task reads those that `quickly` leaves. Call this before
+    /// [`Self::of_files`]: see the documentation of the `select` module.
+    async fn of_heads<H: Send + 'static>(
+        readers: &[Self],
+        request: &SelectRequest,
+        quickly: impl Fn(&Partition, &mut QuickBudget) -> Option<H>,
+        of_head: impl Fn(&Partition, &SelectRequest, &CancelCheck) -> Result<H, ReadError> + Send + 'static,
+    ) -> Result<Vec<H>, ReadError> {
+        let (mut heads, mut left, mut budget) = (Vec::new(), Vec::new(), QuickBudget::default());
+        for reader in readers {
+            match quickly(&reader.partition, &mut budget) {
+                Some(head) => heads.push(head),
+                None => left.push(Arc::clone(&reader.partition)),
+            }
+        }
+        if left.is_empty() {
+            return Ok(heads);
+        }
+        let request = request.clone();
+        run_blocking_cancellable(move |caller| {
+            for partition in left {
+                caller.check()?;
+                heads.push(of_head(&partition, &request, caller)?);
+            }
+            Ok(heads)
+        })
+        .await
+    }
+
+    /// Calls `of_file` on the matching rows of every file, in chunks, on one blocking task.
+    async fn of_files<F: Default + Send + 'static>(
+        readers: &[Self],
+        request: &SelectRequest,
+        of_file: impl Fn(&SelectedFile, &[u32], &mut F) + Send + 'static,
+    ) -> Result<F, ReadError> {
+        // Series whose raw samples have expired may still exist in downsampled files.
+        let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
+        let files = Self::open_many(readers, request, Some(any), false).await?;
+        if files.iter().all(|opened| opened.files.is_empty()) {
+            return Ok(F::default());
+        }
+        let request = request.clone();
+        run_blocking_cancellable(move |caller| {
+            let mut found = F::default();
+            for selected in files.iter().flat_map(|opened| &opened.files) {
+                let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
+                selected.drop_deleted(&mut rows, request.range);
+                for rows in rows.chunks(ROWS_PER_CHECK) {
+                    caller.check()?;
+                    of_file(selected, rows, &mut found);
+                }
+            }
+            Ok(found)
+        })
+        .await
+    }
+}
+
+/// Combines the lists from the heads with the strings found in files.
+fn with_files(mut heads: Vec<StringList>, files: &BTreeSet<String>) -> Vec<StringList> {
+    if !files.is_empty() {
+        heads.push(files.iter().map(String::as_str).collect());
+    }
+    heads
+}

@@ -7,6 +7,7 @@ mod gate;
 mod log;
 mod metrics;
 mod parse;
+mod partitions;
 mod remote_read;
 mod result;
 mod run;
@@ -288,7 +289,12 @@ impl Engine {
     pub fn shared_scans(&self) -> Arc<SharedScans> {
         let memory = self.options.memory.account(MemoryKind::SharedScans);
         let outcomes = self.metrics.shared_scans.clone();
-        Arc::new(SharedScans::new(self.options.memory_limit / SHARED_SCANS_DIVISOR, memory, outcomes))
+        Arc::new(SharedScans::new(self.view(), self.options.memory_limit / SHARED_SCANS_DIVISOR, memory, outcomes))
+    }
+
+    /// Returns the local series, for a query or for a group of queries that share their scans.
+    fn view(&self) -> Arc<dyn SeriesSource> {
+        self.source.view().unwrap_or_else(|| Arc::clone(&self.source))
     }
 
     /// Evaluates an expression at one time. Dropping the future cancels the query.

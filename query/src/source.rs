@@ -2,6 +2,7 @@
 
 mod gathered;
 mod in_memory;
+mod kept_readers;
 mod local;
 mod remote_stores;
 
@@ -9,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use pharos_model::{TenantId, TimeRange, TimestampMs};
+use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
@@ -80,6 +81,19 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     }
     /// Returns the only partition that can match the request, or `None` if any partition can.
     fn partition_of(&self, request: &SelectRequest) -> Option<usize>;
+    /// Returns a view for one query, which need not see writes that are acknowledged after its first use. Returns `None`
+    /// if a view would save nothing.
+    fn view(&self) -> Option<Arc<dyn SeriesSource>> {
+        None
+    }
+    /// Lets a view wait for these partitions now, instead of in the first selection of each.
+    async fn catch_up(&self, _tenant: &TenantId, _partitions: &[usize]) -> Result<(), ReadError> {
+        Ok(())
+    }
+    /// Returns an upper bound of the matching series, if none is in a data file and a bound is known at once.
+    fn head_series_bound(&self, _request: &SelectRequest) -> Option<usize> {
+        None
+    }
     /// Returns one selection for each partition in a prefix of `partitions`, in order. It returns at least one
     /// selection, and no more than should be held at a time.
     async fn select(&self, partitions: &[usize], request: &SelectRequest)
@@ -132,6 +146,24 @@ pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> std:
         Some(only) => only..only + 1,
         None => 0..source.partitions(),
     }
+}
+
+/// Returns the partitions of a source that can hold series which satisfy the matchers.
+pub(crate) fn partitions_of_matchers(
+    source: &dyn SeriesSource,
+    tenant: &TenantId,
+    matchers: &[Matcher],
+) -> std::ops::Range<usize> {
+    let request = SelectRequest {
+        tenant: tenant.clone(),
+        matchers: matchers.to_vec(),
+        range: TimeRange::ALL,
+        newest_only: false,
+        totals_only: false,
+        start_timestamps: false,
+        downsampling: None,
+    };
+    partitions_of(source, &request)
 }
 
 /// Estimates the cost of reading from the given partitions of a source.

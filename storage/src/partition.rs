@@ -170,6 +170,8 @@ pub struct Partition {
     unwritten_bytes_max: usize,
     /// The charge for all heads. It changes only while `state` is locked for writing.
     charged_bytes: AtomicU64,
+    /// See [`Self::removals`]. It changes only while `state` is locked for writing.
+    removals: AtomicU64,
     growth: Mutex<Growth>,
     copies: CopyBudget,
 }
@@ -202,6 +204,7 @@ impl Partition {
             unwritten_bytes: AtomicUsize::new(0),
             unwritten_bytes_max: options.unwritten_bytes_max,
             charged_bytes,
+            removals: AtomicU64::new(0),
             growth: Mutex::default(),
             copies: CopyBudget::default(),
         };
@@ -235,6 +238,9 @@ impl Partition {
             }
         };
         let mut state = self.state.write();
+        if !matches!(command, Command::Append(_) | Command::ReadReferenceTime { .. }) {
+            self.removals.fetch_add(1, Ordering::Relaxed);
+        }
         let tenant = command.tenant().clone();
         let head_bytes = state.head(&tenant).map(Head::charged_bytes);
         let others_bytes = self.charged_bytes() - head_bytes.unwrap_or(0);
@@ -443,12 +449,18 @@ impl Partition {
         let state = store.install(import, raft_state).map_err(CheckpointError::Install)?;
         let mut current = self.state.write();
         *current = state;
+        self.removals.fetch_add(1, Ordering::Relaxed);
         self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);
         self.change_log.mark_all_changed();
         self.recorder.interrupt();
         drop(current);
         self.unwritten_bytes.store(0, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns the number of commands and Raft snapshots so far that may have removed samples from the heads.
+    pub(crate) fn removals(&self) -> u64 {
+        self.removals.load(Ordering::Relaxed)
     }
 
     /// Returns the sorted tenants that have a head in this partition.

@@ -1,7 +1,8 @@
 //! Reads one partition by merging its head and its data files.
 //!
 //! A [`PartitionReader`] selects from the head first and reads the manifest second. A block that the head drops in
-//! between is then already in the manifest. While both hold a block, each timestamp is read once.
+//! between is then already in the manifest. While both hold a block, each timestamp is read once. A reader may reuse
+//! an earlier manifest as long as the head has dropped nothing since.
 
 mod assemble;
 mod batch;

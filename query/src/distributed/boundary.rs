@@ -19,7 +19,6 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
-use pharos_model::{TimeRange, TimestampMs};
 
 use super::fragment::{FragmentExec, Settings};
 use super::receive::ReceiveExec;
@@ -28,7 +27,7 @@ use crate::exec::logical::QueryNode;
 use crate::exec::operator_exec::OperatorExec;
 use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::plan::{Op, Scan, TopKKind};
-use crate::source::{SelectRequest, partitions_of};
+use crate::source::partitions_of_matchers;
 
 /// Maximum depth of the operator tree that is sent to a worker. Each operator adds two levels of message nesting, and
 /// the protobuf decoder accepts 100 levels.
@@ -123,18 +122,7 @@ pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> 
 /// Returns the partitions that can contain series that a leaf selects.
 fn partitions_of_leaf(query: &QueryContext, op: &Op) -> Range<usize> {
     let (Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. }) = op else { unreachable!("{op} is no leaf") };
-    let (tenant, matchers) = (query.tenant.clone(), selector.matchers.clone());
-    let range = TimeRange::new(TimestampMs::MIN, TimestampMs::MAX);
-    let request = SelectRequest {
-        tenant,
-        matchers,
-        range,
-        newest_only: false,
-        totals_only: false,
-        start_timestamps: false,
-        downsampling: None,
-    };
-    partitions_of(&*query.source, &request)
+    partitions_of_matchers(&*query.source, &query.tenant, &selector.matchers)
 }
 
 /// Returns whether the output rows of a physical plan are produced on workers.

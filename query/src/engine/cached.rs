@@ -149,7 +149,7 @@ impl QueryRun<'_> {
         let CacheableQuery { key, plan, reach, steps, until_ms, settled } = keepable;
         let before = cache.kept.lock().get(&key);
         let since = before.as_ref().map(|entry| &entry.basis);
-        let relied = self.changes_since(context.snapshot.as_ref(), until_ms, since).await?;
+        let relied = self.changes_since(context, &plan, until_ms, since).await?;
         let known = before.map_or_else(Vec::new, |entry| entry.extents.clone());
         let gone = relied.changed.iter().filter_map(|samples| reach.steps_of(*samples));
         let known = gone.fold(known, extents::without);

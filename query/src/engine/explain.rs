@@ -98,11 +98,12 @@ impl QueryRun<'_> {
     /// that node.
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
         let (_, lowered) = self.lowered().await?;
-        let first = self.explain_on(&lowered, self.snapshot(&[])?, analyze).await;
+        let partitions = self.partitions_of_query(&lowered.query);
+        let first = self.explain_on(&lowered, &partitions, self.snapshot(&partitions, &[])?, analyze).await;
         let lost = first.as_ref().err().and_then(|error| self.worker_to_exclude(error));
         let Some(worker) = lost else { return first };
-        match self.snapshot(std::slice::from_ref(&worker)) {
-            Ok(snapshot) => self.explain_on(&lowered, snapshot, analyze).await,
+        match self.snapshot(&partitions, std::slice::from_ref(&worker)) {
+            Ok(snapshot) => self.explain_on(&lowered, &partitions, snapshot, analyze).await,
             Err(_) => first,
         }
     }
@@ -110,6 +111,7 @@ impl QueryRun<'_> {
     async fn explain_on(
         &self,
         lowered: &Lowered,
+        partitions: &[usize],
         snapshot: Option<PlacementSnapshot>,
         analyze: bool,
     ) -> Result<Explanation, QueryError> {
@@ -119,6 +121,7 @@ impl QueryRun<'_> {
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
+        self.catch_up(&query, partitions).await?;
         let prepared = self.prepare(lowered.query.clone(), &query).await?;
         let estimates = try_join_all(self.reads(&prepared, &query).into_iter().map(|read| self.estimate(read))).await?;
         let begun = self.now();

@@ -142,7 +142,9 @@ impl QueryRun<'_> {
             memory_bytes_max: engine.options.memory_limit,
             deadline: self.begun.deadline,
         };
-        let (source, clock) = (Arc::clone(&engine.source), Arc::clone(&engine.clock));
+        let source =
+            self.options.shared_scans.as_ref().map_or_else(|| engine.view(), |shared| Arc::clone(&shared.source));
+        let clock = Arc::clone(&engine.clock);
         let mut query = QueryContext::new(source, self.tenant.clone(), limits, clock, Arc::clone(&self.memory));
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = engine.options.use_start_timestamps;

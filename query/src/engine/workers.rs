@@ -18,7 +18,7 @@ use crate::error::fail;
 use crate::exec::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::lower::Lowered;
-use crate::plan::{FloatBits, Op};
+use crate::plan::{FloatBits, Op, Plan};
 use crate::source::{ReadError, TrackedRange};
 
 impl QueryRun<'_> {
@@ -29,27 +29,32 @@ impl QueryRun<'_> {
         tree: &Expr,
         lowered: &Lowered,
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
-        let first = self.attempt(tree, lowered, self.snapshot(&[])?).await;
+        let partitions = self.partitions_of_query(&lowered.query);
+        let first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
         let Err(error) = &first.1 else { return Ok(first) };
         let Some(worker) = self.worker_to_exclude(error) else { return Ok(first) };
         // If no other replica can replace the worker, report the original error, which names it.
-        let Ok(snapshot) = self.snapshot(std::slice::from_ref(&worker)) else { return Ok(first) };
+        let Ok(snapshot) = self.snapshot(&partitions, std::slice::from_ref(&worker)) else { return Ok(first) };
         tracing::warn!(%worker, %error, "query retried without a node that failed");
         self.engine.metrics.retried();
-        Ok(self.attempt(tree, lowered, snapshot).await)
+        Ok(self.attempt(tree, lowered, &partitions, snapshot).await)
     }
 
     async fn attempt(
         &self,
         tree: &Expr,
         lowered: &Lowered,
+        partitions: &[usize],
         snapshot: Option<PlacementSnapshot>,
     ) -> (Arc<QueryContext>, Evaluated) {
         let query = Arc::new(self.context(snapshot));
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
-        let evaluated = self.answer(tree, lowered.query.clone(), &query).await;
+        let evaluated = match self.catch_up(&query, partitions).await {
+            Ok(()) => self.answer(tree, lowered.query.clone(), &query).await,
+            Err(error) => Err(error),
+        };
         (query, evaluated)
     }
 
@@ -64,31 +69,24 @@ impl QueryRun<'_> {
         }
     }
 
-    pub(super) fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, QueryError> {
-        match &self.engine.workers {
-            Some(workers) => Ok(workers.placement.snapshot(lost)?),
-            None => Ok(None),
-        }
-    }
-
     /// Starts tracking changes to samples up to `until_ms` on the nodes that the query reads from, and returns the
     /// changes since the version `since`.
     pub(super) async fn changes_since(
         &self,
-        snapshot: Option<&PlacementSnapshot>,
+        query: &QueryContext,
+        plan: &Plan,
         until_ms: TimestampMs,
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
-        if let (Some(snapshot), Some(workers)) = (snapshot, &self.engine.workers) {
+        if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
             return track_changes_on_workers(&*workers.channels, snapshot, self.tenant, until_ms, since).await;
         }
-        let source = &self.engine.source;
-        let (tenant, partitions) = (self.tenant.clone(), (0..source.partitions()).collect());
+        let (tenant, partitions) = (self.tenant.clone(), self.partitions_of_plan(plan));
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,
         };
-        let relied = source.track_changes(&TrackedRange { tenant, partitions, until_ms }, earlier).await?;
+        let relied = query.source.track_changes(&TrackedRange { tenant, partitions, until_ms }, earlier).await?;
         let mut changed = relied.changed;
         if since.is_some() && earlier.is_none() {
             changed.push(TimeRange::ALL);

@@ -23,10 +23,13 @@ use crate::batch::RowBuffer;
 use crate::functions::Grid;
 use crate::memory::{Account, QueryPool};
 use crate::plan::Op;
+use crate::source::SeriesSource;
 
 /// The scan results that a group of queries has read so far.
 #[derive(Debug)]
 pub struct SharedScans {
+    /// The view of the source that all queries of the group read.
+    pub(crate) source: Arc<dyn SeriesSource>,
     kept: Mutex<HashMap<ScanKey, Arc<RowBuffer>>>,
     pool: Arc<dyn MemoryPool>,
     outcomes: IntCounterVec,
@@ -46,8 +49,13 @@ pub(super) struct ScanKey {
 impl SharedScans {
     /// Creates a cache of at most `bytes_max` bytes that is charged to `memory`. `outcomes` counts selectors as `hit`
     /// or `miss`.
-    pub(crate) fn new(bytes_max: usize, memory: Account, outcomes: IntCounterVec) -> Self {
-        Self { kept: Mutex::default(), pool: Arc::new(QueryPool::new(bytes_max, Arc::new(memory))), outcomes }
+    pub(crate) fn new(
+        source: Arc<dyn SeriesSource>,
+        bytes_max: usize,
+        memory: Account,
+        outcomes: IntCounterVec,
+    ) -> Self {
+        Self { source, kept: Mutex::default(), pool: Arc::new(QueryPool::new(bytes_max, Arc::new(memory))), outcomes }
     }
 
     /// Empties the cache to free memory for a query.

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{TimeRange, partition};
+use pharos_model::{TenantId, TimeRange, partition};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, SampleSlices};
 
+use super::kept_readers::KeptReaders;
 use super::{
     ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ResolutionRead, Revision,
     SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
+    partitions_of,
 };
 
 /// A provider of partition readers: either a node whose replicas change over time, or a list of all partitions in ID
@@ -22,6 +24,10 @@ pub trait Readers: fmt::Debug + Send + Sync {
     /// Returns a reader for each partition that sees all writes acknowledged before this call. Fails with
     /// [`ReadError::Elsewhere`] if this node cannot guarantee that for a partition.
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError>;
+    /// Returns readers like [`Self::readers`] that also know the tenant's current manifests.
+    async fn readers_for(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        PartitionReader::with_current_manifests(self.readers(partitions).await?, tenant).await
+    }
 }
 
 #[async_trait]
@@ -40,16 +46,25 @@ impl Readers for Vec<PartitionReader> {
 pub struct Local {
     readers: Arc<dyn Readers>,
     fetched_bytes_max: u64,
+    /// Set if this source is the view of a query.
+    kept: Option<Arc<KeptReaders>>,
 }
 
 impl Local {
     pub fn new(readers: Arc<dyn Readers>) -> Self {
-        Self { readers, fetched_bytes_max: u64::MAX }
+        Self { readers, fetched_bytes_max: u64::MAX, kept: None }
     }
 
     /// Limits the number of bytes that one query may read from the object store.
     pub fn with_fetched_bytes_max(self, fetched_bytes_max: u64) -> Self {
         Self { fetched_bytes_max, ..self }
+    }
+
+    async fn readers(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        match &self.kept {
+            Some(kept) => kept.get(&*self.readers, tenant, partitions).await,
+            None => self.readers.readers_for(tenant, partitions).await,
+        }
     }
 }
 
@@ -68,12 +83,25 @@ impl SeriesSource for Local {
         partition::of_matchers(&request.tenant, &request.matchers, count).map(|only| usize::from(only.0))
     }
 
+    fn view(&self) -> Option<Arc<dyn SeriesSource>> {
+        Some(Arc::new(Self { kept: Some(Arc::default()), ..self.clone() }))
+    }
+
+    async fn catch_up(&self, tenant: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
+        self.readers(tenant, partitions).await.map(drop)
+    }
+
+    fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
+        let readers = self.kept.as_ref()?.kept(partitions_of(self, request))?;
+        readers.iter().map(|reader| reader.head_series_bound(request)).sum()
+    }
+
     async fn select(
         &self,
         partitions: &[usize],
         request: &SelectRequest,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let readers = self.readers.readers(partitions).await?;
+        let readers = self.readers(&request.tenant, partitions).await?;
         let selections = PartitionReader::select_some(readers, request).await?;
         Ok(selections.into_iter().map(|selection| Box::new(LocalSelection(selection)) as Box<dyn Selection>).collect())
     }
@@ -84,7 +112,7 @@ impl SeriesSource for Local {
             Some(Revision::Partitions(relied)) if of_same(relied) => Some(relied),
             _ => None,
         };
-        let readers = self.readers.readers(&tracked.partitions).await?;
+        let readers = self.readers(&tracked.tenant, &tracked.partitions).await?;
         let relies = tracked.partitions.iter().zip(&readers).enumerate().map(|(at, (partition, reader))| {
             let earlier = earlier.map(|relied| relied[at].1);
             async move {

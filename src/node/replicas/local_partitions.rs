@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::try_join_all;
+use futures::FutureExt;
+use futures::future::{try_join, try_join_all};
 use pharos_cluster::group::Group;
 use pharos_cluster::node as cluster;
 use pharos_cluster::read_error::ReadError as ReadIndexError;
@@ -100,6 +101,12 @@ impl LocalPartitions {
         PartitionReader::new(store, Arc::clone(&self.catalogs[usize::from(partition.0)]), Arc::clone(&self.cache))
     }
 
+    /// Returns readers of the partitions in their current state.
+    fn current_readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        let reader = |id| Ok(self.reader(id, self.stores.get(id).ok_or_else(|| elsewhere(id, "it is closed"))?));
+        partitions.iter().map(|partition| reader(PartitionId(*partition as u16))).collect()
+    }
+
     fn replica(&self, partition: PartitionId) -> Result<Arc<Group>, ReadError> {
         self.cluster.replica(partition).ok_or_else(|| elsewhere(partition, "it has no replica here"))
     }
@@ -129,11 +136,10 @@ impl Readers for LocalPartitions {
     }
 
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        let ids: Vec<PartitionId> = partitions.iter().map(|partition| PartitionId(*partition as u16)).collect();
         if !self.is_clustered {
-            let reader = |id| Ok(self.reader(id, self.stores.get(id).ok_or_else(|| elsewhere(id, "it is closed"))?));
-            return ids.into_iter().map(reader).collect();
+            return self.current_readers(partitions);
         }
+        let ids: Vec<PartitionId> = partitions.iter().map(|partition| PartitionId(*partition as u16)).collect();
         let points = self.cluster.read_indexes(ids.iter().copied(), READ_INDEX_TIMEOUT).await;
         // Unlike `Elsewhere`, this error is final. A retry on the unreachable nodes would only hide it.
         if let Some(Err(lost)) = points.values().find(|point| matches!(point, Err(ReadIndexError::NoQuorum(_)))) {
@@ -149,5 +155,17 @@ impl Readers for LocalPartitions {
             readers.push(self.reader_at(id, index).await?);
         }
         Ok(readers)
+    }
+
+    /// Waits for the partitions and for the metadata together, so that their read indexes share calls.
+    async fn readers_for(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        // If a replica is missing, the error of `readers` says more.
+        let Ok(current) = self.current_readers(partitions) else { return self.readers(partitions).await };
+        let with_manifests = PartitionReader::with_current_manifests(current, tenant).map(Ok);
+        let (caught_up, with_manifests) = try_join(self.readers(partitions), with_manifests).await?;
+        let unless_replaced = |(caught_up, earlier): (PartitionReader, PartitionReader)| {
+            if Arc::ptr_eq(caught_up.partition(), earlier.partition()) { earlier } else { caught_up }
+        };
+        Ok(caught_up.into_iter().zip(with_manifests?).map(unless_replaced).collect())
     }
 }

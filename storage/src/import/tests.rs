@@ -125,7 +125,10 @@ async fn deletions_hide_what_was_there_and_not_what_is_imported_later() {
 async fn who_relies_on_samples_is_told_what_was_imported() {
     let node = TestNode::new();
     node.append(&series("new"), 3 * DAY_MS, 1.0);
-    let track = async |since| node.catalog.track_changes(&tenant(), i64::MAX, since).await.unwrap();
+    let track = async |since| {
+        node.catalog.current(&tenant()).await.unwrap();
+        node.catalog.track_changes(&tenant(), i64::MAX, since)
+    };
     let at = track(None).await.revision;
     import(&node, first_day(), owner(1)).await.unwrap();
     let changed = track(Some(at)).await;

@@ -218,15 +218,14 @@ impl Catalog {
         changed.into_iter().for_each(|range| self.change_log.note(tenant, range));
     }
 
-    /// Starts recording changes to the samples in data files at or before `until_ms`: see [`ChangeLog`]. First loads
-    /// the current manifest, to pick up changes made by other nodes.
-    pub(crate) async fn track_changes(
+    /// Starts recording changes to the samples in data files at or before `until_ms`: see [`ChangeLog`]. A change by
+    /// another node is recorded when its manifest is loaded.
+    pub(crate) fn track_changes(
         &self,
         tenant: &TenantId,
         until_ms: TimestampMs,
         since: Option<Revision>,
-    ) -> Result<ChangesSince, CommitError> {
-        self.current(tenant).await?;
-        Ok(self.change_log.track(tenant, until_ms, since))
+    ) -> ChangesSince {
+        self.change_log.track(tenant, until_ms, since)
     }
 }

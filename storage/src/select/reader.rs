@@ -1,5 +1,6 @@
 //! Queries on one partition: samples, series, label names and label values.
 
+mod known_manifest;
 mod labels;
 mod selection;
 
@@ -9,6 +10,7 @@ use futures::future::try_join_all;
 
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
+use self::known_manifest::KnownManifest;
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
 use super::files::{OpenedFiles, open_files};
 use super::resolution::{self, files_of};
@@ -36,6 +38,7 @@ pub struct PartitionReader {
     partition: Arc<Partition>,
     catalog: Arc<Catalog>,
     cache: Arc<FileCache>,
+    known: Option<Arc<KnownManifest>>,
 }
 
 /// The revisions of a partition that a reader depends on. They are meaningful only within the process that returned
@@ -61,7 +64,7 @@ pub struct FileStats {
 
 impl PartitionReader {
     pub fn new(partition: Arc<Partition>, catalog: Arc<Catalog>, cache: Arc<FileCache>) -> Self {
-        Self { partition, catalog, cache }
+        Self { partition, catalog, cache, known: None }
     }
 
     pub fn catalog(&self) -> &Arc<Catalog> {
@@ -81,10 +84,19 @@ impl PartitionReader {
         until_ms: TimestampMs,
         since: Option<PartitionVersion>,
     ) -> Result<(PartitionVersion, Vec<TimeRange>), ReadError> {
-        let mut files = self.catalog.track_changes(tenant, until_ms, since.map(|since| since.files)).await?;
+        // Loading the current manifest records the changes that other nodes have made.
+        Self::manifests(std::slice::from_ref(self), tenant).await?;
+        let mut files = self.catalog.track_changes(tenant, until_ms, since.map(|since| since.files));
         let head = self.partition.changes_since(tenant, until_ms, since.map(|since| since.head));
         files.changed_ranges.extend(head.changed_ranges);
         Ok((PartitionVersion { head: head.revision, files: files.revision }, files.changed_ranges))
+    }
+
+    /// Returns an upper bound of the matching series, if the request needs no data file and a bound is known at once.
+    pub fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
+        let is_read = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(request.range);
+        let has_files = self.known_manifest(&request.tenant)?.all_files().any(is_read);
+        self.partition.series_bound(request).filter(|_| !has_files)
     }
 
     /// Selects the matching series that may have samples in the range. Reads indexes but no samples.
@@ -182,8 +194,7 @@ impl PartitionReader {
         downsampling: Option<Downsampling>,
         with_originals: bool,
     ) -> Result<Vec<OpenedFiles>, ReadError> {
-        let catalogs: Vec<_> = readers.iter().map(|reader| &reader.catalog).collect();
-        let manifests = Catalog::current_of(&catalogs, tenant).await?;
+        let manifests = Self::manifests(readers, tenant).await?;
         let opens = readers.iter().cloned().zip(manifests).map(|(reader, manifest)| async move {
             match manifest.all_files().next() {
                 Some(_) => reader.open(&manifest, *range, downsampling, with_originals).await,

@@ -1,4 +1,5 @@
 mod downsampled;
+mod known_manifest;
 mod overlap;
 mod start_timestamps;
 mod totals;

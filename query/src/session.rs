@@ -4,6 +4,7 @@
 //! to [`crate::distributed`].
 
 mod planner;
+mod small_scan;
 mod stages;
 
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use stages::Stages;
 /// Plans and runs queries.
 pub(crate) struct Session {
     state: SessionState,
-    planner: Arc<RowsPlanner>,
+    planner: RowsPlanner,
     /// The session for queries that have a placement snapshot and so run on workers.
     stages: Option<Stages>,
 }
@@ -48,12 +49,12 @@ impl Session {
             .with_optimizer_rules(Vec::new())
             .with_physical_optimizer_rules(Vec::new())
             .build();
-        Ok(Self { state, planner: Arc::new(RowsPlanner::new(scan_partitions)), stages: None })
+        Ok(Self { state, planner: RowsPlanner { scan_partitions }, stages: None })
     }
 
     /// Enables running queries on workers.
     pub(crate) fn with_workers(mut self, channels: Arc<dyn Channels>) -> Result<Self> {
-        self.stages = Some(Stages::new(&self.state, Arc::clone(&self.planner), channels)?);
+        self.stages = Some(Stages::new(&self.state, self.planner, channels)?);
         Ok(self)
     }
 
@@ -68,7 +69,7 @@ impl Session {
             Some(stages) if query.snapshot.is_some() && reads_series(plan) => {
                 stages.physical(plan, Arc::clone(query)).await
             }
-            _ => self.planner.plan(plan, &self.state).await,
+            _ => self.planner.plan(plan, query),
         }
     }
 

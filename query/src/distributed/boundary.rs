@@ -154,12 +154,9 @@ pub(crate) fn together(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> 
 /// Coalesces all rows into one partition on the coordinator.
 pub(crate) fn collect_at_coordinator(
     plan: &Arc<dyn ExecutionPlan>,
-    query: Option<&QueryContext>,
+    query: &QueryContext,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    match query {
-        Some(query) if is_spread(plan) => cross(plan, query),
-        _ => Ok(together(plan)),
-    }
+    if is_spread(plan) { cross(plan, query) } else { Ok(together(plan)) }
 }
 
 /// Adds a network boundary above a plan, so that the plan runs on workers and sends its rows to the coordinator.

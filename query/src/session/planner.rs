@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use datafusion::catalog::Session;
 use datafusion::common::Result;
-use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
-use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use datafusion_distributed::DistributedLeafExec;
 
+use super::small_scan::is_small;
 use crate::distributed::boundary::{
     InputScope, collect_at_coordinator, has_depth_left, is_spread, shares_of, together,
 };
@@ -21,30 +18,14 @@ use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;
 
-/// The planner that turns bound logical plans into physical plans.
+type Input = Arc<dyn ExecutionPlan>;
+
+/// The planner that turns bound logical plans into physical plans. DataFusion's planner is not used, because it has
+/// nothing to add to these nodes and takes longer than a small query runs.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct RowsPlanner {
-    planner: DefaultPhysicalPlanner,
-}
-
-impl std::fmt::Debug for RowsPlanner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RowsPlanner").finish_non_exhaustive()
-    }
-}
-
-impl RowsPlanner {
-    /// Creates a planner. `scan_partitions` is the parallelism of each selector.
-    pub(super) fn new(scan_partitions: usize) -> Self {
-        let nodes = QueryNodePlanner { scan_partitions };
-        Self { planner: DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(nodes)]) }
-    }
-
-    /// Returns the physical plan, with all output rows in one partition. Its leaves run on workers if the session's
-    /// query has a placement snapshot.
-    pub(super) async fn plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = self.planner.create_physical_plan(plan, session).await?;
-        collect_at_coordinator(&plan, over_workers(session).as_deref())
-    }
+    /// The parallelism of each large selector.
+    pub scan_partitions: usize,
 }
 
 /// Returns whether a plan's rows are in several partitions.
@@ -52,36 +33,23 @@ fn runs_per_partition(plan: &Input) -> bool {
     plan.output_partitioning().partition_count() > 1
 }
 
-fn over_workers(session: &dyn Session) -> Option<Arc<QueryContext>> {
-    session.config().get_extension::<QueryContext>().filter(|query| query.snapshot.is_some())
-}
-
-/// Plans [`QueryNode`]s.
-#[derive(Debug)]
-struct QueryNodePlanner {
-    scan_partitions: usize,
-}
-
-#[async_trait]
-impl ExtensionPlanner for QueryNodePlanner {
-    async fn plan_extension(
-        &self,
-        _planner: &dyn PhysicalPlanner,
-        node: &dyn UserDefinedLogicalNode,
-        _logical_inputs: &[&LogicalPlan],
-        physical_inputs: &[Arc<dyn ExecutionPlan>],
-        session: &dyn Session,
-        _planning: &PhysicalPlanningContext,
-    ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let Some(node) = node.as_any().downcast_ref::<QueryNode>() else { return Ok(None) };
-        self.plan(node, physical_inputs, over_workers(session).as_deref()).map(Some)
+impl RowsPlanner {
+    /// Returns the physical plan, with all output rows in one partition. Its leaves run on workers if the query has a
+    /// placement snapshot.
+    pub(super) fn plan(&self, plan: &LogicalPlan, query: &QueryContext) -> Result<Input> {
+        collect_at_coordinator(&self.plan_tree(plan, query)?, query)
     }
-}
 
-type Input = Arc<dyn ExecutionPlan>;
+    fn plan_tree(&self, plan: &LogicalPlan, query: &QueryContext) -> Result<Input> {
+        let node = QueryNode::of(plan).expect("a bound plan is made of our nodes");
+        let mut inputs = Vec::with_capacity(node.inputs.len());
+        for input in &node.inputs {
+            inputs.push(self.plan_tree(input, query)?);
+        }
+        self.plan_node(node, &inputs, query)
+    }
 
-impl QueryNodePlanner {
-    fn plan(&self, node: &QueryNode, inputs: &[Input], query: Option<&QueryContext>) -> Result<Input> {
+    fn plan_node(&self, node: &QueryNode, inputs: &[Input], query: &QueryContext) -> Result<Input> {
         let gathered = |inputs: &[Input]| {
             inputs.iter().map(|input| collect_at_coordinator(input, query)).collect::<Result<Vec<_>>>()
         };
@@ -127,11 +95,13 @@ impl QueryNodePlanner {
     }
 
     /// Returns a local leaf, or a distributed leaf that reads different partitions on each worker.
-    fn leaf(&self, node: &QueryNode, scalars: Vec<Input>, query: Option<&QueryContext>) -> Result<Input> {
+    fn leaf(&self, node: &QueryNode, scalars: Vec<Input>, query: &QueryContext) -> Result<Input> {
         let leaf = |partitions, share| -> Input {
             Arc::new(OperatorExec::new(Operator::leaf(node, partitions, share), scalars.clone()))
         };
-        let Some(query) = query else { return Ok(leaf(self.scan_partitions, None)) };
+        if query.snapshot.is_none() {
+            return Ok(leaf(if is_small(node, query) { 1 } else { self.scan_partitions }, None));
+        }
         let shares = shares_of(query, &node.op);
         let longest = shares.iter().map(|share| share.partitions.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);

@@ -27,17 +27,19 @@ pub(super) struct Stages {
 
 /// An adapter that lets the distributed planner wrap this crate's planner.
 #[derive(Debug)]
-struct Inner(Arc<RowsPlanner>);
+struct Inner(RowsPlanner);
 
 #[async_trait]
 impl QueryPlanner for Inner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        self.0.plan(plan, session).await
+        let query =
+            session.config().get_extension::<QueryContext>().expect("each query adds its context to the session");
+        self.0.plan(plan, &query)
     }
 }
 
 impl Stages {
-    pub(super) fn new(base: &SessionState, planner: Arc<RowsPlanner>, channels: Arc<dyn Channels>) -> Result<Self> {
+    pub(super) fn new(base: &SessionState, planner: RowsPlanner, channels: Arc<dyn Channels>) -> Result<Self> {
         let state = SessionStateBuilder::new_from_existing(base.clone())
             .with_query_planner(Arc::new(Inner(planner)))
             .with_distributed_planner()

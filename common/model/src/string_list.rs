@@ -67,10 +67,19 @@ impl StringList {
         self.text.truncate(self.ends.last().map_or(0, |end| *end as usize));
     }
 
-    /// Merges sorted lists into one sorted list without duplicates, keeping the first `limit` strings.
+    /// Merges sorted lists without duplicates into one such list, keeping the first `limit` strings.
     pub fn merge(lists: &[Self], limit: usize) -> Self {
-        let shared = shared_prefix(lists);
-        let mut positions: Vec<SortKey> = Vec::with_capacity(lists.iter().map(Self::len).sum());
+        // The partitions of a tenant often have the same metric names and label names.
+        let mut lists: Vec<&Self> = lists.iter().filter(|list| !list.is_empty()).collect();
+        lists.sort_by_key(|list| (list.text.len(), list.len()));
+        lists.dedup();
+        if let [only] = lists[..]
+            && only.len() <= limit
+        {
+            return only.clone();
+        }
+        let shared = shared_prefix(&lists);
+        let mut positions: Vec<SortKey> = Vec::with_capacity(lists.iter().map(|list| list.len()).sum());
         for (list, texts) in lists.iter().enumerate() {
             positions.extend((0..texts.len()).map(|at| {
                 let rest = &texts.bytes(at)[shared..];
@@ -105,10 +114,9 @@ struct SortKey {
     at: u32,
 }
 
-/// Returns the length in bytes of the prefix that all strings in the sorted lists share.
-fn shared_prefix(lists: &[StringList]) -> usize {
-    let mut ends =
-        lists.iter().filter(|list| !list.is_empty()).flat_map(|list| [list.get(0), list.get(list.len() - 1)]);
+/// Returns the length in bytes of the prefix that all strings in the sorted, non-empty lists share.
+fn shared_prefix(lists: &[&StringList]) -> usize {
+    let mut ends = lists.iter().flat_map(|list| [list.get(0), list.get(list.len() - 1)]);
     let Some(first) = ends.next() else { return 0 };
     ends.fold(first.len(), |shared, other| {
         first.bytes().zip(other.bytes()).take(shared).take_while(|(a, b)| a == b).count()
@@ -156,6 +164,7 @@ mod tests {
             let texts: Vec<StringList> = lists.iter().map(|list| list.iter().map(String::as_str).collect()).collect();
             let union: BTreeSet<&str> = lists.iter().flatten().map(String::as_str).collect();
             let merged = StringList::merge(&texts, limit);
+            prop_assert_eq!(&StringList::merge(&[texts.clone(), texts].concat(), limit), &merged);
             prop_assert_eq!(merged.iter().collect::<Vec<_>>(), union.into_iter().take(limit).collect::<Vec<_>>());
         }
     }

@@ -117,7 +117,7 @@ impl Node {
     async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
         let mut lost = Vec::new();
         loop {
-            let shares = self.shares(&lost)?;
+            let shares = self.shares(asked, &lost)?;
             let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions));
             let mut answers = Vec::new();
             let mut failed = None;
@@ -133,7 +133,7 @@ impl Node {
             }
             let Some((node, error)) = failed else { return Ok(answers) };
             lost.push(node);
-            if lost.len() > FAILED_NODES_MAX || self.shares(&lost).is_err() {
+            if lost.len() > FAILED_NODES_MAX || self.shares(asked, &lost).is_err() {
                 return Err(error);
             }
             warn!(node = %worker_of(node), %error, "request for labels or series retried without a node that failed");
@@ -142,12 +142,19 @@ impl Node {
         }
     }
 
-    /// Returns the partitions to request from each node.
-    fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
-        match &self.member {
-            Some(_) => self.locator.shares(lost),
-            None => Ok(vec![(self.id(), self.local.partitions().collect())]),
+    /// Returns the partitions to request from each node, without those that cannot match.
+    fn shares(&self, asked: &IndexRequest, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+        let mut shares = match &self.member {
+            Some(_) => self.locator.shares(lost)?,
+            None => vec![(self.id(), self.local.partitions().collect())],
+        };
+        if let Some(only) = asked.partitions(self.local.cluster.cluster().partitions) {
+            shares.retain_mut(|(_, partitions)| {
+                partitions.retain(|partition| only.contains(partition));
+                !partitions.is_empty()
+            });
         }
+        Ok(shares)
     }
 
     async fn find_at(

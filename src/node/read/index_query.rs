@@ -4,10 +4,11 @@
 mod newest;
 mod wire;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::{Exemplar, LabelSet, Matcher, PartitionId, StringList, TenantId, TimeRange};
+use pharos_model::{Exemplar, LabelSet, Matcher, PartitionId, StringList, TenantId, TimeRange, partition};
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
 use pharos_query::source::Readers;
@@ -76,6 +77,12 @@ pub(crate) enum IndexResult {
 }
 
 impl IndexRequest {
+    /// Returns the only partitions, out of `count`, that can have matching series, or `None` if any partition can.
+    pub(crate) fn partitions(&self, count: u16) -> Option<BTreeSet<PartitionId>> {
+        let of_sets = self.matcher_sets.iter().map(|matchers| partition::of_matchers(&self.tenant, matchers, count));
+        of_sets.collect::<Option<BTreeSet<_>>>().filter(|partitions| !partitions.is_empty())
+    }
+
     fn selects(&self, newest_only: bool) -> Vec<SelectRequest> {
         let select = |matchers| SelectRequest {
             tenant: self.tenant.clone(),

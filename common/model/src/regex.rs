@@ -26,7 +26,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use crate::regex::fast_matcher::FastMatcher;
-pub use budget::{OverBudget, REQUEST_BYTES_MAX, with_budget};
+pub use budget::{OverBudget, REQUEST_BYTES_MAX, if_quick, with_budget};
 pub use deferred::DeferredRegex;
 pub use search::SearchRegex;
 

@@ -8,40 +8,44 @@ use super::task::on_task;
 use crate::error::QueryError;
 use crate::lower::{Lowered, Settings, lower};
 
-/// A query up to this length is parsed on the caller's thread, unless it has regular expressions.
+/// A query without regular expressions is parsed on the caller's thread up to this length.
 const INLINE_TEXT_BYTES_MAX: usize = 4 << 10;
 
-struct Parsed {
-    tree: Expr,
-    lowered: Lowered,
-    regex_bytes: usize,
-}
+/// The result of parsing, and the bytes that its patterns take.
+type Parsed = (Result<(Expr, Lowered), QueryError>, usize);
 
 impl QueryRun<'_> {
-    /// Parses and lowers the query's text. Compiling patterns can take a second, so that happens on the query threads,
-    /// where the caller can abandon it at the deadline.
+    /// Parses and lowers the query's text. Compiling patterns can take a second, so unless they are simple that happens
+    /// on the query threads, where the caller can abandon it at the deadline.
     pub(super) async fn parse(&self) -> Result<(Expr, Lowered), QueryError> {
         let (text, parser, settings) = (self.expression.text, self.engine.options.parser, self.settings());
-        let is_quick = text.len() <= INLINE_TEXT_BYTES_MAX && !text.contains('~') && !text.contains("label_replace");
-        let Parsed { tree, lowered, regex_bytes } = if is_quick {
-            parse_and_lower(text, &parser, &settings)?
-        } else {
-            let text = text.to_owned();
-            on_task(self.engine.threads.as_ref(), async move { parse_and_lower(&text, &parser, &settings) }).await?
+        let (parsed, regex_bytes) = match parse_quickly(text, &parser, &settings) {
+            Some(parsed) => parsed,
+            None => {
+                let text = text.to_owned();
+                let parse = async move {
+                    regex::with_budget(REQUEST_BYTES_MAX, || parse_and_lower(&text, &parser, &settings))
+                        .map_err(|error| QueryError::Parse(error.to_string()))
+                };
+                on_task(self.engine.threads.as_ref(), parse).await?
+            }
         };
+        let parsed = parsed?;
         self.memory.charge_regexes(regex_bytes)?;
-        Ok((tree, lowered))
+        Ok(parsed)
     }
 }
 
-fn parse_and_lower(text: &str, parser: &ParserOptions, settings: &Settings) -> Result<Parsed, QueryError> {
-    let work = || -> Result<_, QueryError> {
-        let tree = pharos_promql::parse_expr(text, parser).map_err(|errors| QueryError::Parse(errors.to_string()))?;
-        let lowered = lower(&tree, settings)?;
-        Ok((tree, lowered))
-    };
-    let (parsed, regex_bytes) =
-        regex::with_budget(REQUEST_BYTES_MAX, work).map_err(|error| QueryError::Parse(error.to_string()))?;
-    let (tree, lowered) = parsed?;
-    Ok(Parsed { tree, lowered, regex_bytes })
+fn parse_quickly(text: &str, parser: &ParserOptions, settings: &Settings) -> Option<Parsed> {
+    let parse = || parse_and_lower(text, parser, settings);
+    if text.contains('~') || text.contains("label_replace") {
+        return regex::if_quick([text], parse);
+    }
+    (text.len() <= INLINE_TEXT_BYTES_MAX).then(|| (parse(), 0))
+}
+
+fn parse_and_lower(text: &str, parser: &ParserOptions, settings: &Settings) -> Result<(Expr, Lowered), QueryError> {
+    let tree = pharos_promql::parse_expr(text, parser).map_err(|errors| QueryError::Parse(errors.to_string()))?;
+    let lowered = lower(&tree, settings)?;
+    Ok((tree, lowered))
 }

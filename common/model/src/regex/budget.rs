@@ -12,6 +12,11 @@ use super::RegexError;
 /// The budget of one query or other API request, in bytes.
 pub const REQUEST_BYTES_MAX: usize = 64 << 20;
 
+/// The longest text, and the budget, of patterns that [`if_quick`] compiles. The budget fits lists of values, wildcards
+/// and at most one small engine.
+const QUICK_TEXT_BYTES_MAX: usize = 1 << 10;
+const QUICK_BYTES_MAX: usize = 16 << 10;
+
 /// The error for patterns that together exceed their budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the regular expressions would take more than {max} bytes when compiled: use fewer or simpler ones")]
@@ -47,6 +52,22 @@ pub fn with_budget<T>(max: usize, work: impl FnOnce() -> T) -> Result<(T, usize)
     if used > max { Err(OverBudget { max }) } else { Ok((result, used)) }
 }
 
+/// Runs `work` like [`with_budget`] if the patterns in `texts` take too little time to be worth another thread. Returns
+/// `None` otherwise, possibly after `work` has run.
+pub fn if_quick<'a, T>(texts: impl IntoIterator<Item = &'a str>, work: impl FnOnce() -> T) -> Option<(T, usize)> {
+    // A pattern is charged only after it is parsed. Unicode classes and case folding make parsing itself slow, and an
+    // escape in a string could hide them.
+    let is_slow = |pair: &[u8]| pair == b"(?" || pair[0] == b'\\' && pair[1].is_ascii_alphanumeric();
+    let mut bytes = 0;
+    for text in texts {
+        bytes += text.len();
+        if bytes > QUICK_TEXT_BYTES_MAX || text.as_bytes().windows(2).any(is_slow) {
+            return None;
+        }
+    }
+    with_budget(QUICK_BYTES_MAX, work).ok()
+}
+
 /// Charges `bytes` to the current budget, if there is one.
 pub(super) fn charge(bytes: usize) -> Result<(), RegexError> {
     let Some(Budget { used, max }) = BUDGET.get() else { return Ok(()) };
@@ -69,6 +90,17 @@ mod tests {
         assert_eq!(with_budget(3 * one, || compiled = compile(1000)), Err(OverBudget { max: 3 * one }));
         assert_eq!(compiled, 3);
         assert_eq!(compile(4), 4, "the budget ends with its scope");
+    }
+
+    #[test]
+    fn only_the_simple_patterns_of_dashboards_are_quick() {
+        let is_quick = |pattern: &str| if_quick([pattern], || LabelRegex::new(pattern)).is_some();
+        for pattern in [r"host\.example:9100", "a|b|c", "veth.*", ".+"] {
+            assert!(is_quick(pattern), "{pattern}");
+        }
+        for pattern in [r"\pL", r"\x41", "(?i)a", ".{100}", &"a".repeat(2000)] {
+            assert!(!is_quick(pattern), "{pattern}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::io::Write as _;
 
 use axum::body::Body;
+use pharos_model::labels::iter_encoded;
 use pharos_model::{Exemplar, LabelSet, Sample, duration, number};
 use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
 
@@ -218,11 +219,11 @@ pub fn data_body(data: &impl serde::Serialize, warnings: &[String], infos: &[Str
 
 fn write_labels(out: &mut Vec<u8>, labels: &LabelSet) {
     out.push(b'{');
-    for (i, label) in labels.iter().enumerate() {
+    for (i, label) in iter_encoded(labels.as_bytes()).enumerate() {
         write_comma(out, i);
-        write_string(out, label.name);
+        write_utf8(out, label.name);
         out.push(b':');
-        write_string(out, label.value);
+        write_utf8(out, label.value);
     }
     out.push(b'}');
 }
@@ -236,15 +237,20 @@ fn write_sample(out: &mut Vec<u8>, sample: &Sample) {
 }
 
 fn write_string(out: &mut Vec<u8>, text: &str) {
+    write_utf8(out, text.as_bytes());
+}
+
+/// Writes a string whose bytes are known to be UTF-8.
+fn write_utf8(out: &mut Vec<u8>, text: &[u8]) {
     // Almost no string needs escaping, so check for that without a branch per byte.
     let is_plain = |byte: u8| (byte >= b' ') & (byte != b'"') & (byte != b'\\');
-    if text.bytes().fold(true, |plain, byte| plain & is_plain(byte)) {
+    if text.iter().fold(true, |plain, byte| plain & is_plain(*byte)) {
         out.push(b'"');
-        out.extend_from_slice(text.as_bytes());
+        out.extend_from_slice(text);
         out.push(b'"');
         return;
     }
-    serde_json::to_writer(out, text).expect("a Vec takes every write");
+    serde_json::to_writer(out, &String::from_utf8_lossy(text)).expect("a Vec takes every write");
 }
 
 fn write_annotations(out: &mut Vec<u8>, key: &str, word: &str, texts: &[String]) {

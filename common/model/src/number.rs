@@ -4,6 +4,8 @@ use std::ops::Range;
 
 /// The range of non-zero magnitudes that the query API formats without an exponent.
 const JSON_WITHOUT_EXPONENT: Range<f64> = 1e-6..1e21;
+/// The range of magnitudes that `zmij` formats without an exponent.
+const SHORTEST_WITHOUT_EXPONENT: Range<f64> = 1e-5..INTEGERS_BELOW;
 /// Integer values below this limit are formatted directly as integers. It is well within the range that an `f64`
 /// represents exactly.
 const INTEGERS_BELOW: f64 = 1e15;
@@ -46,33 +48,22 @@ pub fn format_json(value: f64) -> String {
 
 /// Appends the output of [`format_json`]. Common values are written without an intermediate string.
 pub fn push_json(out: &mut Vec<u8>, value: f64) {
-    use std::io::Write as _;
     let magnitude = value.abs();
-    if magnitude < INTEGERS_BELOW && value.trunc() == value && (value != 0.0 || value.is_sign_positive()) {
+    if magnitude < INTEGERS_BELOW && value as i64 as f64 == value && (value != 0.0 || value.is_sign_positive()) {
         if value < 0.0 {
             out.push(b'-');
         }
         push_u64(out, magnitude as u64);
-    } else if JSON_WITHOUT_EXPONENT.contains(&magnitude) {
-        write!(out, "{value}").expect("a Vec takes every write");
+    } else if SHORTEST_WITHOUT_EXPONENT.contains(&magnitude) {
+        out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
     } else {
         out.extend_from_slice(format_json(value).as_bytes());
     }
 }
 
 /// Appends a number's decimal digits.
-pub fn push_u64(out: &mut Vec<u8>, mut number: u64) {
-    let mut digits = [0; 20];
-    let mut at = digits.len();
-    loop {
-        at -= 1;
-        digits[at] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            break;
-        }
-    }
-    out.extend_from_slice(&digits[at..]);
+pub fn push_u64(out: &mut Vec<u8>, number: u64) {
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// Formats like Go's `strconv.FormatFloat(value, 'g', -1, 64)`, `%g` and `%v`. Uses [`format_e`] if the exponent is

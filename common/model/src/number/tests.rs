@@ -169,6 +169,21 @@ fn pushed_values_read_as_formatted_ones() {
 }
 
 #[test]
+fn pushed_fractions_are_as_short_as_possible_and_read_back_exactly() {
+    let mut state = 1_u64;
+    for exponent in -8..24 {
+        for _ in 0..2_000 {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let value = (state >> 11) as f64 / (1_u64 << 53) as f64 * -(10_f64.powi(exponent));
+            let mut pushed = Vec::new();
+            push_json(&mut pushed, value);
+            let (pushed, formatted) = (String::from_utf8(pushed).unwrap(), format_json(value));
+            assert_eq!((pushed.parse(), pushed.len()), (Ok(value), formatted.len()), "{pushed} and {formatted}");
+        }
+    }
+}
+
+#[test]
 fn integers_have_the_base_of_their_prefix() {
     for (text, value) in [
         ("0", 0),

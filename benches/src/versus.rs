@@ -4,6 +4,7 @@
 
 pub mod alerts;
 pub mod cluster;
+pub mod dashboards;
 pub mod data;
 pub mod day;
 pub mod disk;

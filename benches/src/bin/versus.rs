@@ -7,14 +7,14 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use pharos_benches::versus::process::Kind;
 use pharos_benches::versus::{
-    alerts, cluster, day, disk, history, queries, remote_write, report, rules, scrape, selectors, soak,
+    alerts, cluster, dashboards, day, disk, history, queries, remote_write, report, rules, scrape, selectors, soak,
 };
 
 /// Sends the same bytes to Pharos and to the installed peers, checks that their results agree, and prints cost ratios.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Parts to run.
-    #[arg(long, value_delimiter = ',', default_value = "remote-write,scrape,disk,queries,selectors")]
+    #[arg(long, value_delimiter = ',', default_value = "remote-write,scrape,disk,dashboards,queries,selectors")]
     parts: Vec<String>,
     /// Servers to skip: prometheus, victoria-metrics.
     #[arg(long, value_delimiter = ',')]
@@ -31,6 +31,15 @@ struct Arguments {
     /// Number of rounds in the queries part, 15 s apart.
     #[arg(long, default_value_t = 240)]
     query_rounds: usize,
+    /// Number of hosts in the dashboards part, with 507 series each.
+    #[arg(long, default_value_t = 200)]
+    dashboard_hosts: usize,
+    /// Number of samples per write request in the dashboards part.
+    #[arg(long, default_value_t = 2_000)]
+    dashboard_request_samples: usize,
+    /// Makes the dashboards part query data files instead of the head.
+    #[arg(long)]
+    dashboard_sealed: bool,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -46,9 +55,9 @@ struct Arguments {
     /// Numbers of concurrent requests in the cluster part. Each value is measured in turn.
     #[arg(long, value_delimiter = ',', default_value = "32")]
     cluster_writers: Vec<usize>,
-    /// Another Pharos binary that the cluster part compares with this one.
-    #[arg(long)]
-    cluster_before: Option<PathBuf>,
+    /// Another Pharos binary that the cluster and dashboards parts compare with this one.
+    #[arg(long, alias = "cluster-before")]
+    before: Option<PathBuf>,
     /// Duration in seconds of the soak part, which measures only Pharos and does not run by default.
     #[arg(long, default_value_t = 600)]
     soak_secs: u64,
@@ -116,7 +125,9 @@ async fn main() -> Result<()> {
                 let (warm, window) = (Duration::from_secs(warm), Duration::from_secs(window));
                 report::print("scraping", &scrape::run(&kinds, folder, arguments.targets, warm, window).await?);
             }
-            "disk" | "history" if scrapes_dir.is_none() => println!("{part}: skipped, PHAROS_SCRAPES is not set"),
+            "disk" | "history" | "dashboards" if scrapes_dir.is_none() => {
+                println!("{part}: skipped, PHAROS_SCRAPES is not set")
+            }
             "disk" => report::print("at rest", &disk::run(&kinds, folder, &scrapes, now_ms).await?),
             "history" => {
                 let plan = history::Plan {
@@ -128,6 +139,15 @@ async fn main() -> Result<()> {
                     is_kept: arguments.history_dir.is_some(),
                 };
                 history::run(&kinds, &scrapes, &plan, now_ms).await?;
+            }
+            "dashboards" => {
+                let plan = dashboards::Plan {
+                    hosts: arguments.dashboard_hosts,
+                    samples_per_request: arguments.dashboard_request_samples,
+                    is_sealed: arguments.dashboard_sealed,
+                    before: arguments.before.clone(),
+                };
+                dashboards::run(&kinds, folder, &scrapes, &plan, now_ms).await?;
             }
             "queries" => {
                 let figures =
@@ -154,7 +174,7 @@ async fn main() -> Result<()> {
                     series: arguments.cluster_series,
                     rounds: arguments.rounds,
                     writers: arguments.cluster_writers.clone(),
-                    before: arguments.cluster_before.clone(),
+                    before: arguments.before.clone(),
                 };
                 report::print("clusters", &cluster::run(folder, &plan, now_ms).await?);
             }
@@ -172,7 +192,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, queries, selectors, day, cluster, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, queries, selectors, day, cluster, soak, alerts, rules"
                 )
             }
         }

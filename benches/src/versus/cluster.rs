@@ -203,7 +203,7 @@ impl Cluster {
 }
 
 /// Starts a standalone node if `size` is 1, and otherwise bootstraps a cluster of `size` nodes.
-async fn start(root: &Path, size: usize, program: Option<&Path>) -> Result<Vec<Server>> {
+pub(super) async fn start(root: &Path, size: usize, program: Option<&Path>) -> Result<Vec<Server>> {
     let ports = (0..size).map(|_| Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port()));
     let addresses: Vec<String> =
         ports.map(|port: Result<u16>| Ok(format!("127.0.0.1:{}", port?))).collect::<Result<_>>()?;

@@ -74,6 +74,13 @@ impl Kind {
     }
 }
 
+/// The CPU time that a server had used at one moment.
+#[derive(Debug)]
+pub struct CpuMeter {
+    seconds: f64,
+    threads_ns: BTreeMap<PathBuf, u64>,
+}
+
 /// A running server with its own data directory.
 #[derive(Debug)]
 pub struct Server {
@@ -111,7 +118,7 @@ impl Server {
         let port = free_port()?;
         let extra: Vec<String> = extra.iter().map(|&arg| arg.to_owned()).collect();
         let child = spawn(kind, &program, &folder, port, config, &extra)?;
-        let client = reqwest::Client::builder().pool_max_idle_per_host(4).build()?;
+        let client = reqwest::Client::builder().build()?;
         let server =
             Self { kind, backend: None, child, program, port, folder, config: config.to_owned(), extra, client };
         server.wait_ready().await?;
@@ -205,6 +212,16 @@ impl Server {
         Ok(self.data(&text)?["result"].take())
     }
 
+    /// Sends a GET request that bypasses results caches, and returns the body without parsing it.
+    pub async fn fetch(&self, path: &str, parameters: &[(&str, String)]) -> Result<bytes::Bytes> {
+        let response = self.client.get(self.url(path)).query(parameters).query(&[("nocache", "1")]).send().await?;
+        let status = response.status();
+        if !status.is_success() {
+            bail!("{}: {path}: {status} {}", self.kind.name(), response.text().await.unwrap_or_default());
+        }
+        Ok(response.bytes().await?)
+    }
+
     /// Calls an endpoint of the API that has no parameters and returns `data`.
     pub async fn get(&self, path: &str) -> Result<Value> {
         let text = self.client.get(self.url(path)).send().await?.text().await?;
@@ -240,12 +257,22 @@ impl Server {
 
     /// Runs `work`, and returns the CPU seconds that the server used meanwhile together with the result.
     pub async fn cpu_of<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(f64, T)> {
-        let (before, threads) = (self.cpu_seconds()?, self.thread_cpu_ns()?);
+        let meter = self.cpu_meter()?;
         let outcome = work.await?;
+        Ok((self.cpu_since(&meter)?, outcome))
+    }
+
+    pub fn cpu_meter(&self) -> Result<CpuMeter> {
+        Ok(CpuMeter { seconds: self.cpu_seconds()?, threads_ns: self.thread_cpu_ns()? })
+    }
+
+    /// Returns the CPU seconds that the server has used since `meter` was read.
+    pub fn cpu_since(&self, meter: &CpuMeter) -> Result<f64> {
         // Ticks are coarse, and the per-thread nanosecond counts miss threads that have exited, so both are consulted.
-        let since = |(thread, ns): (&PathBuf, &u64)| ns.saturating_sub(threads.get(thread).copied().unwrap_or(0));
+        let since =
+            |(thread, ns): (&PathBuf, &u64)| ns.saturating_sub(meter.threads_ns.get(thread).copied().unwrap_or(0));
         let fine = self.thread_cpu_ns()?.iter().map(since).sum::<u64>() as f64 / 1e9;
-        Ok((fine.max(self.cpu_seconds()? - before - 2.0 / TICKS_PER_SECOND), outcome))
+        Ok(fine.max(self.cpu_seconds()? - meter.seconds - 2.0 / TICKS_PER_SECOND))
     }
 
     fn thread_cpu_ns(&self) -> Result<BTreeMap<PathBuf, u64>> {

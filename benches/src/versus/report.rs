@@ -58,7 +58,7 @@ pub fn geometric_mean(figures: &[Figure], peer: Kind) -> Option<f64> {
 }
 
 /// Formats a value with about three significant digits.
-fn number(value: f64) -> String {
+pub(super) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

@@ -1,0 +1,178 @@
+//! The dashboards benchmark. It writes the scrapes of a real node_exporter as many hosts, and then measures the small
+//! queries that users send most often. Pharos takes part as one node and as a cluster of three.
+
+mod fleet;
+mod summary;
+mod system;
+mod workload;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+use serde_json::Value;
+
+use self::fleet::RecordedFleet;
+use self::summary::Summary;
+use self::system::System;
+use self::workload::{Group, Request, Workload};
+use super::process::Kind;
+use super::queries::{by_series, compare};
+use super::remote_write::INTERVAL_MS;
+
+/// The number of concurrent write requests.
+const WRITERS: usize = 4;
+/// The number of clients with which throughput is measured, and for how long.
+const CLIENTS: usize = 16;
+const THROUGHPUT_TIME: Duration = Duration::from_secs(1);
+/// The systems take turns with each query, so that a change in the machine's speed affects all of them.
+const TURNS: usize = 2;
+const TURN_TIME: Duration = Duration::from_millis(100);
+const TURN_REQUESTS_MIN: usize = 3;
+/// Samples of this age are moved to data files once newer ones arrive.
+const SEALED_AGE_MS: i64 = 12 * HOUR_MS;
+const HOUR_MS: i64 = 3_600_000;
+
+/// The parameters of the dashboards benchmark.
+#[derive(Debug)]
+pub struct Plan {
+    pub hosts: usize,
+    pub samples_per_request: usize,
+    /// Whether the queries read data files instead of the head.
+    pub is_sealed: bool,
+    /// Another build of Pharos to compare with.
+    pub before: Option<PathBuf>,
+}
+
+/// Runs the benchmark with the scrapes in `archive`, and prints its tables.
+pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, plan: &Plan, now_ms: i64) -> Result<()> {
+    let fleet = RecordedFleet::read(archive, plan.hosts)?;
+    let systems = System::start_all(kinds, root, plan.before.as_deref()).await?;
+    let names = systems.iter().map(|system| (system.name.clone(), system.kind() != Kind::Pharos));
+    let mut summary = Summary::new(names.collect());
+    let end_ms = if plan.is_sealed { (now_ms - SEALED_AGE_MS) / HOUR_MS * HOUR_MS } else { now_ms };
+    let start_ms = end_ms - fleet.rounds() as i64 * INTERVAL_MS;
+    write(&systems, &fleet, plan, start_ms, &mut summary).await?;
+    if plan.is_sealed {
+        let current = fleet.round(0, now_ms, plan.samples_per_request)?;
+        try_join_all(systems.iter().map(|system| system.write(&current, 0, WRITERS))).await?;
+        try_join_all(systems.iter().map(|system| system.wait_until_sealed(end_ms))).await?;
+    }
+    try_join_all(systems.iter().map(System::flush)).await?;
+    // No step falls on a sample, where versions of Prometheus disagree about the edge of a range.
+    let workload = Workload { hosts: plan.hosts, start_ms: start_ms + INTERVAL_MS / 2, steps: fleet.rounds() };
+    for group in Group::ALL {
+        measure(&systems, &workload, group, &mut summary).await?;
+    }
+    summary.print(&format!("dashboards: {} hosts, {} series", plan.hosts, fleet.series()));
+    Ok(())
+}
+
+/// Sends each round to one system after the other. The CPU time includes their background work in between.
+async fn write(
+    systems: &[System],
+    fleet: &RecordedFleet,
+    plan: &Plan,
+    start_ms: i64,
+    summary: &mut Summary,
+) -> Result<()> {
+    let meters = systems.iter().map(System::cpu_meter).collect::<Result<Vec<_>>>()?;
+    let mut seconds = vec![0.0; systems.len()];
+    for round in 0..fleet.rounds() {
+        let bodies = fleet.round(round, start_ms + round as i64 * INTERVAL_MS, plan.samples_per_request)?;
+        for (system, seconds) in systems.iter().zip(&mut seconds) {
+            let begun = Instant::now();
+            system.write(&bodies, round, WRITERS).await?;
+            *seconds += begun.elapsed().as_secs_f64();
+        }
+    }
+    let samples = (fleet.series() * fleet.rounds()) as f64;
+    let cpu = systems.iter().zip(&meters).map(|(system, meter)| Ok(system.cpu_since(meter)? * 1e6 / samples));
+    summary.add("writing, CPU-us per sample", cpu.collect::<Result<_>>()?);
+    summary.add("writing, s", seconds);
+    let memory = systems.iter().map(|system| Ok(system.anonymous_bytes()? as f64 / fleet.series() as f64));
+    summary.add("memory, bytes per series", memory.collect::<Result<_>>()?);
+    Ok(())
+}
+
+async fn measure(systems: &[System], workload: &Workload, group: Group, summary: &mut Summary) -> Result<()> {
+    let mut log_cpu = vec![0.0; systems.len()];
+    let mut latencies = vec![Vec::new(); systems.len()];
+    for query in group.queries() {
+        check_results(systems, group, query, &workload.request(group, query, 0)).await?;
+        let mut used = vec![(0.0, 0); systems.len()];
+        for _ in 0..TURNS {
+            for ((system, (cpu, count)), latencies) in systems.iter().zip(&mut used).zip(&mut latencies) {
+                let (meter, begun, first) = (system.cpu_meter()?, Instant::now(), *count);
+                while begun.elapsed() < TURN_TIME || *count < first + TURN_REQUESTS_MIN {
+                    let (request, sent) = (workload.request(group, query, *count), Instant::now());
+                    system.ask(&request, *count).await?;
+                    latencies.push(sent.elapsed().as_secs_f64() * 1e3);
+                    *count += 1;
+                }
+                *cpu += system.cpu_since(&meter)?;
+            }
+        }
+        let cpu_ms: Vec<f64> = used.iter().map(|(cpu, count)| cpu * 1e3 / *count as f64).collect();
+        log_cpu.iter_mut().zip(&cpu_ms).for_each(|(sum, cpu_ms)| *sum += cpu_ms.ln());
+        summary.add_detail(query, cpu_ms);
+    }
+    let (name, queries) = (group.name(), group.queries().len() as f64);
+    summary.add(&format!("{name}, CPU-ms"), log_cpu.iter().map(|sum| (sum / queries).exp()).collect());
+    latencies.iter_mut().for_each(|latencies| latencies.sort_by(f64::total_cmp));
+    for (what, part) in [("median", 0.5), ("p99", 0.99)] {
+        let values = latencies.iter().map(|sorted| sorted[(sorted.len() as f64 * part) as usize]);
+        summary.add(&format!("{name}, {what} ms"), values.collect());
+    }
+    let mut rates = Vec::new();
+    for system in systems {
+        rates.push(throughput(system, workload, group).await?);
+    }
+    summary.add(&format!("{name}, queries/s with {CLIENTS} clients"), rates);
+    Ok(())
+}
+
+/// Returns the queries per second. Each query of the group is sent equally often.
+async fn throughput(system: &System, workload: &Workload, group: Group) -> Result<f64> {
+    let (queries, begun) = (group.queries(), Instant::now());
+    let turns = (0..).take_while(|turn| turn % queries.len() != 0 || begun.elapsed() < THROUGHPUT_TIME);
+    let ask = async |turn: usize| system.ask(&workload.request(group, queries[turn % queries.len()], turn), turn).await;
+    let count =
+        stream::iter(turns).map(ask).buffer_unordered(CLIENTS).try_fold(0, async |count, _| Ok(count + 1)).await?;
+    Ok(f64::from(count) / begun.elapsed().as_secs_f64())
+}
+
+/// Checks that all systems return the same lists, and that Pharos returns the samples that Prometheus does.
+async fn check_results(systems: &[System], group: Group, query: &str, request: &Request) -> Result<()> {
+    let mut results = Vec::new();
+    for system in systems {
+        let mut response: Value = serde_json::from_slice(&system.ask(request, 0).await?)?;
+        results.push(response["data"].take());
+    }
+    let prometheus = systems.iter().position(|system| system.kind() == Kind::Prometheus);
+    for (system, result) in systems.iter().zip(&results) {
+        if group == Group::Variables {
+            let list = sorted(result);
+            ensure!(!list.is_empty() && list == sorted(&results[0]), "{query}: {} returns {result}", system.name);
+        } else if let Some(at) = prometheus.filter(|_| system.kind() == Kind::Pharos) {
+            let answer = |result: &Value| by_series(&result["result"]);
+            compare(query, &[(Kind::Pharos, answer(result)), (Kind::Prometheus, answer(&results[at]))])
+                .with_context(|| system.name.clone())?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names, values or label sets of a list in a canonical order.
+fn sorted(list: &Value) -> Vec<String> {
+    let text = |item: &Value| {
+        let mut item = item.clone();
+        item.sort_all_objects();
+        item.to_string()
+    };
+    let mut items: Vec<String> = list.as_array().into_iter().flatten().map(text).collect();
+    items.sort();
+    items
+}

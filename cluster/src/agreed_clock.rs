@@ -145,7 +145,9 @@ impl AgreedClock {
                 "the clock of this machine was set: retention uses the new time only after a day of uptime"
             );
         }
-        let unsettled_ms = self.now_ms().saturating_sub(self.settled_ms());
+        // The settled time is unknown until the node has started.
+        let settled_ms = Some(self.settled_ms()).filter(|settled_ms| *settled_ms != TimestampMs::MIN);
+        let unsettled_ms = settled_ms.map_or(0, |settled_ms| self.now_ms().saturating_sub(settled_ms));
         self.metrics.unsettled_seconds.set(unsettled_ms as f64 / 1e3);
     }
 

@@ -174,3 +174,11 @@ fn nothing_is_settled_before_the_node_has_begun_and_others_have_answered() {
     clock.observe(&Answers { asked: 2, own_votes: true, clocks: vec![other] });
     assert_eq!(clock.settled_ms(), BEGAN);
 }
+
+#[test]
+fn no_time_counts_as_unsettled_before_the_settled_time_is_known() {
+    let metrics = ClockMetrics::register(&Registry::new()).unwrap();
+    let clock = AgreedClock::new(Arc::new(ManualClock::at(BEGAN)), metrics);
+    clock.look();
+    assert_eq!(clock.metrics.unsettled_seconds.get(), 0.0);
+}

@@ -38,7 +38,7 @@ pub async fn run(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>>
     let written = server.cpu_seconds()?;
     wait_until_sealed(&server).await?;
     let samples = (series * ROUNDS) as f64;
-    let files = server.disk_bytes(&|path| path.extension().is_some_and(|it| it == "parquet" || it == "index")) as f64;
+    let files = server.disk_bytes(&|path| path.extension().is_some_and(|it| it == "parquet" || it == "idx")) as f64;
     let parameters = [
         ("query", "sum by (x) (rate(m[5m]))".to_owned()),
         ("start", seconds(start_ms)),

@@ -233,6 +233,27 @@ fn one_of_three_dies_and_comes_back() {
     }
 }
 
+/// Checks that every node sees a target's newest write, whether or not it has the target's partition. The range query is
+/// old enough for the results cache, so each write has to invalidate it.
+fn check_reads_of_one_target(cluster: &Cluster) {
+    let at = now_ms() / 1000 - 600;
+    let selector = form_urlencoded::byte_serialize(br#"one{job="j",instance=~"i1"}"#).collect::<String>();
+    for (turn, writer) in cluster.nodes.iter().enumerate() {
+        let id = turn.to_string();
+        let labels = [("__name__", "one"), ("id", &*id), ("instance", "i1"), ("job", "j")];
+        assert_eq!(writer.write(&[(&labels, &[(at * 1000, 1.0)])]).0, 204);
+        let paths = [
+            format!("/api/v1/query_range?query={selector}&start={at}&end={}&step=10", at + 60),
+            format!("/api/v1/series?match%5B%5D={selector}"),
+            format!("/api/v1/label/id/values?match%5B%5D={selector}"),
+        ];
+        for (node, path) in cluster.nodes.iter().flat_map(|node| paths.iter().map(move |path| (node, path))) {
+            let data = node.data(path);
+            assert_eq!(data.get("result").unwrap_or(&data).as_array().unwrap().len(), turn + 1, "{path}: {data}");
+        }
+    }
+}
+
 #[test]
 fn nodes_that_have_not_all_ask_each_other() {
     let mut cluster = Cluster::of(3);
@@ -257,6 +278,7 @@ fn nodes_that_have_not_all_ask_each_other() {
         let values = tsdb["labelValueCountByLabelName"].as_array().unwrap();
         assert!(values.contains(&serde_json::json!({"name": "instance", "value": 12})), "{tsdb}");
     }
+    check_reads_of_one_target(&cluster);
     let (status, body) = cluster.nodes[3].post("/api/v1/admin/tsdb/delete_series?match%5B%5D=early", &[], b"");
     assert_eq!(status, 204, "{body}");
     for node in &cluster.nodes {

@@ -342,6 +342,29 @@ fn what_reads_no_series_needs_no_worker() {
 }
 
 #[test]
+fn a_query_of_local_partitions_needs_no_worker() {
+    let labels = |instance: &str| LabelSet::from_pairs([("__name__", "m"), ("instance", instance), ("job", "j")]);
+    let partition_of =
+        |instance: &str| pharos_model::partition::of_series(&TenantId::anonymous(), &labels(instance), 6);
+    let near = "0";
+    let far = (1..).map(|i| i.to_string()).find(|far| partition_of(far) != partition_of(near)).unwrap();
+    let source = MemorySource::new(6);
+    source.append(&labels(near), [Sample { ts: 0, value: 7.0 }]);
+    let mut replicas = vec![vec![worker("nobody")]; 6];
+    replicas[usize::from(partition_of(near).0)] = vec![worker("own")];
+    let placement = FixedPlacement { replicas, local_worker: Some(worker("own")) };
+    let engine = alone(source, EngineOptions::default());
+    let engine = engine.with_workers(Arc::new(placement), Arc::new(InProcess::default())).unwrap();
+    let ask = |text: &str| block_on(engine.instant(&TenantId::anonymous(), text, 0, QueryOptions::default()));
+    let local = ask(r#"scalar(m{job="j",instance="0"}) + scalar(m{job="j",instance=~"0"})"#).unwrap();
+    assert_eq!(local.value, Value::Scalar(Sample { ts: 0, value: 14.0 }));
+    for text in [format!(r#"m{{job="j",instance="0"}} or m{{job="j",instance="{far}"}}"#), r#"m{instance="0"}"#.into()]
+    {
+        assert!(matches!(ask(&text), Err(QueryError::Worker { .. })), "{text}");
+    }
+}
+
+#[test]
 fn an_expression_deeper_than_a_plan_may_be_is_cut_in_two() {
     let deep = format!("{}m{}", "abs(".repeat(90), ")".repeat(90));
     let scalars = format!("m + ({})", vec!["time()"; 90].join(" + "));

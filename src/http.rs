@@ -38,7 +38,8 @@ use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 
@@ -94,8 +95,8 @@ pub fn router(state: HttpState) -> Router {
 }
 
 /// Responds to an unknown path with the text of Go's router, which Grafana checks for.
-async fn not_found(State(app): State<Arc<App>>, method: Method, uri: Uri) -> Response {
-    let corrected = paths::corrected(&method, &uri, &app.flags.web_route_prefix, &app.flags.web_external_prefix);
+async fn not_found(State(app): State<Arc<App>>, request: Parts) -> Response {
+    let corrected = paths::corrected(&request, &app.flags.web_route_prefix, &app.flags.web_external_prefix);
     corrected.unwrap_or_else(|| (StatusCode::NOT_FOUND, "404 page not found\n").into_response())
 }
 

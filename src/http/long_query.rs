@@ -53,3 +53,11 @@ pub(super) fn of(parts: &Parts) -> &[u8] {
         None => parts.uri.query().unwrap_or_default().as_bytes(),
     }
 }
+
+/// Returns the query with its question mark, for the location of a redirect, or nothing if there is no query.
+pub(super) fn suffix(parts: &Parts) -> String {
+    match of(parts) {
+        [] => String::new(),
+        query => format!("?{}", String::from_utf8_lossy(query)),
+    }
+}

@@ -6,10 +6,11 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use twox_hash::XxHash3_64;
 
-use crate::http::HttpState;
+use crate::http::{HttpState, long_query};
 use crate::node::App;
 
 /// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
@@ -45,9 +46,8 @@ async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
 }
 
 /// Redirects `/` and `/graph` to the query page. The query string is preserved so that old links work.
-pub async fn to_query_page(State(app): State<Arc<App>>, uri: http::Uri) -> Response {
-    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    found(&format!("{}/query{query}", app.flags.web_external_prefix))
+pub async fn to_query_page(State(app): State<Arc<App>>, request: Parts) -> Response {
+    found(&format!("{}/query{}", app.flags.web_external_prefix, long_query::suffix(&request)))
 }
 
 /// Redirects `/alertmanager-discovery`, which is a separate page in Prometheus, to the notifications page.

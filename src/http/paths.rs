@@ -2,10 +2,14 @@
 //! the intended path and has the status that Go's servers use.
 
 use axum::response::{IntoResponse, Response};
-use http::{HeaderValue, Method, StatusCode, Uri, header};
+use http::request::Parts;
+use http::{HeaderValue, Method, StatusCode, header};
+
+use super::long_query;
 
 /// Returns a redirect for a path that matches no route, if the path can be corrected.
-pub fn corrected(method: &Method, uri: &Uri, route_prefix: &str, external_prefix: &str) -> Option<Response> {
+pub fn corrected(request: &Parts, route_prefix: &str, external_prefix: &str) -> Option<Response> {
+    let Parts { method, uri, .. } = request;
     let clean = clean(uri.path());
     let path = if clean == "/" { "/" } else { clean.trim_end_matches('/') };
     if path == uri.path() {
@@ -23,7 +27,7 @@ pub fn corrected(method: &Method, uri: &Uri, route_prefix: &str, external_prefix
         Some(rest) => format!("{external_prefix}{rest}"),
         None => path.to_owned(),
     };
-    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = long_query::suffix(request);
     // Browsers treat a backslash as a slash, and two leading slashes as the start of another host.
     let location = format!("{}{query}", outside.replace('\\', "%5C"));
     Some((status, [(header::LOCATION, HeaderValue::try_from(location).ok()?)]).into_response())
@@ -48,7 +52,8 @@ mod tests {
     use super::*;
 
     fn sent(method: Method, uri: &str, prefixes: (&str, &str)) -> Option<(u16, String)> {
-        let response = corrected(&method, &uri.parse().unwrap(), prefixes.0, prefixes.1)?;
+        let (request, ()) = http::Request::builder().method(method).uri(uri).body(()).unwrap().into_parts();
+        let response = corrected(&request, prefixes.0, prefixes.1)?;
         Some((response.status().as_u16(), response.headers()[header::LOCATION].to_str().unwrap().to_owned()))
     }
 

@@ -207,3 +207,12 @@ fn commands_print_no_terminal_escapes() {
         assert!(printed.contains(r"\u001b[2J") && !printed.contains('\u{1b}'), "{output:?}");
     }
 }
+
+#[test]
+fn a_redirect_keeps_a_query_of_any_length() {
+    let node = Node::start(NO_SCRAPES, &[]);
+    let query = format!("x={}&query=up", "y".repeat(70_000));
+    for (from, to) in [("/graph", "/query"), ("//api/v1/query", "/api/v1/query")] {
+        assert!(node.redirect(&format!("{from}?{query}")) == format!("{to}?{query}"), "{from}");
+    }
+}

@@ -78,13 +78,14 @@ impl RetentionRules {
     }
 
     /// Reads a document that an operator submits. Unlike [`Self::read`], which also reads documents that older releases
-    /// accepted, it rejects a `tenant` or `match` without a value, and the selector `{}`. An unset template variable
-    /// leaves these, and the rule would then apply to everything.
+    /// accepted, it rejects a `tenant` or `match` without a value, and a selector without one, such as `{}` or
+    /// `{team=""}`. An unset template variable leaves these, and the rule would then apply to almost everything.
     pub fn read_new(text: &str, options: &ParserOptions) -> Result<Self, String> {
         let rules = Self::read(text, options)?;
         let keys: Option<EmptyKeys> = parse(text).map_err(|error| error.to_string())?;
+        let has_no_value = |matchers: &[Matcher]| matchers.iter().all(|it| it.value.is_empty() && it.matches_empty());
         for (at, rule) in keys.unwrap_or_default().retention.iter().enumerate() {
-            let selects_all = rule.selector || rules.0[at].matchers.as_ref().is_some_and(Vec::is_empty);
+            let selects_all = rule.selector || rules.0[at].matchers.as_deref().is_some_and(has_no_value);
             if let Some(key) = rule.tenant.then_some("tenant").or(selects_all.then_some("match")) {
                 return Err(format!(
                     "rule {} of retention: `{key}` has no value. Give it one, or remove the key to apply the rule to everything",
@@ -180,8 +181,15 @@ mod tests {
             assert_eq!(RetentionRules::read(&text, &options).unwrap().count(), 2, "a stored document still applies");
             assert!(RetentionRules::read_new(&text.replace(":\n  keep", ": ''\n  keep"), &options).is_err());
         }
-        let error = RetentionRules::read_new("retention: [{match: '{ }', keep: 1d}]", &options).unwrap_err();
-        assert!(error.starts_with("rule 1 of retention: `match` has no value"), "{error}");
+        let with =
+            |selector| RetentionRules::read_new(&format!("retention: [{{match: '{selector}', keep: 1d}}]"), &options);
+        for selector in ["{ }", r#"{team=""}"#, r#"{team=~"",job=""}"#] {
+            let error = with(selector).unwrap_err();
+            assert!(error.starts_with("rule 1 of retention: `match` has no value"), "{error}");
+        }
+        for selector in [r#"{team!=""}"#, r#"{team!="a"}"#, r#"{team="",__name__=~".+"}"#] {
+            assert_eq!(with(selector).unwrap().count(), 1);
+        }
         assert_eq!(RetentionRules::read_new(TEXT, &options), RetentionRules::read(TEXT, &options));
     }
 }

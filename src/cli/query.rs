@@ -187,6 +187,10 @@ fn series_name(metric: &Value) -> String {
         .map(|(name, value)| (name.as_str(), value.as_str().unwrap_or_default()));
     let labels = pharos_model::LabelSet::from_pairs(labels);
     let name = labels.metric_name().unwrap_or_default().to_owned();
+    // A line break in a name could pass for another row. In braces, the name is quoted.
+    if name.contains(char::is_control) {
+        return labels.to_string();
+    }
     let rest = labels.without(pharos_model::labels::METRIC_NAME);
     if rest.is_empty() && !name.is_empty() { name } else { format!("{name}{rest}") }
 }
@@ -230,6 +234,11 @@ mod tests {
             json!({"resultType": "vector", "result": [{"metric": {"__name__": "up", "job": "x"}, "value": [1, "1"]}]});
         let text = table(&data).to_string();
         assert!(text.contains(r#"up{job="x"}"#) && text.contains('1'), "{text}");
+    }
+
+    #[test]
+    fn a_metric_name_cannot_add_a_row() {
+        assert_eq!(series_name(&json!({"__name__": "x\nup"})), r#"{__name__="x\nup"}"#);
     }
 
     #[test]

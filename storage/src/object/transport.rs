@@ -1,12 +1,13 @@
 //! The HTTP layer below `object_store`. The library retries requests, and this layer tells it which ones.
 //!
-//! It makes cut responses retryable, ends the retries when [`Availability`] says so, and supports a private
-//! certificate authority.
+//! It makes cut responses retryable, checks where a resumed download starts, ends the retries when [`Availability`]
+//! says so, and supports a private certificate authority.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use http::header::{CONTENT_RANGE, RANGE};
 use http::{Method, StatusCode};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
@@ -89,10 +90,11 @@ struct Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let offset = requested_offset(&request);
         let outcome = self.exchange(request).await;
         if outcome.as_ref().is_ok_and(|response| !is_transient(response.status())) {
             self.availability.record_success();
-            return outcome;
+            return outcome.and_then(|response| check_offset(response, offset));
         }
         // A store without a feature, such as conditional writes, works, and a retry would not change its response.
         let is_unsupported = outcome.as_ref().is_ok_and(|response| response.status() == StatusCode::NOT_IMPLEMENTED);
@@ -130,6 +132,24 @@ impl Transport {
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
+}
+
+/// Returns the offset of the first byte that a request asks for, if it names one.
+fn requested_offset(request: &HttpRequest) -> Option<u64> {
+    let range = request.headers().get(RANGE)?.to_str().ok()?;
+    range.strip_prefix("bytes=")?.split_once('-')?.0.parse().ok()
+}
+
+/// Rejects a successful response that does not start at `offset`. When the library resumes a download, it appends the
+/// body without this check, although HTTP allows a server or a proxy to ignore the range.
+fn check_offset(response: HttpResponse, offset: Option<u64>) -> Result<HttpResponse, HttpError> {
+    let Some(offset) = offset.filter(|_| response.status().is_success()) else { return Ok(response) };
+    let range = response.headers().get(CONTENT_RANGE).and_then(|value| value.to_str().ok());
+    if range.is_some_and(|range| range.trim().starts_with(&format!("bytes {offset}-"))) {
+        return Ok(response);
+    }
+    let problem = format!("the service did not respond with the requested range, which starts at byte {offset}");
+    Err(HttpError::new(HttpErrorKind::Unknown, std::io::Error::other(problem)))
 }
 
 /// Returns whether the library retries a request after this status.

@@ -77,6 +77,36 @@ async fn cut_responses_are_retried_in_every_step_of_an_upload() {
     assert_eq!(documents, 6, "the start, the completion and the listing are each sent twice");
 }
 
+/// Downloads an object whose first response is cut after two bytes. The next response is the given one.
+async fn resumed_download(status_and_headers: &str, body: &str) -> Result<Bytes, ObjectError> {
+    const HEADERS: &str = "ETag: 1\r\nLast-Modified: Mon, 02 Jan 2006 15:04:05 GMT\r\nConnection: close";
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let bucket = open_s3(&format!("http://{}", listener.local_addr().unwrap()), &[]).unwrap();
+    let responses = [
+        format!("HTTP/1.1 200 OK\r\n{HEADERS}\r\nContent-Length: 4\r\n\r\nte"),
+        format!("HTTP/1.1 {status_and_headers}\r\n{HEADERS}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+    ];
+    let serve = async {
+        for response in responses {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            request(&mut stream).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    };
+    let (read, ()) = tokio::join!(bucket.get("a"), serve);
+    read
+}
+
+#[tokio::test]
+async fn a_resumed_download_must_continue_where_it_was_cut() {
+    let resumed = resumed_download("206 Partial Content\r\nContent-Range: bytes 2-3/4", "xt").await;
+    assert_eq!(resumed.unwrap(), "text");
+    for head in ["200 OK", "206 Partial Content\r\nContent-Range: bytes 0-3/4"] {
+        let error = with_causes(&resumed_download(head, "text").await.unwrap_err());
+        assert!(error.contains("starts at byte 2"), "{error}");
+    }
+}
+
 #[tokio::test]
 async fn a_deletion_that_is_throttled_inside_a_successful_response_is_retried() {
     let requests = AtomicUsize::new(0);

@@ -7,7 +7,7 @@ use super::clients::{ClientSettings, Clients, Environment};
 use super::url_error::UrlError;
 
 pub(super) fn open(url: &str, container: &str, environment: &Environment) -> Result<Clients, UrlError> {
-    Clients::open(url, |ClientSettings { retry, timeout, connector }| {
+    Clients::open(url, environment, |ClientSettings { retry, timeout, connector }| {
         let mut builder = MicrosoftAzureBuilder::new().with_retry(retry).with_http_connector(connector);
         if let Some(timeout) = timeout {
             builder = builder.with_config(AzureConfigKey::Client(ClientConfigKey::Timeout), timeout);

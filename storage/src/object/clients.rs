@@ -1,6 +1,7 @@
 //! Client settings for all remote stores: concurrency, timeouts and retries.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,16 +54,22 @@ pub(super) struct ClientSettings {
 impl Clients {
     pub(super) fn open<S: ObjectStore>(
         url: &str,
+        environment: &Environment,
         build: impl Fn(ClientSettings) -> object_store::Result<S>,
     ) -> Result<Self, UrlError> {
         let availability = Arc::<Availability>::default();
+        let ca_file = system_ca_file(environment);
         let client = |retry_max, max_backoff, timeout: Option<Duration>| {
             let backoff = BackoffConfig { init_backoff: FIRST_PAUSE, max_backoff, base: BACKOFF_BASE };
             let store = build(ClientSettings {
                 // Time is the only bound on retries.
                 retry: RetryConfig { backoff, max_retries: u16::MAX.into(), retry_timeout: retry_max },
                 timeout: timeout.map(|timeout| format!("{} seconds", timeout.as_secs())),
-                connector: Connector { availability: Arc::clone(&availability), retry_max, ca_file: None },
+                connector: Connector {
+                    availability: Arc::clone(&availability),
+                    retry_max,
+                    ca_file: ca_file.map(str::to_owned),
+                },
             });
             let store = store.map_err(|source| UrlError::Store { url: url.to_owned(), source })?;
             Ok::<Arc<dyn ObjectStore>, UrlError>(Arc::new(LimitStore::new(store, CONCURRENCY_MAX)))
@@ -76,4 +83,11 @@ impl Clients {
             multipart: None,
         })
     }
+}
+
+/// Returns the file that replaces all of the system's authorities. `object_store` reads it too, but rejects a
+/// self-signed certificate in it.
+pub(super) fn system_ca_file(environment: &Environment) -> Option<&str> {
+    let file = environment.get("SSL_CERT_FILE")?;
+    (Path::new(file).is_file() && !environment.contains_key("SSL_CERT_DIR")).then_some(file.as_str())
 }

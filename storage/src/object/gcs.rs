@@ -17,7 +17,7 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     let tokens = tokens.map_err(|error| UrlError::Credentials { url: url.to_owned(), source: error.into() })?;
     // `object_store` supports all other kinds of credentials by itself.
     let federated = tokens.is_federated().then(|| Arc::new(GoogleCredentials(tokens)));
-    Clients::open(url, |ClientSettings { retry, timeout, connector }| {
+    Clients::open(url, environment, |ClientSettings { retry, timeout, connector }| {
         let mut builder = GoogleCloudStorageBuilder::new().with_retry(retry).with_http_connector(connector);
         if let Some(timeout) = timeout {
             builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::Timeout), timeout);

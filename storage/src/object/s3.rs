@@ -1,6 +1,5 @@
 //! Opens an S3 bucket, configured by the environment variables and files that the standard AWS tools read.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -12,7 +11,7 @@ use reqwest::Url;
 use tracing::warn;
 
 use super::availability::BRIEF_RETRY_MAX;
-use super::clients::{ClientSettings, Clients, Environment};
+use super::clients::{ClientSettings, Clients, Environment, system_ca_file};
 use super::credentials::{AwsCredentials, clouds, context};
 use super::multipart::MultipartConfig;
 use super::transport::Connector;
@@ -28,8 +27,8 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     let settings = Settings { environment, profile };
     let (builder, options) = settings.builder(bucket);
     let builder = builder.with_credentials(Arc::new(settings.credentials().map_err(unusable)?));
-    let ca_file = settings.ca_file().or_else(|| settings.system_ca_file()).map(str::to_owned);
-    let clients = Clients::open(url, |ClientSettings { retry, timeout, connector }| {
+    let ca_file = settings.ca_file().or_else(|| system_ca_file(environment)).map(str::to_owned);
+    let clients = Clients::open(url, environment, |ClientSettings { retry, timeout, connector }| {
         let timeout = timeout.filter(|_| !environment.contains_key("AWS_TIMEOUT"));
         let key = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
         let builder = timeout.into_iter().fold(builder.clone(), |builder, it| builder.with_config(key, it));
@@ -68,13 +67,6 @@ impl Settings<'_> {
 
     fn ca_file(&self) -> Option<&str> {
         self.get(&["AWS_CA_BUNDLE"], "ca_bundle")
-    }
-
-    /// Returns the file that replaces all of the system's authorities. `object_store` reads it too, but rejects a
-    /// self-signed certificate in it.
-    fn system_ca_file(&self) -> Option<&str> {
-        let file = self.environment.get("SSL_CERT_FILE")?;
-        (Path::new(file).is_file() && !self.environment.contains_key("SSL_CERT_DIR")).then_some(file)
     }
 
     fn credentials(&self) -> Result<AwsCredentials, CloudError> {

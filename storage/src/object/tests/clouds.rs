@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use pharos_test_server::{Body, TestServer, respond};
 
 use super::open;
+use super::s3_settings::self_signed_service;
 use crate::object::{Bucket, ClaimError, PutOutcome};
 
 /// Starts a mock service that holds at most one object and refuses to overwrite it if a request has the `condition`
@@ -82,4 +83,32 @@ async fn a_bucket_that_is_not_there_is_named_as_the_reason() {
         [("AZURE_STORAGE_ACCOUNT", "team"), ("AZURE_STORAGE_KEY", "a2V5"), ("AZURE_STORAGE_ENDPOINT", &endpoint)];
     let refused = open("az://metrics", &environment).unwrap().claim("aa", "m").await.unwrap_err();
     assert!(matches!(refused, ClaimError::NoBucket), "{refused}");
+}
+
+#[tokio::test]
+async fn google_and_azure_trust_a_self_signed_certificate_in_ssl_cert_file() {
+    let (server, certificate) = self_signed_service().await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("ca.pem").display().to_string();
+    std::fs::write(&file, certificate).unwrap();
+    let endpoint = format!("https://{}", server.address);
+    // Neither account needs a token, so no token service is contacted.
+    let account = serde_json::json!({
+        "gcs_base_url": endpoint,
+        "disable_oauth": true,
+        "client_email": "",
+        "private_key": "",
+        "private_key_id": "",
+    })
+    .to_string();
+    let environment = [
+        ("SSL_CERT_FILE", file.as_str()),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY", account.as_str()),
+        ("AZURE_STORAGE_ACCOUNT", "team"),
+        ("AZURE_STORAGE_KEY", "a2V5"),
+        ("AZURE_STORAGE_ENDPOINT", endpoint.as_str()),
+    ];
+    for url in ["gs://metrics", "az://metrics"] {
+        open(url, &environment).unwrap().get("a").await.unwrap();
+    }
 }

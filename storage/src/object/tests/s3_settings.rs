@@ -7,8 +7,8 @@ use rustls::pki_types::PrivateKeyDer;
 use super::clouds::answer;
 use super::*;
 
-#[tokio::test]
-async fn a_self_signed_certificate_is_trusted_through_the_variable_or_the_profile() {
+/// Starts a service with a certificate like that of `openssl req -x509`, and returns it with the certificate in PEM.
+pub(super) async fn self_signed_service() -> (TestServer, String) {
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate = params.self_signed(&key).unwrap();
@@ -18,9 +18,15 @@ async fn a_self_signed_certificate_is_trusted_through_the_variable_or_the_profil
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()));
     let server = TestServer::start_tls(tls.unwrap(), |_| answer(200, Bytes::from_static(b"<Page></Page>"))).await;
+    (server, certificate.pem())
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_trusted_through_the_variable_or_the_profile() {
+    let (server, certificate) = self_signed_service().await;
     let folder = tempfile::tempdir().unwrap();
     let [bundle, config] = ["ca.pem", "config"].map(|name| folder.path().join(name).display().to_string());
-    std::fs::write(&bundle, certificate.pem()).unwrap();
+    std::fs::write(&bundle, certificate).unwrap();
     std::fs::write(&config, format!("[default]\nca_bundle = {bundle}\n")).unwrap();
     let endpoint = server.url("/").to_string();
 

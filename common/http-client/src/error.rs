@@ -112,12 +112,20 @@ fn transport_problem(url: &Url, error: &SendError) -> String {
             format!("dial tcp {address}: connect: network is unreachable")
         }
         (true, Some(io::ErrorKind::HostUnreachable)) => format!("dial tcp {address}: connect: no route to host"),
-        (true, _) if NO_COMMON_TLS.iter().any(|alert| root.to_string().ends_with(alert)) => {
-            format!("{root} (the server must support TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20-Poly1305)")
-        }
+        (true, _) => handshake_problem(root),
         (false, Some(io::ErrorKind::UnexpectedEof)) => "EOF".into(),
         _ => root.to_string(),
     }
+}
+
+/// Describes a failed attempt to connect. If the server shares no TLS version or cipher suite with this client, the
+/// text says which ones are supported.
+pub fn handshake_problem(error: &dyn std::error::Error) -> String {
+    let problem = error.to_string();
+    if !NO_COMMON_TLS.iter().any(|alert| problem.ends_with(alert)) {
+        return problem;
+    }
+    format!("{problem} (the server must support TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20-Poly1305)")
 }
 
 /// Describes the root cause of an error in reading a response body.

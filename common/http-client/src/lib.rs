@@ -35,7 +35,7 @@ use pharos_model::Clock;
 use reqwest::{Client, RequestBuilder, Response, Url};
 
 pub use check::{ConfiguredClientError, check_clients, check_clients_and_credentials};
-pub use error::{ClientError, RequestError, body_problem};
+pub use error::{ClientError, RequestError, body_problem, handshake_problem};
 pub use proxy::EnvironmentProxies;
 
 use auth::Credentials;

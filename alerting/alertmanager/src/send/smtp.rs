@@ -66,7 +66,7 @@ pub(super) struct Delivered {
 pub(super) enum SmtpError {
     #[error("establish connection to mail server: {0}")]
     Connect(io::Error),
-    #[error("establish TLS connection to mail server: {0}")]
+    #[error("establish TLS connection to mail server: {}", pharos_http_client::handshake_problem(.0))]
     Tls(io::Error),
     #[error("{0:?} is not a valid TLS server name")]
     ServerName(String),
@@ -140,4 +140,18 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
     let outcome = outcome.await;
     session.quit();
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio_rustls::rustls::{AlertDescription, Error};
+
+    use super::*;
+
+    #[test]
+    fn a_server_without_a_common_cipher_suite_is_explained() {
+        let text = |alert| SmtpError::Tls(io::Error::other(Error::AlertReceived(alert))).to_string();
+        assert!(text(AlertDescription::HandshakeFailure).contains("AES-GCM"));
+        assert!(text(AlertDescription::UnknownCA).ends_with("alert: UnknownCA"));
+    }
 }

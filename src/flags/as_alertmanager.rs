@@ -28,6 +28,7 @@ const DURATIONS: [&str; 3] = ["data.retention", ALERTS_GC_INTERVAL, SETTLE_TIMEO
 const START_DELAY: &str = "dispatch.start-delay";
 const PEERS: &str = "cluster.peer";
 const LISTEN: &str = "cluster.listen-address";
+const ADVERTISE: &str = "cluster.advertise-address";
 const TLS_CERT: &str = "cluster.tls-cert-file";
 const TLS_CONFIG: &str = "cluster.tls-config";
 
@@ -72,7 +73,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
         "0.0.0.0:9094",
         "Address to listen on for other nodes if there is a --cluster.peer. An empty value disables clustering.",
     ),
-    text("cluster.advertise-address", "HOST:PORT", "", "Address at which other nodes reach this one."),
+    text(ADVERTISE, "HOST:PORT", "", "Address at which other nodes reach this one."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
         ..text(PEERS, "", "", "Address of a node of the cluster, or a DNS name of several. Repeatable.")
@@ -142,8 +143,12 @@ impl ServerFlags {
     /// Builds the flags from a command line parsed by [`alertmanager_command`]. `host_name` identifies this node among
     /// the peers.
     pub fn from_alertmanagers(matches: &ArgMatches, host_name: &str) -> Result<Self, FlagError> {
-        let given: BTreeMap<&str, String> =
+        let mut given: BTreeMap<&str, String> =
             ALERTMANAGER.iter().map(|flag| (flag.name, text_in_force(matches, flag))).collect();
+        for flag in [LISTEN, ADVERTISE, PEERS] {
+            let addresses: Vec<String> = given[flag].split(',').map(peers::without_needless_brackets).collect();
+            given.insert(flag, addresses.join(","));
+        }
         if !given[TLS_CONFIG].is_empty() {
             let reason = "is not supported: use --cluster.tls-cert-file, --cluster.tls-key-file, --cluster.tls-ca-file and \
                           --cluster.gossip-secret-file";
@@ -172,7 +177,7 @@ impl ServerFlags {
         ] {
             texts.insert(name.to_owned(), text.to_owned());
         }
-        let own = OwnAddress { listen: &given[LISTEN], advertise: &given["cluster.advertise-address"], host_name };
+        let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name };
         let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));
@@ -270,5 +275,13 @@ mod tests {
         assert_eq!((cluster.name.as_str(), cluster.listen.as_str()), ("alertmanager", "0.0.0.0:9094"));
         assert_eq!(cluster.initial_nodes, ["a:9094", "b:9094", "c:9094"]);
         assert!(cluster.allow_plaintext);
+    }
+
+    #[test]
+    fn any_host_may_be_in_brackets() {
+        let args = ["--cluster.listen-address=[10.0.0.7]:9094", "--cluster.peer=[b]:9094", "--cluster.peer=[::1]:9094"];
+        let cluster = parse(&args).unwrap().node.cluster.unwrap();
+        assert_eq!((cluster.listen.as_str(), cluster.advertise.as_str()), ("10.0.0.7:9094", "10.0.0.7:9094"));
+        assert_eq!(cluster.initial_nodes, ["10.0.0.7:9094", "[::1]:9094", "b:9094"]);
     }
 }

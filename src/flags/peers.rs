@@ -32,6 +32,15 @@ impl OwnAddress<'_> {
     }
 }
 
+/// Removes the brackets around a host that is not an IPv6 address. Go accepts them around any host, and the Prometheus
+/// Operator listens on `[$(POD_IP)]:9094`.
+pub fn without_needless_brackets(address: &str) -> String {
+    match address.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
+        Some((host, port)) if !host.contains(':') => format!("{host}:{port}"),
+        _ => address.to_owned(),
+    }
+}
+
 /// Returns the values of the cluster flags. A node without peers is standalone, unless its listen address was set
 /// explicitly.
 pub fn cluster(

@@ -23,7 +23,9 @@ impl OwnAddress<'_> {
             let named = peer.strip_prefix(self.host_name).and_then(|rest| rest.strip_suffix(port)?.strip_suffix(':'));
             !self.host_name.is_empty() && named.is_some_and(|domain| domain.is_empty() || domain.starts_with('.'))
         };
-        match (self.advertise, peers.iter().find(is_own), host) {
+        // The Alertmanager ignores an advertised address without a host, including its port.
+        let advertise = if self.advertise.starts_with(':') { "" } else { self.advertise };
+        match (advertise, peers.iter().find(is_own), host) {
             ("", Some(peer), _) => (*peer).to_owned(),
             ("", None, "" | "0.0.0.0" | "[::]") => format!("{}:{port}", self.host_name),
             ("", None, _) => self.listen.to_owned(),
@@ -93,6 +95,12 @@ mod tests {
         assert_eq!(check(("[10.0.0.7]:9094", "", "am-1"), pods), ("am-1.am.monitoring:9094".into(), pods.into()));
         assert_eq!(check(("[10.0.0.7]:9094", "", "am"), "am-1:9094").0, "[10.0.0.7]:9094");
         assert_eq!(check((":1", "x:2", "a"), "a:1"), ("x:2".into(), "a:1,x:2".into()));
+    }
+
+    #[test]
+    fn an_advertised_address_without_a_host_is_ignored() {
+        assert_eq!(check(("10.0.0.7:9094", ":8001", "a"), "b:9094").0, "10.0.0.7:9094");
+        assert_eq!(check((":9094", ":9094", "a"), "b:9094").0, "a:9094");
     }
 
     #[test]

@@ -184,13 +184,20 @@ impl ServerFlags {
         // The nodes have no data files to share, so each uses a local store.
         texts.insert("object-store".to_owned(), own_store(&texts["storage.path"]));
         let warnings = ALERTMANAGER.iter().filter_map(|flag| warning(matches, flag)).collect();
-        let mut flags = Self::from_texts(texts, warnings)?;
+        let mut flags = Self::from_texts(texts, warnings).map_err(with_own_flag_name)?;
         let start_delay_ms = duration::parse_ms(&span(START_DELAY, &given[START_DELAY])?).unwrap_or(0);
         flags.alertmanager.start_delay = Duration::from_millis(start_delay_ms.try_into().unwrap_or(0));
         flags.node.is_only_alertmanager = true;
         flags.node.alone_after = Some(flags.alertmanager.settle_timeout.min(PEER_WAIT_MAX));
         Ok(flags)
     }
+}
+
+/// Makes an error name a flag as this command does, because it rejects the name that `pharos server` has for it.
+fn with_own_flag_name(error: FlagError) -> FlagError {
+    let FlagError::Value { flag, value, reason } = error else { return error };
+    let flag = RENAMED.iter().find(|(_, name)| *name == flag).map_or(flag, |(own, _)| *own);
+    FlagError::Value { flag, value, reason }
 }
 
 /// Returns the URL of a server's default object store.
@@ -266,6 +273,7 @@ mod tests {
         let flags = parse(&["--dispatch.start-delay=1.5m"]).unwrap();
         assert_eq!((flags.alertmanager.start_delay, flags.warnings), (Duration::from_secs(90), vec![]));
         assert!(parse(&["--data.retention=5"]).unwrap_err().starts_with("--data.retention=5: "));
+        assert_eq!(parse(&["--data.retention=0s"]).unwrap_err(), "--data.retention=0s: must be above zero");
     }
 
     #[test]

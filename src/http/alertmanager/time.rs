@@ -1,6 +1,6 @@
 //! Parses the time formats that clients send.
 
-use chrono::{DateTime, NaiveDateTime};
+use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use pharos_model::TimestampMs;
 use pharos_model::labels::quote;
 use serde::{Deserialize, Deserializer, de};
@@ -29,15 +29,19 @@ fn read(text: &str) -> Option<Time> {
     if text.is_empty() {
         return Some(utc(UNKNOWN));
     }
+    // Go accepts a comma before the fraction of a second, which `date -Ins` prints.
+    let text = text.replacen(',', ".", 1);
+    let text = text.as_str();
     let zoned = ["%Y-%m-%dT%H:%M:%S%.f%z", "%Y-%m-%dT%H:%M%#z"].into_iter();
     let mut zoned = zoned.filter_map(|form| DateTime::parse_from_str(text, form).ok());
     if let Some(time) = DateTime::parse_from_rfc3339(text).ok().or_else(|| zoned.next()) {
         let (at, offset_minutes) = (time.timestamp_millis(), (time.offset().local_minus_utc() / 60) as i16);
         return Some(if at == UNKNOWN { utc(at) } else { Time { at, offset_minutes } });
     }
-    let mut plain = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S"].into_iter();
+    let mut plain = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S%.f"].into_iter();
     plain
         .find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())
+        .or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_hms_opt(0, 0, 0))
         .map(|time| utc(time.and_utc().timestamp_millis()))
 }
 
@@ -56,11 +60,14 @@ mod tests {
             "2026-12-24T00:30:00",
             "2026-12-24T00:30",
             "2026-12-24 00:30:00",
+            "2026-12-24 00:30:00.000000",
+            "2026-12-24T01:30:00,000000000+01:00",
         ] {
             assert_eq!(read(text).map(|time| time.at), Some(1_798_072_200_000), "{text}");
         }
         assert_eq!(read("0001-01-01T00:00:00Z"), read(""));
-        for text in ["x", "2026-12-24", "1798072200", "24.12.2026 00:30"] {
+        assert_eq!(read("2026-12-24"), read("2026-12-24T00:00:00Z"));
+        for text in ["x", "2026-12", "1798072200", "24.12.2026 00:30"] {
             assert_eq!(read(text), None, "{text}");
         }
     }

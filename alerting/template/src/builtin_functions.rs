@@ -55,10 +55,10 @@ pub(crate) fn index(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 /// Validates an index into `length` elements. With `end`, the index just past the last element is allowed too.
 fn position(at: &Value, length: usize, end: bool) -> Result<usize, Stop> {
-    let Value::Int(at) = at else {
+    let Some(at) = at.as_integer() else {
         return Err(Stop::failed(format!("cannot index slice/array with type {}", at.type_name())));
     };
-    let position = usize::try_from(*at).ok().filter(|at| *at < length || end && *at == length);
+    let position = usize::try_from(at).ok().filter(|at| *at < length || end && *at == length);
     position.ok_or_else(|| Stop::failed(format!("index out of range: {at}")))
 }
 

@@ -284,3 +284,9 @@ fn times_and_durations_behave_as_in_go() {
     let differences: String = cases.iter().filter_map(differs).collect();
     assert!(cases.len() > 20 && differences.is_empty(), "{differences}");
 }
+
+#[test]
+fn weekdays_and_months_are_valid_indexes() {
+    // The first day of 1970 is a Thursday.
+    check(r#"{{ $t := toTime $value }}{{ slice "SMTWTFS" $t.Weekday }} {{ index "abc" $t.Month }}"#, 0.0, "TFS 98");
+}

@@ -270,6 +270,10 @@ impl Verb {
             ('s', Value::Histogram(_) | Value::Labels(_)) => value.to_string(),
             (letter, value) => format!("%!{letter}({})", typed(value)),
         };
+        // Go pads strings with zeros too, and gives a leading sign no special place in them.
+        if self.zero && !self.minus && matches!(value, Value::Text(_)) && "svqxX".contains(self.letter) {
+            return format!("{text:0>width$}", width = self.width);
+        }
         let has_digits = match value {
             Value::Float(number) => number.is_finite(),
             value => matches!(value, Value::Int(_)) && self.precision.is_none(),

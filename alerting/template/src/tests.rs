@@ -290,3 +290,8 @@ fn weekdays_and_months_are_valid_indexes() {
     // The first day of 1970 is a Thursday.
     check(r#"{{ $t := toTime $value }}{{ slice "SMTWTFS" $t.Weekday }} {{ index "abc" $t.Month }}"#, 0.0, "TFS 98");
 }
+
+#[test]
+fn the_zero_flag_pads_strings_and_durations() {
+    check(r#"{{ printf "%05s|%-05s|%06v" "-ab" "ab" (toDuration $value).String }}"#, 90.0, "00-ab|ab   |01m30s");
+}

@@ -46,6 +46,9 @@ pub struct UtcOffsets {
 }
 
 impl UtcOffsets {
+    /// Stands for the time zone of the process, in which the Alertmanager shows the times that a client left out.
+    pub const LOCAL: i16 = i16::MIN;
+
     fn is_utc(&self) -> bool {
         *self == Self::default()
     }

@@ -143,6 +143,8 @@ impl PostableAlert {
             let message = format!("{at}.generatorURL in body must be of type uri: {}", quote(&generator_url));
             return Err(Rejection::Schema { code: WRONG_TYPE, message });
         }
+        // As in the Alertmanager, a missing start is shown in the zone of the end, and a missing end in the local zone.
+        let end_minutes = self.ends_at.and_then(Time::offset);
         Ok(PostedAlert {
             labels: texts(labels),
             annotations: texts(self.annotations.unwrap_or_default()),
@@ -150,8 +152,8 @@ impl PostableAlert {
             ends_at: self.ends_at.map(|time| time.at),
             generator_url,
             offsets: UtcOffsets {
-                start_minutes: self.starts_at.map_or(0, |time| time.offset_minutes),
-                end_minutes: self.ends_at.map_or(0, |time| time.offset_minutes),
+                start_minutes: self.starts_at.and_then(Time::offset).or(end_minutes).unwrap_or(UtcOffsets::LOCAL),
+                end_minutes: end_minutes.unwrap_or(UtcOffsets::LOCAL),
             },
         })
     }

@@ -3,6 +3,7 @@
 use axum::response::IntoResponse as _;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::BodyExt as _;
+use pharos_alertmanager::alerts::UtcOffsets;
 use pharos_alertmanager::matcher::Grammar;
 use pharos_alertmanager::mute::silence::PostedSilence;
 use serde_json::{Value, json};
@@ -164,7 +165,7 @@ fn keys_match_in_any_case_and_may_be_repeated() {
     let alert = alert.posted(0).unwrap();
     assert_eq!(alert.labels.keys().collect::<Vec<_>>(), ["Job", "alertname", "b"]);
     assert_eq!((alert.generator_url.as_str(), alert.starts_at), ("/b", Some(1000)));
-    assert_eq!((alert.offsets.start_minutes, alert.offsets.end_minutes), (60, 0));
+    assert_eq!((alert.offsets.start_minutes, alert.offsets.end_minutes), (60, UtcOffsets::LOCAL));
     let body = r#"{"Matchers": [{"Name": "a", "Value": "b", "IsRegex": true}], "StartsAt": "2026-01-01T00:00:00Z",
         "EndsAt": "2027-01-01T00:00:00Z", "CreatedBy": "ann", "Comment": ""}"#;
     assert_eq!(silence(body).unwrap().matchers[0].to_string(), r#"a=~"b""#);

@@ -16,6 +16,13 @@ pub struct Time {
     pub offset_minutes: i16,
 }
 
+impl Time {
+    /// Returns the offset from UTC in minutes, or `None` if the time is unset.
+    pub fn offset(self) -> Option<i16> {
+        (self.at != UNKNOWN).then_some(self.offset_minutes)
+    }
+}
+
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;

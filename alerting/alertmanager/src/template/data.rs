@@ -8,7 +8,7 @@ use pharos_template::time::{Time, Zone};
 use pharos_template::value::Value;
 use pharos_template::value::collection::{List, ListKind, Set, Shape, Struct};
 
-use crate::alerts::Alert;
+use crate::alerts::{Alert, UtcOffsets};
 use crate::message::{Message, Reason};
 use crate::rfc3339::offset_at;
 
@@ -118,6 +118,9 @@ pub(super) fn ends_at(alert: &Alert, ended: Option<TimestampMs>) -> Time {
 }
 
 fn time(at: TimestampMs, offset_minutes: i16) -> Time {
+    if offset_minutes == UtcOffsets::LOCAL {
+        return Time { zone: Zone::Local, ..Time::from_milliseconds(at) };
+    }
     match offset_at(at, offset_minutes).local_minus_utc() {
         0 => Time::from_milliseconds(at),
         seconds => Time { zone: Zone::Offset { seconds, name: None }, ..Time::from_milliseconds(at) },

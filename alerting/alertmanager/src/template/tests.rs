@@ -48,6 +48,14 @@ fn times_keep_the_offsets_that_the_client_wrote() {
 }
 
 #[test]
+fn times_that_the_client_left_out_are_local() {
+    let offsets = UtcOffsets { start_minutes: UtcOffsets::LOCAL, end_minutes: UtcOffsets::LOCAL };
+    let alert = Alert { offsets, ..Alert::clone(&message().resolved[0]) };
+    assert_eq!(data::starts_at(&alert).zone, pharos_template::time::Zone::Local);
+    assert_eq!(data::starts_at(&alert).rfc3339(), "2026-01-01T00:00:00Z");
+}
+
+#[test]
 fn a_field_prints_its_value() {
     let message = message();
     let templates = Arc::new(Templates::new(&[]).unwrap());

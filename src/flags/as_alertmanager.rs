@@ -177,8 +177,9 @@ impl ServerFlags {
         ] {
             texts.insert(name.to_owned(), text.to_owned());
         }
-        let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name };
         let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
+        let ip = if has_tls { None } else { peers::ip_towards(&given[PEERS]) };
+        let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name, ip };
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));
         // The nodes have no data files to share, so each uses a local store.

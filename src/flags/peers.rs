@@ -3,6 +3,8 @@
 //! Each node may be given any set of peers ([`pharos_cluster::bootstrap::merging`]). The list is built from the peers
 //! plus the node itself, sorted, because nodes of older releases bootstrap only if all lists are equal.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, UdpSocket};
+
 use super::cluster::OF_MEMBERS;
 
 /// The information that a node has about its own address.
@@ -12,11 +14,13 @@ pub struct OwnAddress<'a> {
     pub listen: &'a str,
     pub advertise: &'a str,
     pub host_name: &'a str,
+    /// The result of [`ip_towards`], or `None` if a certificate has to match the host name.
+    pub ip: Option<IpAddr>,
 }
 
 impl OwnAddress<'_> {
     /// Returns the address at which peers reach this node. In order of preference, this is the advertised address, the
-    /// peer entry that matches the host name, the listen address, or the host name.
+    /// peer entry that matches the host name, the listen address, the IP address, or the host name.
     fn address(&self, peers: &[&str]) -> String {
         let (host, port) = self.listen.rsplit_once(':').unwrap_or((self.listen, ""));
         let is_own = |peer: &&&str| {
@@ -27,11 +31,25 @@ impl OwnAddress<'_> {
         let advertise = if self.advertise.starts_with(':') { "" } else { self.advertise };
         match (advertise, peers.iter().find(is_own), host) {
             ("", Some(peer), _) => (*peer).to_owned(),
-            ("", None, "" | "0.0.0.0" | "[::]") => format!("{}:{port}", self.host_name),
+            ("", None, "" | "0.0.0.0" | "[::]") => match self.ip {
+                Some(ip) => format!("{ip}:{port}"),
+                None => format!("{}:{port}", self.host_name),
+            },
             ("", None, _) => self.listen.to_owned(),
             (advertise, ..) => advertise.to_owned(),
         }
     }
+}
+
+/// Returns this machine's address on the route to the first peer that is listed by a remote IPv4 address. Machines that
+/// list each other that way often cannot resolve each other's host names.
+pub fn ip_towards(peers: &str) -> Option<IpAddr> {
+    let peer =
+        peers.split(',').filter_map(|peer| peer.parse::<SocketAddrV4>().ok()).find(|peer| !peer.ip().is_loopback())?;
+    // Connecting a UDP socket selects the route, and sends nothing.
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect(peer).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 /// Removes the brackets around a host that is not an IPv6 address. Go accepts them around any host, and the Prometheus
@@ -77,7 +95,7 @@ mod tests {
 
     /// Returns the advertised address and the list of initial nodes.
     fn check(own: (&str, &str, &str), peers: &str) -> (String, String) {
-        let own = OwnAddress { listen: own.0, advertise: own.1, host_name: own.2 };
+        let own = OwnAddress { listen: own.0, advertise: own.1, host_name: own.2, ip: None };
         let texts = cluster(&own, peers, true, "alertmanager", false);
         let text = |name| texts.iter().find(|(flag, _)| *flag == name).unwrap().1.clone();
         (text("cluster.advertise-address"), text("cluster.initial-nodes"))
@@ -104,8 +122,17 @@ mod tests {
     }
 
     #[test]
+    fn a_node_whose_peers_are_listed_by_ip_address_advertises_its_own() {
+        let own = OwnAddress { listen: ":9094", advertise: "", host_name: "a", ip: Some(IpAddr::from([10, 0, 0, 1])) };
+        assert_eq!(own.address(&["10.0.0.2:9094"]), "10.0.0.1:9094");
+        assert_eq!(own.address(&["10.0.0.2:9094", "a:9094"]), "a:9094");
+        assert_eq!(OwnAddress { listen: "10.0.1.1:9094", ..own }.address(&["10.0.0.2:9094"]), "10.0.1.1:9094");
+        assert_eq!(ip_towards("b:9094,127.0.0.1:9095"), None);
+    }
+
+    #[test]
     fn a_node_without_peers_is_alone_unless_it_is_told_to_listen() {
-        let own = OwnAddress { listen: "0.0.0.0:9094", advertise: "", host_name: "a" };
+        let own = OwnAddress { listen: "0.0.0.0:9094", advertise: "", host_name: "a", ip: None };
         let is_alone = |own: &OwnAddress<'_>, peers, listens| {
             cluster(own, peers, listens, "", false).contains(&("cluster.listen-address", String::new()))
         };

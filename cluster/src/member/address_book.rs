@@ -21,6 +21,16 @@ pub(super) struct AddressBook {
     callers: parking_lot::Mutex<BTreeSet<String>>,
     pub(super) view: TopologyView,
     learned: watch::Sender<KnownMembers>,
+    /// The members that have responded from another address than the recorded one. Recording an address needs a quorum,
+    /// so nodes that have moved together must find each other before that.
+    moves: parking_lot::Mutex<BTreeMap<NodeId, Move>>,
+}
+
+/// A new address, which applies as long as `from` is the recorded one.
+#[derive(Debug)]
+struct Move {
+    from: String,
+    to: String,
 }
 
 /// The members and removed nodes as of one metadata revision, as reported by another node.
@@ -70,7 +80,34 @@ impl AddressBook {
         }
     }
 
+    /// Stores the address that a member reports for itself.
+    pub(super) fn set_reported_address(&self, node: NodeId, to: String) {
+        match self.recorded_status(node) {
+            PeerMembership::Member { address: from } if from != to => self.moves.lock().insert(node, Move { from, to }),
+            _ => self.moves.lock().remove(&node),
+        };
+    }
+
+    /// Returns whether any member has an address that is not recorded yet, and forgets the moves that are.
+    pub(super) fn has_moves(&self) -> bool {
+        let mut moves = self.moves.lock();
+        moves.retain(|node, moved| {
+            self.recorded_status(*node) == PeerMembership::Member { address: moved.from.clone() }
+        });
+        !moves.is_empty()
+    }
+
     fn status(&self, node: NodeId) -> PeerMembership {
+        let recorded = self.recorded_status(node);
+        match (&recorded, self.moves.lock().get(&node)) {
+            (PeerMembership::Member { address }, Some(moved)) if *address == moved.from => {
+                PeerMembership::Member { address: moved.to.clone() }
+            }
+            _ => recorded,
+        }
+    }
+
+    fn recorded_status(&self, node: NodeId) -> PeerMembership {
         let own = self.view.get();
         let learned = self.learned.borrow();
         let by_own = own.as_ref().map_or(PeerMembership::Unknown, |topology| in_topology(topology, node));

@@ -75,7 +75,8 @@ impl AddressRefresher {
             let meta = self.node.meta_group();
             let led = meta.status().is_leader
                 || meta.since_leader_contact().is_some_and(|silence| silence < self.silence_max);
-            if !led {
+            // A node that has moved may move back before its address is recorded.
+            if self.book.has_moves() || !led {
                 self.probe_members(&mut random).await;
             }
         }
@@ -98,7 +99,11 @@ impl AddressRefresher {
         let answers: Vec<_> = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).collect().await;
         for answer in answers.into_iter().flatten() {
             match answer.cluster.clone() {
-                Some(id) if id == cluster.id => self.book.update(known_members(answer)),
+                Some(id) if id == cluster.id => {
+                    let (node, address) = (answer.node, answer.address.clone());
+                    self.book.update(known_members(answer));
+                    self.book.set_reported_address(node, address);
+                }
                 Some(id) if supersedes(&id, &cluster.id) => {
                     warn!(cluster = id, "the cluster was recovered without this node and continues under a new id");
                     self.book.set_removed(self.node.node_id());

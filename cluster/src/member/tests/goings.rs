@@ -87,3 +87,24 @@ async fn a_node_that_stops_hands_its_leads_over() {
     village.write(2, "x").await;
     village.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_find_each_other_after_all_of_their_addresses_have_changed() {
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
+    village.write(1, "x").await;
+    for (old, new) in [(1, 4), (2, 5), (3, 6)] {
+        village.kill(old).await;
+        let disk = village.sims.remove(&old).unwrap();
+        village.sims.insert(new, disk);
+    }
+    village.start([4, 5, 6].map(|port| listed(port, &[4, 5, 6])).into()).await;
+    village.rests(&[4, 5, 6]).await;
+    village.write(5, "y").await;
+    village.has(&[4, 5, 6], &["x", "y"]).await;
+    let recorded = || {
+        let topology = Arc::clone(&village.members[&4].node().meta().topology().borrow());
+        topology.current_members().map(|member| member.spec.peer.clone()).collect::<BTreeSet<_>>()
+    };
+    eventually("the new addresses are recorded", async || recorded().into_iter().eq(addresses(&[4, 5, 6]))).await;
+    village.stop().await;
+}

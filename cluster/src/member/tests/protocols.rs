@@ -9,7 +9,16 @@ const OLD: Versions = Versions { oldest: 1, newest: 1 };
 impl TestCluster {
     async fn speaks(&self, ports: &[u16], protocol: u32) {
         let all = async || ports.iter().all(|port| self.members[port].node().protocol() == protocol);
-        eventually("the protocol is in force everywhere", all).await;
+        if tokio::time::timeout(SOON / 2, eventually("the protocol is in force everywhere", all)).await.is_err() {
+            let mut report = String::new();
+            for port in ports {
+                let member = &self.members[port];
+                let (raft, status) =
+                    (member.node().meta_group().raft().metrics().borrow().clone(), member.status().await);
+                report += &format!("node {port} speaks {}: {raft:?}\n{status:?}\n", member.node().protocol());
+            }
+            panic!("protocol version {protocol} is not in force everywhere\n{report}");
+        }
     }
 
     /// Stops a node and restarts it with different protocol versions.

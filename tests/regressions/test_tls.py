@@ -25,7 +25,8 @@ def variables(group, mock):
 
 
 def claims_bucket(group, pharos, store, variables, scheme="s3"):
-    variables = variables | {"AWS_ENDPOINT_URL": store.url, "GOOGLE_BASE_URL": store.url, "GOOGLE_SKIP_SIGNATURE": "true"}
+    account = {"gcs_base_url": store.url, "disable_oauth": True, "client_email": "", "private_key": "", "private_key_id": ""}
+    variables = variables | {"AWS_ENDPOINT_URL": store.url, "GOOGLE_BASE_URL": store.url, "GOOGLE_SERVICE_ACCOUNT_KEY": json.dumps(account)}
     server = group.pharos(pharos, ONE_PARTITION, f"--object-store={scheme}://right/p", environment=variables)
     return starts(server) and CLAIM in store.respond.objects
 

@@ -195,10 +195,12 @@ impl TestCluster {
     /// Kills a node without a graceful shutdown.
     async fn kill(&mut self, port: u16) {
         let member = self.members.remove(&port).unwrap();
+        // The node keeps running on its old disk for a moment. Its peers must not see what it writes there: the
+        // restarted node would resume its term and give other entries the same log ids.
+        member.network.close().await;
         let left = self.sims[&port].kill();
         self.sims.insert(port, left);
         member.stop.cancel();
-        member.network.close().await;
         member.tasks.wait().await;
         member.node.shutdown().await;
     }

@@ -93,6 +93,16 @@ impl<'a> Reader<'a> {
         self.pos >= self.end
     }
 
+    /// Returns the bytes of the message that have not been read.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        &self.body[self.pos..self.end]
+    }
+
+    /// Skips `count` bytes of [`Self::rest`].
+    pub(crate) fn advance(&mut self, count: usize) {
+        self.pos += count;
+    }
+
     /// Returns the bytes of the body between two positions.
     pub(crate) fn slice(&self, start: usize, end: usize) -> &'a [u8] {
         &self.body[start..end]

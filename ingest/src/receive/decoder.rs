@@ -116,6 +116,13 @@ impl Scratch {
             + self.handles.capacity() * size_of::<Option<SeriesHandle>>()
     }
 
+    /// Records a series whose samples have just been added.
+    #[inline]
+    fn push_series(&mut self, key: u128, at: usize, has_exemplars: bool) {
+        self.keys.push(key);
+        self.series.push(SeriesPosition { at: at as u32, samples_end: self.samples.len() as u32, has_exemplars });
+    }
+
     /// Returns the start timestamp of a sample, if it has one.
     #[inline]
     fn start_at(&self, sample: u32) -> Option<TimestampMs> {
@@ -209,7 +216,17 @@ impl Decoder {
         scratch.keys.clear();
         let mut walker = RequestReader::new(body).with_samples_max(samples_max);
         let mut meter = scratch.memory.meter();
-        while let Some(item) = walker.next()? {
+        loop {
+            // A series that exceeds a limit is left to the general path, which reports it.
+            while scratch.series.len() < series_max
+                && scratch.samples.len() < samples_max
+                && let Some(series) = walker.next_plain()
+            {
+                meter.add(2 * ENTRY_BYTES)?;
+                scratch.samples.push(series.sample);
+                scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, false);
+            }
+            let Some(item) = walker.next()? else { return Ok(metadata) };
             match item {
                 RequestField::Series(_) if scratch.series.len() == series_max => return too_many("series", series_max),
                 RequestField::Series(series) if series.sample_count() > samples_max - scratch.samples.len() => {
@@ -228,12 +245,7 @@ impl Decoder {
                     if series.histograms > 0 {
                         self.take_histograms(&series, scratch, rejections)?;
                     }
-                    scratch.keys.push(self.hasher.hash(series.labels) ^ tenant_key);
-                    scratch.series.push(SeriesPosition {
-                        at: series.at as u32,
-                        samples_end: scratch.samples.len() as u32,
-                        has_exemplars: series.exemplars > 0,
-                    });
+                    scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, series.exemplars > 0);
                 }
                 RequestField::Metadata(_) if metadata.len() == series_max => return too_many("metadata", series_max),
                 RequestField::Metadata(entry) => {
@@ -242,7 +254,6 @@ impl Decoder {
                 }
             }
         }
-        Ok(metadata)
     }
 
     /// Reads the histograms of a series and appends them after its float samples.

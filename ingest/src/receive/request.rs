@@ -3,6 +3,8 @@
 //! It reads the samples and locates the labels, but leaves parsing them to `super::labels`. The returned items borrow
 //! from the body and from buffers that the next call reuses.
 
+mod plain;
+
 use pharos_model::{MetricType, Sample, TimestampMs};
 
 use super::histogram::RequestHistogram;

@@ -33,16 +33,35 @@ pub(super) struct BatchBuilder<'b> {
 impl BatchBuilder<'_> {
     pub(super) fn build(mut self) -> Result<Decoded, WriteError> {
         let (mut from, mut meter) = (0, self.scratch.memory.meter());
+        let has_only_floats = self.scratch.histograms.len() == 0 && self.scratch.start_timestamps.is_empty();
         for (at, (position, handle)) in self.scratch.series.iter().zip(&self.scratch.handles).enumerate() {
             let samples = from..position.samples_end;
             from = position.samples_end;
             match handle {
+                Some(handle) if !position.has_exemplars && has_only_floats => {
+                    self.known_floats(at as u32, *handle, samples)?;
+                }
                 Some(handle) if !position.has_exemplars => self.known(at as u32, *handle, samples)?,
                 _ if samples.is_empty() && !position.has_exemplars => {}
                 _ => self.with_labels(at as u32, *handle, samples, &mut meter)?,
             }
         }
         Ok(self.decoded)
+    }
+
+    /// Does what [`Self::known`] does, in a request without histograms and start timestamps.
+    #[inline(always)]
+    fn known_floats(&mut self, series: u32, handle: SeriesHandle, samples: Range<u32>) -> Result<(), WireError> {
+        for sample in samples {
+            let Sample { ts, value } = self.scratch.samples[sample as usize];
+            if ts > self.ts_max {
+                self.refuse_ahead(Origin { series, sample })?;
+                continue;
+            }
+            self.decoded.batch.known.push(KnownSample { series: handle, ts, value });
+            self.decoded.sent.known.push(Origin { series, sample });
+        }
+        Ok(())
     }
 
     #[inline]

@@ -1,0 +1,128 @@
+//! A fast path for the form in which Prometheus sends nearly every series: short labels, and then one float sample.
+
+use pharos_model::{Sample, TimestampMs};
+
+use super::RequestReader;
+
+/// The one-byte tags of the fields in this form.
+const SERIES: u8 = 0x0a;
+const LABEL: u8 = 0x0a;
+const SAMPLE: u8 = 0x12;
+const VALUE: u8 = 0x09;
+const TIMESTAMP: u8 = 0x10;
+/// This bit is set in every byte of a varint except the last.
+const MORE: u8 = 0x80;
+
+/// A series with one float sample and nothing else. The fields are as in [`super::Series`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PlainSeries<'a> {
+    pub at: usize,
+    pub labels: &'a [u8],
+    pub sample: Sample,
+}
+
+impl<'a> RequestReader<'a> {
+    /// Reads the next entry if it is a plain series. Anything else, valid or not, is left for [`Self::next`].
+    #[inline]
+    pub(crate) fn next_plain(&mut self) -> Option<PlainSeries<'a>> {
+        let (at, rest) = (self.fields.position(), self.fields.rest());
+        let (header, length) = match *rest {
+            [SERIES, length @ ..MORE, ..] => (2, usize::from(length)),
+            [SERIES, low, high @ ..MORE, ..] => (3, usize::from(low & !MORE) | usize::from(high) << 7),
+            _ => return None,
+        };
+        let message = rest.get(header..header + length)?;
+        let mut labels_end = 0;
+        while let Some(&[LABEL, length @ ..MORE]) = message.get(labels_end..labels_end + 2) {
+            labels_end += 2 + usize::from(length);
+        }
+        let (labels, sample) = message.split_at_checked(labels_end)?;
+        let sample = only_sample(sample)?;
+        self.fields.advance(header + length);
+        Some(PlainSeries { at, labels, sample })
+    }
+}
+
+/// Reads fields that consist of exactly one sample. A value of zero is usually omitted.
+#[inline]
+fn only_sample(fields: &[u8]) -> Option<Sample> {
+    let (value, ts) = match fields {
+        [SAMPLE, 16, VALUE, rest @ ..] => {
+            rest.split_first_chunk().map(|(value, ts)| (f64::from_le_bytes(*value), ts))?
+        }
+        [SAMPLE, 7, ts @ ..] => (0.0, ts),
+        _ => return None,
+    };
+    // The timestamps from 1971 to 2109 take six bytes.
+    let &[TIMESTAMP, a, b, c, d, e, last @ ..MORE] = ts else { return None };
+    let bits = |byte: u8, at: u32| TimestampMs::from(byte & !MORE) << (7 * at);
+    let ts = bits(a, 0) | bits(b, 1) | bits(c, 2) | bits(d, 3) | bits(e, 4) | bits(last, 5);
+    (a & b & c & d & e & MORE != 0).then_some(Sample { ts, value })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::receive::RequestField;
+    use crate::wire::{put_bytes, put_varint};
+
+    fn request(labels: &[Vec<u8>], value: Option<u64>, ts: u64) -> Vec<u8> {
+        let (mut request, mut series, mut sample) = (Vec::new(), Vec::new(), Vec::new());
+        labels.iter().for_each(|label| put_bytes(&mut series, 1, label));
+        if let Some(bits) = value {
+            sample.push(VALUE);
+            sample.extend(bits.to_le_bytes());
+        }
+        put_varint(&mut sample, 2, ts);
+        put_bytes(&mut series, 2, &sample);
+        put_bytes(&mut request, 1, &series);
+        request
+    }
+
+    /// Returns whether the fast path accepts the body, and checks that it agrees with the general path.
+    fn is_plain(body: &[u8]) -> bool {
+        let (mut fast, mut general) = (RequestReader::new(body), RequestReader::new(body));
+        let Some(plain) = fast.next_plain() else {
+            assert_eq!(fast.fields.position(), 0);
+            return false;
+        };
+        let Ok(Some(RequestField::Series(series))) = general.next() else { panic!("{body:?} is not a series") };
+        assert_eq!((plain.at, plain.labels), (series.at, series.labels));
+        let samples: Vec<_> = series.samples.iter().map(|sample| (sample.ts, sample.value.to_bits())).collect();
+        assert_eq!(samples, [(plain.sample.ts, plain.sample.value.to_bits())]);
+        assert_eq!((series.start_timestamps.len(), series.exemplars, series.histograms), (0, 0, 0));
+        assert_eq!(fast.fields.position(), general.fields.position());
+        true
+    }
+
+    #[test]
+    fn any_changed_byte_or_cut_is_read_as_on_the_general_path() {
+        for (label_bytes, value) in [(3, None), (3, Some(7)), (127, Some(7))] {
+            let body = request(&[vec![b'a'; label_bytes], vec![SAMPLE, 7]], value, 1_700_000_000_000);
+            assert!(is_plain(&body));
+            for at in 0..body.len() {
+                assert!(!is_plain(&body[..at]));
+                let mut changed = body.clone();
+                for byte in 0..=u8::MAX {
+                    changed[at] = byte;
+                    is_plain(&changed);
+                }
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn short_labels_and_current_timestamps_take_the_fast_path(
+            labels in vec(vec(any::<u8>(), 0..140), 0..8),
+            value in any::<Option<u64>>(),
+            ts in prop_oneof![0..1_u64 << 36, 0..1_u64 << 43, any::<u64>()],
+        ) {
+            let expected = labels.iter().all(|label| label.len() < 128) && (1 << 35..1 << 42).contains(&ts);
+            prop_assert_eq!(is_plain(&request(&labels, value, ts)), expected);
+        }
+    }
+}

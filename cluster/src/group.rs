@@ -37,8 +37,8 @@ use crate::links::SharedLinks;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers, StateMachineDriver,
-    TypeConfig,
+    AppliedState, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers,
+    StateMachineDriver, TypeConfig, send_notice,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
@@ -125,6 +125,7 @@ pub struct Group {
     clock: Arc<dyn Clock>,
     leader_contact: Mutex<Option<LeaderContact>>,
     switches: Arc<LeaderSwitches>,
+    notices: Arc<CommitNotices>,
     /// The progress of the other members while this node is the leader.
     backlogs: Mutex<BTreeMap<NodeId, BacklogTracker>>,
     metrics: RaftMetrics,
@@ -148,6 +149,13 @@ impl std::fmt::Debug for Group {
 impl Group {
     pub fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// Tells the other members that a read index is committed, so that a read on them does not wait for a heartbeat.
+    pub(crate) fn announce_read_index(&self, index: u64) {
+        for (to, notice) in self.notices.release(index) {
+            tokio::spawn(send_notice(Arc::clone(&self.peers), self.id, to, notice));
+        }
     }
 
     pub fn proposer(&self) -> &Proposer {

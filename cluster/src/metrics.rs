@@ -53,6 +53,7 @@ pub struct RaftMetrics {
     pub read_points_unconfirmed: IntCounter,
     pub read_fallbacks: IntCounter,
     pub confirm_calls: IntCounter,
+    pub commit_notices_held: IntCounter,
 }
 
 impl RaftMetrics {
@@ -167,6 +168,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_read_fallbacks_total",
                 "Read indexes that needed a search for the leader, because one call did not confirm them in time.",
+            )?,
+            commit_notices_held: counter(
+                registry,
+                "pharos_raft_commit_notices_held_total",
+                "Messages that would only have told a member the commit index, and were held until a read needs them.",
             )?,
             confirm_calls: counter(
                 registry,

@@ -200,6 +200,7 @@ impl ReadIndexer {
         let index =
             applied.await.map_err(|reason| ReadError::LeadershipUnconfirmed { group: group.id(), reason })??;
         self.router.metrics.read_indexes.inc();
+        group.announce_read_index(index);
         self.confirm_leadership(&group, &status).await?;
         Ok(index)
     }

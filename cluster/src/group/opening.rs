@@ -20,8 +20,8 @@ use super::{
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, SnapshotReceivers, StateMachineDriver,
-    TypeConfig, library_config, reset_vote, resign,
+    CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, SnapshotReceivers,
+    StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
 };
 
 impl Group {
@@ -43,6 +43,7 @@ impl Group {
         let config = Arc::new(library_config(id.0, context.times));
         let copies = SnapshotReceivers::default();
         let switches = Arc::new(LeaderSwitches::default());
+        let notices = Arc::new(CommitNotices::default());
         let network = GroupNetworkFactory {
             group: id,
             copies: copies.clone(),
@@ -51,6 +52,7 @@ impl Group {
             snapshots_sent: Arc::default(),
             windows: Arc::clone(&context.windows),
             switches: Arc::clone(&switches),
+            notices: Arc::clone(&notices),
             heartbeat: context.times.heartbeat,
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
@@ -109,6 +111,7 @@ impl Group {
             clock: Arc::clone(&context.clock),
             leader_contact: Mutex::new(None),
             switches,
+            notices,
             backlogs: Mutex::default(),
             metrics: context.metrics.clone(),
         })

@@ -18,11 +18,13 @@ use openraft::{AnyError, Entry, EntryPayload, LogId, Vote};
 use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_rpc::peers::Peers;
-use pharos_wal::entry::GroupId;
+use pharos_wal::entry::{GroupId, META_GROUP};
+use prometheus::IntCounter;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::send_window::SendWindow;
-use super::{TypeConfig, wire};
+use super::{CommitNotices, TypeConfig, wire};
 use crate::method;
 
 type Request = AppendEntriesRequest<TypeConfig>;
@@ -33,6 +35,9 @@ type Outcome = Result<Response, Unreachable>;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a heartbeat. It bounds how many are in flight, because one is sent per heartbeat interval.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A commit notice may be held for this fraction of the heartbeat interval after the start of an append. Openraft counts
+/// a held notice as a heartbeat, so the gap between two messages to a member grows by as much.
+const HOLD_WITHIN_DIVISOR: u32 = 5;
 
 /// Switches that move the leadership away from a node with a sick disk or network.
 #[derive(Debug, Default)]
@@ -59,6 +64,9 @@ pub(super) struct Link {
     pub peers: Arc<dyn Peers>,
     pub window: SendWindow,
     pub switches: Arc<LeaderSwitches>,
+    pub heartbeat: Duration,
+    pub notices: Arc<CommitNotices>,
+    pub notices_held: IntCounter,
 }
 
 /// The appends that are in flight to one member. Dropping it cancels them.
@@ -70,6 +78,16 @@ pub(super) struct Appender {
     heartbeats_sent: u64,
     /// The entry after which the member is known to lack everything.
     member_ends_at: Option<LogId<NodeId>>,
+    /// Set if the last call was a successful append whose commit notice may be held.
+    delivered: Option<Delivered>,
+}
+
+/// What a member knows after an append of commands.
+#[derive(Clone, Copy)]
+struct Delivered {
+    last: LogId<NodeId>,
+    committed: Option<u64>,
+    hold_until: Instant,
 }
 
 /// An append with entries that is in flight.
@@ -85,7 +103,8 @@ struct Delivery {
 
 impl Appender {
     pub(super) fn new(link: Link) -> Self {
-        Self { link, delivery: None, heartbeats: FuturesUnordered::new(), heartbeats_sent: 0, member_ends_at: None }
+        let heartbeats = FuturesUnordered::new();
+        Self { link, delivery: None, heartbeats, heartbeats_sent: 0, member_ends_at: None, delivered: None }
     }
 
     /// Sends an append, or waits for the one that an earlier call has started. Cancel-safe.
@@ -94,6 +113,9 @@ impl Appender {
             *self = Self::new(self.link.clone());
             return Err(unreachable("this node is giving up its leadership"));
         }
+        let Some(request) = self.hold_if_notice(request) else { return Ok(Response::Success) };
+        self.delivered = None;
+        self.link.notices.supersede(self.link.to);
         let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return self.heartbeat(request).await };
         if let Some(Delivery { prev, last: sent, snapshots_sent: snapshots_then, .. }) = self.delivery {
             self.keep_alive(request.vote, request.leader_commit);
@@ -105,8 +127,27 @@ impl Appender {
                 };
             }
         }
+        let delivered = self.link.may_apply_late(&request).then(|| Delivered {
+            last,
+            committed: request.leader_commit.map(|committed| committed.index.min(last.index)),
+            hold_until: Instant::now() + self.link.heartbeat / HOLD_WITHIN_DIVISOR,
+        });
         self.delivery = Some(self.begin_delivery(request, last, snapshots_sent));
-        self.finish_delivery().await
+        let outcome = self.finish_delivery().await;
+        self.delivered = delivered.filter(|_| matches!(outcome, Ok(Response::Success)));
+        outcome
+    }
+
+    /// Holds an empty append that closely follows a successful one, because the member has just confirmed all that its
+    /// response would. Returns the append if it has to be sent.
+    fn hold_if_notice(&self, request: Request) -> Option<Request> {
+        let follows = |it: &Delivered| request.prev_log_id == Some(it.last) && Instant::now() < it.hold_until;
+        let Some(delivered) = self.delivered.filter(|it| request.entries.is_empty() && follows(it)) else {
+            return Some(request);
+        };
+        let needed = self.link.notices.hold(self.link.to, request, delivered.committed);
+        self.link.notices_held.inc_by(needed.is_none().into());
+        needed
     }
 
     /// Sends a heartbeat at every `interval`. Openraft sends none while a snapshot is waiting or in flight.
@@ -181,6 +222,11 @@ impl Appender {
 }
 
 impl Link {
+    /// Returns whether the entries can wait to be applied. Nodes act on metadata and memberships without reading first.
+    fn may_apply_late(&self, request: &Request) -> bool {
+        self.group != META_GROUP && request.entries.iter().all(|it| matches!(it.payload, EntryPayload::Normal(_)))
+    }
+
     /// Sends those entries of `request` that the member lacks. `continues` means that it is known to lack them all.
     async fn send_large(self, mut request: Request, continues: bool) -> Outcome {
         if !continues && let Some(response) = self.skip_present_entries(&mut request).await? {
@@ -238,6 +284,11 @@ impl Link {
             response => Ok(response),
         }
     }
+}
+
+/// Sends a commit notice that was held. If it is lost, the next heartbeat repeats it.
+pub(crate) async fn send_notice(peers: Arc<dyn Peers>, group: GroupId, to: NodeId, notice: Request) {
+    drop(peers.call(to, method::APPEND, wire::encode_append(group, notice), HEARTBEAT_TIMEOUT).await);
 }
 
 /// Returns the id at which a Raft log ends after the first `count` entries of `request`.

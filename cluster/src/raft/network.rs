@@ -23,6 +23,7 @@ use tracing::info;
 
 use super::TypeConfig;
 use super::append::{Appender, LeaderSwitches, Link};
+use super::commit_notice::CommitNotices;
 use super::send_window::SendWindows;
 use super::snapshot::SnapshotData;
 use super::snapshot_retention::SnapshotReceivers;
@@ -57,6 +58,7 @@ pub(crate) struct GroupNetworkFactory {
     pub snapshots_sent: Arc<AtomicU64>,
     pub windows: Arc<SendWindows>,
     pub switches: Arc<LeaderSwitches>,
+    pub notices: Arc<CommitNotices>,
     pub heartbeat: Duration,
     /// The protocol version in effect.
     pub protocol: Arc<AtomicU32>,
@@ -94,8 +96,16 @@ enum LinkError {
 
 impl GroupNetworkFactory {
     fn appender(&self, to: NodeId) -> Appender {
-        let (peers, switches) = (Arc::clone(&self.peers), Arc::clone(&self.switches));
-        Appender::new(Link { group: self.group, to, peers, window: self.windows.of(to), switches })
+        Appender::new(Link {
+            group: self.group,
+            to,
+            peers: Arc::clone(&self.peers),
+            window: self.windows.of(to),
+            switches: Arc::clone(&self.switches),
+            heartbeat: self.heartbeat,
+            notices: Arc::clone(&self.notices),
+            notices_held: self.metrics.commit_notices_held.clone(),
+        })
     }
 }
 

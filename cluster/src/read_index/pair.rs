@@ -120,6 +120,7 @@ impl PairReader {
             return VoteChecked::Unconfirmed;
         };
         self.router.metrics.read_indexes.inc();
+        group.announce_read_index(index);
         VoteChecked::Leads { index }
     }
 }

@@ -37,12 +37,17 @@ struct TestCluster {
     sims: BTreeMap<NodeId, Sim>,
     hosts: BTreeMap<NodeId, TestNode>,
     partitions: u16,
+    times: RaftTimes,
 }
 
 impl TestCluster {
     /// Starts a cluster in which these nodes are voters of all groups. The first node is the leader.
     async fn of(nodes: &[NodeId], partitions: u16) -> Self {
-        let mut town = Self { partitions, ..Self::default() };
+        Self::with_times(nodes, partitions, TIMES).await
+    }
+
+    async fn with_times(nodes: &[NodeId], partitions: u16, times: RaftTimes) -> Self {
+        let mut town = Self { partitions, times, ..Self::default() };
         town.start(nodes[0], StartMode::Bootstrap).await;
         for &node in &nodes[1..] {
             town.join(node).await;
@@ -79,14 +84,14 @@ impl TestCluster {
 
     async fn start(&mut self, node: NodeId, start: StartMode) {
         let sim = self.sims.entry(node).or_default().clone();
-        let running = start_in(&self.web, &sim, node, start, self.partitions).await.unwrap();
+        let running = start_in(self, &sim, node, start).await.unwrap();
         self.hosts.insert(node, running);
     }
 
     /// Restarts nodes concurrently, without waiting for one to open before starting the next.
     async fn start_all(&mut self, nodes: &[NodeId]) {
         let start = async |node: NodeId| {
-            let started = start_in(&self.web, &self.sims[&node], node, StartMode::Join, self.partitions).await;
+            let started = start_in(self, &self.sims[&node], node, StartMode::Join).await;
             (node, started.unwrap())
         };
         let starting: Vec<_> = nodes.iter().map(|&node| start(node)).collect();
@@ -158,22 +163,16 @@ fn patient(timeout: Duration) -> SendOptions {
     SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Report }
 }
 
-async fn start_in(
-    web: &MemoryNetwork,
-    sim: &Sim,
-    id: NodeId,
-    start: StartMode,
-    partitions: u16,
-) -> Result<TestNode, NodeError> {
+async fn start_in(cluster: &TestCluster, sim: &Sim, id: NodeId, start: StartMode) -> Result<TestNode, NodeError> {
     let service = Arc::new(GroupService::default());
     let reachable: Arc<dyn Service> = Arc::clone(&service) as _;
     let removing = sim.clone();
-    let mut options = options(partitions);
+    let mut options = options(cluster.partitions);
     options.fresh.node = id;
     options.leader_wait_max = SOON;
     options.drain_max = Duration::from_millis(50);
     options.cluster = ClusterOptions {
-        peers: web.join(id, &reachable),
+        peers: cluster.web.join(id, &reachable),
         service,
         start,
         replicas: Arc::new(|_| (1..=5).map(NodeId).collect()),
@@ -181,7 +180,7 @@ async fn start_in(
             removing.delete(&Journal::path(partition));
             Ok(())
         }),
-        times: TIMES,
+        times: cluster.times,
         ..ClusterOptions::alone()
     };
     Ok(TestNode { running: try_start(sim, options).await?, _service: reachable })

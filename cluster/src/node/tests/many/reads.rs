@@ -205,3 +205,23 @@ async fn reads_are_never_stale_whatever_is_cut() {
         futures::join!(reads_are_never_stale(seed, 6), reads_are_never_stale(seed, 7));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_learn_of_a_commit_from_a_read_without_waiting_for_a_heartbeat() {
+    let hour = Duration::from_secs(3600);
+    let times = RaftTimes { heartbeat: hour, election_min: 3 * hour, election_max: 6 * hour };
+    let town = TestCluster::with_times(&[1, 2].map(NodeId), 1, times).await;
+    let held = || town.running(NodeId(1)).metrics.raft.commit_notices_held.get();
+    for (protocol, command) in [(6, "through the leader"), (7, "through a pair")] {
+        [1, 2].iter().for_each(|node| town.node(NodeId(*node)).context.protocol.store(protocol, Ordering::Relaxed));
+        let (held_before, applied_before) = (held(), town.commands(NodeId(2), 0));
+        town.propose(NodeId(1), 0, command).await.unwrap();
+        eventually(async || held() > held_before).await;
+        assert_eq!(town.commands(NodeId(2), 0), applied_before);
+
+        let index = town.node(NodeId(2)).read_indexes([PartitionId(0)], SOON).await[&PartitionId(0)].clone().unwrap();
+        town.group(NodeId(2), 0).wait_applied(index, SOON).await.unwrap();
+        assert_eq!(town.commands(NodeId(2), 0).last().unwrap(), command);
+    }
+    town.stop().await;
+}

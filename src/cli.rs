@@ -10,6 +10,7 @@ mod client;
 mod features;
 
 mod amtool;
+mod auth;
 pub mod check;
 pub mod cluster;
 pub mod convert;
@@ -84,6 +85,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
         Some(("server", matches)) => server::run(matches),
         Some(("alertmanager", matches)) => server::run_alertmanager(matches),
+        Some(("auth", _)) => auth::run(),
         Some(("check", matches)) => check::run(matches),
         Some(("query", matches)) => query::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
@@ -177,6 +179,7 @@ fn command() -> Command {
         .arg_required_else_help(true)
         .subcommand(crate::flags::command().version(build_info::LONG_VERSION))
         .subcommand(crate::flags::alertmanager_command().version(build_info::LONG_VERSION))
+        .subcommand(auth::command())
         .subcommand(check::command())
         .subcommand(query::command())
         .subcommand(cluster::command())

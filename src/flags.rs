@@ -62,6 +62,9 @@ pub struct ServerFlags {
     pub web_config_file: Option<PathBuf>,
     /// Whether health checks are exempt from authentication.
     pub web_open_health_checks: bool,
+    pub auth_operator_token_file: Option<PathBuf>,
+    /// Whether a missing `auth.yml` refuses requests.
+    pub auth_required: bool,
     pub web_read_timeout: Duration,
     pub web_connections_max: u32,
     /// How long a node keeps serving requests after it has started to shut down.
@@ -200,6 +203,10 @@ impl ServerFlags {
             listen_addresses: texts["web.listen-address"].split(',').map(str::to_owned).collect(),
             web_config_file: Some(&texts["web.config.file"]).filter(|path| !path.is_empty()).map(PathBuf::from),
             web_open_health_checks: read.bool("web.open-health-checks"),
+            auth_operator_token_file: Some(&texts["auth.operator-token-file"])
+                .filter(|path| !path.is_empty())
+                .map(PathBuf::from),
+            auth_required: read.bool("auth.required"),
             web_read_timeout: read.duration("web.read-timeout")?,
             web_connections_max: u32::try_from(read.number("web.max-connections", 1)?).unwrap_or(u32::MAX),
             web_shutdown_delay: read.duration_unless_zero("web.shutdown-delay")?,

@@ -2,6 +2,7 @@
 
 pub mod alertmanager;
 pub mod api;
+mod authorization;
 pub mod body;
 mod cross_origin;
 pub mod error;
@@ -88,6 +89,7 @@ pub fn router(state: HttpState) -> Router {
     };
     prefixed
         .fallback(not_found)
+        .layer(middleware::from_fn_with_state(state.clone(), authorization::authorize))
         .layer(CompressionLayer::new())
         .layer(middleware::from_fn_with_state(state.clone(), cors))
         .layer(CatchPanicLayer::new())

@@ -26,6 +26,7 @@ mod write;
 
 // What those paths share.
 mod applied_version;
+pub mod auth;
 mod disk_space;
 mod memory_budget;
 mod open_error;
@@ -246,6 +247,7 @@ pub struct App {
     pub registry: Registry,
     pub parser_options: ParserOptions,
     pub node: Arc<Node>,
+    pub auth: Arc<auth::Authenticator>,
     pub engine: Arc<Engine>,
     /// The memory budget that queries, lookups and their responses are charged to.
     pub memory: MemoryBudget,

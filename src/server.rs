@@ -64,7 +64,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let mut node = None;
     let node_config = flags.node.clone();
     let outcome = async {
-        let uses_tls = access.is_some_and(|access| access.uses_tls());
+        let uses_tls = access.as_ref().is_some_and(|access| access.uses_tls());
         let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
         let app = tokio::select! {
             // The future is boxed because it is large and is needed only until the node is open.
@@ -73,6 +73,9 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
             () = signals.end() => return Ok(()),
         };
         node = Some(app.node.clone());
+        if let Some(access) = &access {
+            access.accept_tokens(app.auth.clone());
+        }
         gate.open(http::router(HttpState::new(app.clone())?));
         info!("Server is ready to receive web requests.");
         let ended = node::run_until_stopped(&app, &mut signals).await;

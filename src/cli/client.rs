@@ -28,7 +28,7 @@ pub enum ClientError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
-        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with the user and password in basic_auth, as in a scrape job"
+        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a token in authorization, or a user and password in basic_auth, as in a scrape job"
     )]
     Unauthorized { url: String },
     #[error("{url} did not return JSON: {status} {text}")]

@@ -116,6 +116,13 @@ pub(super) const FLAGS: &[Flag] = &[
         "Serve /-/healthy and /-/ready without the authentication of --web.config.file, for load balancers that have no credentials.",
     ),
     text(
+        "auth.operator-token-file",
+        "FILE",
+        "",
+        "File with a token that has the role operator on this node, whatever auth.yml says. It is read at startup.",
+    ),
+    switch("auth.required", "Refuse requests while this node has no auth.yml, instead of serving everyone."),
+    text(
         "web.read-timeout",
         "DURATION",
         "5m",

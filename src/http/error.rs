@@ -28,6 +28,8 @@ pub enum ErrorType {
     Internal,
     Unavailable,
     NotFound,
+    Unauthorized,
+    Forbidden,
     /// A concurrent write won.
     Conflict,
     /// The request body exceeds its limit. Clients see the type `bad_data`.
@@ -44,6 +46,8 @@ impl ErrorType {
             Self::Internal => "internal",
             Self::Unavailable => "unavailable",
             Self::NotFound => "not_found",
+            Self::Unauthorized => "unauthorized",
+            Self::Forbidden => "forbidden",
             Self::Conflict => "conflict",
         }
     }
@@ -57,6 +61,8 @@ impl ErrorType {
             Self::Canceled => StatusCode::from_u16(499).expect("three digits"),
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Unauthorized => StatusCode::UNAUTHORIZED,
+            Self::Forbidden => StatusCode::FORBIDDEN,
             Self::Conflict => StatusCode::CONFLICT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         }

@@ -37,6 +37,10 @@ pub fn routes() -> Router<HttpState> {
     PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
 }
 
+pub(super) fn is_page(path: &str) -> bool {
+    PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
+}
+
 /// Serves the same HTML document for every page. Its script renders the page that the path names.
 async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
     let title = escape(&app.flags.web_page_title);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 
+use super::authorization::Refusals;
 use super::body::{BodyMemory, BodyReader};
 use super::metrics::HttpMetrics;
 use super::read_gate::ReadGate;
@@ -15,6 +16,7 @@ pub struct HttpState {
     pub bodies: Arc<BodyReader>,
     pub reads: Arc<ReadGate>,
     pub metrics: Arc<HttpMetrics>,
+    pub(super) refusals: Arc<Refusals>,
 }
 
 impl HttpState {
@@ -28,6 +30,7 @@ impl HttpState {
             bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, memory, &app.registry)?),
             reads: Arc::new(ReadGate::new(app.flags.remote_read, &app.registry)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
+            refusals: Arc::new(Refusals::register(&app.registry)?),
             app,
         })
     }

@@ -24,6 +24,7 @@ use crate::node::alerting::alertmanager::AlertmanagerConfigError;
 use crate::node::alerting::rules;
 use crate::node::alerting::rules::RuleFileError;
 use crate::node::alerting::rules::RuleFiles;
+use crate::node::auth::AUTH_DOCUMENT;
 use crate::node::maintenance::retention_rules::RETENTION_DOCUMENT;
 use crate::node::write::otlp;
 use crate::node::write::scraping::Scraping;
@@ -298,7 +299,7 @@ impl App {
     }
 
     /// Validates the text of a document as `pharos check config` would. Returns its warnings, or the error. Documents
-    /// other than the configurations, the limits and the retention rules are not validated.
+    /// that no node applies are not validated.
     pub fn check_document(&self, name: &str, text: &str) -> Result<Vec<String>, String> {
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
@@ -307,6 +308,9 @@ impl App {
                 crate::node::write::tenant_limits::read(text, self.flags.node.series_limit).map(|_| Vec::new())
             }
             RETENTION_DOCUMENT => RetentionRules::read_new(text, &self.parser_options).map(|_| Vec::new()),
+            AUTH_DOCUMENT => {
+                self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()).map(|()| Vec::new())
+            }
             _ => Ok(Vec::new()),
         }
     }

@@ -1,6 +1,7 @@
 //! Opens the node, and starts and connects all parts of the server.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -29,6 +30,7 @@ use crate::node::alerting::health::HealthMonitor;
 use crate::node::alerting::rules;
 use crate::node::alerting::rules::{ClusterStore, RuleFiles, Rules};
 use crate::node::applied_version::AppliedVersion;
+use crate::node::auth::{Authenticator, TokenHash, read_operator_token};
 use crate::node::maintenance::retention_rules;
 use crate::node::read::lookup::LookupGate;
 use crate::node::read::query_log::QueryLogs;
@@ -55,10 +57,11 @@ pub struct ProcessContext {
     pub stop: CancellationToken,
 }
 
-/// The contents of `--config.file` and of the rule files that it references.
+/// The contents of `--config.file`, of the rule files that it references, and of `--auth.operator-token-file`.
 pub struct ConfigFiles {
     loaded: Loaded,
     rules: RuleFiles,
+    operator_token: Option<TokenHash>,
 }
 
 impl ConfigFiles {
@@ -66,7 +69,11 @@ impl ConfigFiles {
         let loaded = config::read_file(flags)
             .map_err(|source| StartError::Config { path: flags.config_file.clone(), source })?;
         let rules = rules::read(&loaded, flags, &parser_options(|name| flags.feature(name)))?;
-        Ok(Self { loaded, rules })
+        let read_token = |path: &PathBuf| {
+            read_operator_token(path).map_err(|reason| StartError::OperatorToken { path: path.clone(), reason })
+        };
+        let operator_token = flags.auth_operator_token_file.as_ref().map(read_token).transpose()?;
+        Ok(Self { loaded, rules, operator_token })
     }
 }
 
@@ -202,6 +209,7 @@ pub async fn open(
     config::publish(&config, &node);
     Ok(Arc::new(App {
         parser_options: parser_options(|name| flags.feature(name)),
+        auth: Arc::new(Authenticator::new(node.meta().documents(), flags.auth_required, files.operator_token)),
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),
         flags,
         clock,

@@ -16,6 +16,8 @@ use crate::node::alerting::rules::RuleFileError;
 pub enum StartError {
     #[error("Error loading config (--config.file={}): {source}", path.display())]
     Config { path: PathBuf, source: ConfigError },
+    #[error("--auth.operator-token-file={}: {reason}", path.display())]
+    OperatorToken { path: PathBuf, reason: String },
     #[error("Error loading rules: {0}")]
     Rules(#[from] RuleFileError),
     #[error(transparent)]

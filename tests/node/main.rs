@@ -6,6 +6,7 @@
 mod alertmanager;
 mod amtool;
 mod api;
+mod auth;
 mod bad_input;
 mod cluster;
 mod command_line;

@@ -1,6 +1,7 @@
 //! Tests of multi-node clusters. Any node accepts writes and queries for all data, and the loss of one of three nodes
 //! is tolerated.
 
+mod auth;
 mod bad_day;
 mod deltas;
 mod late_samples;

@@ -1,5 +1,5 @@
-//! `pharos check retention FILE…` and `pharos check limits FILE…`. They validate these documents as a node does when
-//! they are pushed, but need no cluster.
+//! `pharos check retention`, `pharos check limits` and `pharos check auth`. They validate these documents as a node does
+//! when they are pushed, but need no cluster.
 
 use std::process::ExitCode;
 
@@ -7,16 +7,17 @@ use clap::{ArgMatches, Command};
 use pharos_fs::{Disk, read_text};
 
 use super::super::{features, files, files_arg, print_line};
+use crate::node::auth::Policy;
 use crate::node::{RetentionRules, read_limits};
 
-pub fn commands() -> [Command; 2] {
+pub fn commands() -> [Command; 3] {
     let command = |name: &'static str| {
         Command::new(name)
             .about(format!("Check files for the cluster's document {name}.yml"))
             .arg(files_arg())
             .after_help(format!("Example: pharos check {name} {name}.yml"))
     };
-    [command("retention").arg(features::argument()), command("limits")]
+    [command("retention").arg(features::argument()), command("limits"), command("auth")]
 }
 
 pub fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -26,6 +27,10 @@ pub fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 pub fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     check_files(matches, |text| read_limits(text, None).map(drop))
+}
+
+pub fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    check_files(matches, |text| Policy::read(text).map(drop))
 }
 
 fn check_files(matches: &ArgMatches, check: impl Fn(&str) -> Result<(), String>) -> anyhow::Result<ExitCode> {

@@ -1,5 +1,5 @@
 //! `status/active_queries` lists the running queries of all nodes, in the format of VictoriaMetrics, and cancels them.
-//! `status/slow_queries` lists slow queries.
+//! `status/slow_queries` lists slow queries. Only an operator reaches the queries of other tenants.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, warned};
+use crate::http::authorization::Reach;
 use crate::node::App;
 
 /// A query in the response. Times are in milliseconds.
@@ -62,14 +63,15 @@ fn parse_id(id: &str) -> Option<(NodeId, u64)> {
     Some((node.parse().ok()?, number.parse().ok()?))
 }
 
-pub async fn list(State(app): State<Arc<App>>) -> Response {
-    let gathered = app.node.active_queries().await;
+pub async fn list(State(app): State<Arc<App>>, reach: Reach) -> Response {
+    let mut gathered = app.node.active_queries().await;
+    gathered.merged.retain(|(_, query)| reach.includes(&query.tenant));
     let listed: Vec<_> = gathered.merged.into_iter().map(Listed::of).collect();
     warned(&listed, &gathered.warnings)
 }
 
 /// Lists the slow queries, newest first.
-pub async fn slow(State(app): State<Arc<App>>) -> Response {
+pub async fn slow(State(app): State<Arc<App>>, reach: Reach) -> Response {
     #[derive(Serialize)]
     struct Slow {
         #[serde(flatten)]
@@ -78,7 +80,8 @@ pub async fn slow(State(app): State<Arc<App>>) -> Response {
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<String>,
     }
-    let gathered = app.node.slow_queries().await;
+    let mut gathered = app.node.slow_queries().await;
+    gathered.merged.retain(|(_, slow)| reach.includes(&slow.query.tenant));
     let listed = |(node, SlowQuery { query, ended_ms, error })| {
         let (state, samples) = if error.is_some() { ("failed", None) } else { ("done", Some(query.samples)) };
         Slow { query: Listed { state, samples, ..Listed::of((node, query)) }, ended: ended_ms, error }
@@ -89,11 +92,18 @@ pub async fn slow(State(app): State<Arc<App>>) -> Response {
 }
 
 /// Cancels a query. Its client receives a cancellation error.
-pub async fn cancel(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+pub async fn cancel(State(app): State<Arc<App>>, reach: Reach, params: Params) -> Result<Response, ApiError> {
     let text = params.get("id").unwrap_or_default();
     let (node, number) = parse_id(text)
         .ok_or_else(|| ApiError::invalid_parameter("id", format!("cannot parse {text:?} to a query id")))?;
-    match app.node.cancel_query(node, number).await {
+    let cancel = async {
+        let is_reached = match &reach {
+            Reach::AllTenants => true,
+            Reach::Only(tenant) => app.node.is_query_of(tenant, node, number).await?,
+        };
+        if is_reached { app.node.cancel_query(node, number).await } else { Ok(false) }
+    };
+    match cancel.await {
         Ok(true) => Ok(success(&())),
         Ok(false) => Err(ApiError::new(ErrorType::NotFound, format!("query {text} is no longer running"))),
         Err(reason) => Err(ApiError::temporary(format!("node {node} is unreachable: {reason}"))),

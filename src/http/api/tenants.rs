@@ -23,7 +23,12 @@ pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> Que
 
 /// Returns the annotation for an empty result, if one applies.
 pub fn empty_tenant_annotation(app: &App, tenant: &TenantId) -> Option<String> {
-    if app.node.has_series(tenant) { None } else { annotation(tenant, &app.node.current_tenants()) }
+    // The annotation reveals that other tenants exist.
+    if app.node.has_series(tenant) || app.auth.state().is_enforced() {
+        None
+    } else {
+        annotation(tenant, &app.node.current_tenants())
+    }
 }
 
 fn annotation(tenant: &TenantId, current: &BTreeSet<TenantId>) -> Option<String> {

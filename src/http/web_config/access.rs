@@ -7,13 +7,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
@@ -31,8 +29,10 @@ use super::passwords::{CHECKS_WAITING_MAX, Passwords};
 use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
+use crate::http::authorization::credentials::{VerifiedUser, basic_credentials, token};
 use crate::http::error::with_retry_after;
 use crate::http::startup_service::StartupService;
+use crate::node::auth::{Authenticator, Credentials, Refusal, TokenHash};
 
 /// The `Retry-After` when too many password checks are queued or the rate limit is exceeded.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -63,7 +63,16 @@ pub struct Access {
     /// The TLS configuration for the certificates that were read last.
     tls: Mutex<Option<TlsServer>>,
     passwords: Passwords,
+    /// Set once the node is open.
+    auth: OnceLock<Arc<Authenticator>>,
     refused: IntCounterVec,
+}
+
+/// A request that may proceed.
+struct Admitted {
+    /// The headers to add to the response.
+    headers: HeaderMap,
+    user: Option<VerifiedUser>,
 }
 
 struct TlsServer {
@@ -99,6 +108,7 @@ impl Access {
             http2: config.http2,
             bucket: config.rate_limit.map(|limit| Mutex::new(Bucket::full(limit, clock.monotonic()))),
             passwords: Passwords::new(options.secret),
+            auth: OnceLock::new(),
             refused: refused.expect("name and label are valid"),
             config: Mutex::new((text, config)),
             tls: Mutex::new(None),
@@ -114,6 +124,11 @@ impl Access {
 
     pub fn register(&self, registry: &Registry) -> Result<(), prometheus::Error> {
         registry.register(Box::new(self.refused.clone()))
+    }
+
+    /// Lets the tokens of an enforced `auth.yml` stand in for a password.
+    pub fn accept_tokens(&self, auth: Arc<Authenticator>) {
+        self.auth.get_or_init(|| auth);
     }
 
     pub fn uses_tls(&self) -> bool {
@@ -165,8 +180,8 @@ impl Access {
         accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).inspect_err(|_| refused("handshake"))
     }
 
-    /// Returns the headers to add to the response if the request is allowed, and otherwise the error response.
-    async fn admit(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<HeaderMap, Response> {
+    /// Returns the error response if the request is not allowed.
+    async fn admit(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Admitted, Response> {
         let refused = |reason| self.refused.with_label_values(&[reason]).inc();
         let config = self.config().map_err(|error| {
             refused("configuration");
@@ -180,14 +195,18 @@ impl Access {
             return Err(with_retry_after(plain(StatusCode::TOO_MANY_REQUESTS), Some(RETRY_AFTER)));
         }
         if config.users.is_empty() || self.is_open(path) || is_preflight(method, headers) {
-            return Ok(config.headers.clone());
+            return Ok(Admitted { headers: config.headers.clone(), user: None });
         }
-        let is_right = match basic_credentials(headers) {
-            Some((user, password)) => self.passwords.is_right(&config.users, &user, &password).await,
-            None => Ok(false),
+        let (user, is_right) = match (token(headers), basic_credentials(headers)) {
+            (Some(hash), _) => (None, Ok(self.is_valid_token(hash).map_err(IntoResponse::into_response)?)),
+            (None, Some((user, password))) => {
+                let is_right = self.passwords.is_right(&config.users, &user, &password).await;
+                (Some(VerifiedUser(user)), is_right)
+            }
+            (None, None) => (None, Ok(false)),
         };
         let mut response = match is_right {
-            Ok(true) => return Ok(config.headers.clone()),
+            Ok(true) => return Ok(Admitted { headers: config.headers.clone(), user }),
             Ok(false) => {
                 refused("password");
                 let mut response = plain(StatusCode::UNAUTHORIZED);
@@ -202,6 +221,20 @@ impl Access {
         };
         add(&mut response, config.headers.clone());
         Err(response)
+    }
+
+    /// Fails if the node cannot tell, so that a sender retries instead of dropping its samples.
+    fn is_valid_token(&self, hash: TokenHash) -> Result<bool, Refusal> {
+        let auth = self.auth.get().ok_or(Refusal::NoPolicy)?;
+        let state = auth.state();
+        // Without enforcement, nothing would confine the token to its grants.
+        if !state.is_enforced() {
+            return Ok(false);
+        }
+        match auth.identify(&state, &Credentials::Token(hash), self.clock.now_ms()) {
+            Err(Refusal::NoPolicy) => Err(Refusal::NoPolicy),
+            identified => Ok(identified.is_ok()),
+        }
     }
 
     fn is_open(&self, path: &str) -> bool {
@@ -223,17 +256,6 @@ fn parse(path: &Path, text: &str) -> Result<WebConfig, WebConfigError> {
 fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
     let asks = [header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD];
     method == Method::OPTIONS && asks.iter().all(|name| headers.contains_key(name))
-}
-
-/// Returns the user and password from an `Authorization: Basic …` header.
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
-    let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-    let decoded = BASE64_STANDARD.decode(encoded).ok()?;
-    let colon = decoded.iter().position(|&byte| byte == b':')?;
-    Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, decoded[colon + 1..].to_vec()))
 }
 
 /// Returns a response whose body is only the status text, as in Go.
@@ -275,9 +297,12 @@ where
         let Some(access) = self.access.clone() else { return self.gate.call(request) };
         let mut gate = self.gate.clone();
         Box::pin(async move {
-            let (parts, body) = request.into_parts();
+            let (mut parts, body) = request.into_parts();
             match access.admit(&parts.method, parts.uri.path(), &parts.headers).await {
-                Ok(headers) => {
+                Ok(Admitted { headers, user }) => {
+                    if let Some(user) = user {
+                        parts.extensions.insert(user);
+                    }
                     let mut response = gate.call(Request::from_parts(parts, body)).await?;
                     add(&mut response, headers);
                     Ok(response)
@@ -290,6 +315,8 @@ where
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::prelude::BASE64_STANDARD;
     use pharos_fs::InMemory;
     use pharos_model::clock::SystemClock;
 

@@ -95,14 +95,29 @@ impl Node {
         gathered
     }
 
+    /// Returns whether a query on a node is active and belongs to `tenant`.
+    pub async fn is_query_of(&self, tenant: &TenantId, node: NodeId, number: u64) -> Result<bool, String> {
+        let ActiveQueriesResponse::Queries(queries) = self.ask_about_queries(node, ActiveQueriesRequest::List).await?
+        else {
+            return Ok(false);
+        };
+        Ok(queries.iter().any(|query| query.number == number && query.tenant == tenant.as_str()))
+    }
+
     /// Cancels a query on a node, and returns whether it was still active.
     pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
-        let (memory, cancel) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::Cancel(number));
-        let answer = if node == self.id() {
-            self.peer_api.active_queries(cancel).map_err(|error| error.to_string())
-        } else {
-            self.ask_node(node, method::ACTIVE_QUERIES, &cancel, &memory).await
-        };
-        Ok(matches!(answer?, ActiveQueriesResponse::Canceled(true)))
+        let response = self.ask_about_queries(node, ActiveQueriesRequest::Cancel(number)).await?;
+        Ok(matches!(response, ActiveQueriesResponse::Canceled(true)))
+    }
+
+    async fn ask_about_queries(
+        &self,
+        node: NodeId,
+        request: ActiveQueriesRequest,
+    ) -> Result<ActiveQueriesResponse, String> {
+        if node == self.id() {
+            return self.peer_api.active_queries(request).map_err(|error| error.to_string());
+        }
+        self.ask_node(node, method::ACTIVE_QUERIES, &request, &self.memory.account(MemoryKind::Metadata)).await
     }
 }

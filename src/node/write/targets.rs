@@ -81,7 +81,9 @@ impl LocalScrapes {
 
     /// Returns the metadata of this node's targets, and of a tenant's metrics received by remote write.
     pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
-        let mut families = target_report::families(&self.status.pools(), family);
+        let is_scraped = *tenant == TenantId::anonymous();
+        let mut families =
+            if is_scraped { target_report::families(&self.status.pools(), family) } else { BTreeSet::new() };
         let written = self.metadata.list(tenant).into_iter();
         let written = written.filter(|(name, _)| family.is_none_or(|family| family == &**name));
         families.extend(

@@ -29,7 +29,8 @@ const READ_ONLY: [&str; 10] = [
 ];
 
 const CONFIG: &str = "rule_files: [rules/*.yml]\nscrape_configs: [{job_name: node, static_configs: []}]\n";
-const FILES: [(&str, &str); 9] = [
+const FILES: [(&str, &str); 10] = [
+    ("auth.yml", "mode: report\n"),
     ("prometheus.yml", CONFIG),
     ("limits.yml", "default: {series_limit: 100000}\n"),
     ("alertmanager.yml", "route: {receiver: none}\nreceivers: [{name: none}]\n"),

@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::keys::StateKeys;
+use crate::node::auth::AUTH_DOCUMENT;
 use crate::node::maintenance::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
 use crate::node::restore_error::RestoreError;
 
 /// The documents whose syntax has no place for a secret. Any other document may hold one.
-const WITHOUT_SECRETS: [&str; 3] = [RETENTION_DOCUMENT, "limits.yml", AWAITED_DOCUMENT];
+const WITHOUT_SECRETS: [&str; 4] = [RETENTION_DOCUMENT, "limits.yml", AUTH_DOCUMENT, AWAITED_DOCUMENT];
 /// The documents that can lengthen the retention.
 const WITH_RETENTION: [&str; 2] = [RETENTION_DOCUMENT, "prometheus.yml"];
 

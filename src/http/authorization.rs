@@ -1,0 +1,112 @@
+//! Enforces `auth.yml` on every request.
+//!
+//! Invariant: under an enforced policy, a handler of tenant data finds a tenant in `X-Scope-OrgID` in which its caller
+//! has the role of the route.
+
+pub mod credentials;
+mod refusals;
+mod routes;
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::HeaderValue;
+use http::request::Parts;
+use pharos_model::TenantId;
+
+pub use self::refusals::Refusals;
+use self::refusals::Refused;
+use super::HttpState;
+use super::api::{TENANT_HEADER, tenant_of};
+use super::error::ApiError;
+use super::request_origin::ClientAddress;
+use crate::node::auth::{AuthState, Identity, Refusal, Requirement};
+
+/// A request extension with the caller's identity. It exists only under an enforced policy.
+#[derive(Clone, Debug)]
+struct Caller(Arc<Identity>);
+
+pub async fn authorize(State(state): State<HttpState>, mut request: Request, next: Next) -> Response {
+    let auth = state.app.auth.state();
+    if !matches!(auth, AuthState::Open)
+        && let Err(refusal) = admit(&state, &auth, &mut request)
+    {
+        return refusal.into_response();
+    }
+    next.run(request).await
+}
+
+/// Checks a request, and attaches its identity and tenant. In the mode `report`, it passes unchanged in any case.
+fn admit(HttpState { app, refusals, .. }: &HttpState, auth: &AuthState, request: &mut Request) -> Result<(), Refusal> {
+    let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let route = matched.map(|route| route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route));
+    let requirement = match (route, auth) {
+        (Some("/metrics"), AuthState::Policy(policy)) if policy.has_public_metrics => Requirement::Nothing,
+        (Some(route), _) => routes::requirement(request.method(), route),
+        // The response is a 404 or a redirect.
+        (None, _) => Requirement::Identity,
+    };
+    if requirement == Requirement::Nothing {
+        return Ok(());
+    }
+    let (now_ms, is_enforced) = (app.clock.now_ms(), auth.is_enforced());
+    let refuse = |identity: &str, refusal: Refusal| {
+        let client = request.extensions().get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
+        let route = route.unwrap_or_default();
+        refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
+        if is_enforced { Err(refusal) } else { Ok(()) }
+    };
+    let credentials = credentials::credentials(request.headers(), request.extensions());
+    let identity = match app.auth.identify(auth, &credentials, now_ms) {
+        Ok(identity) => identity,
+        Err(refusal) => return refuse("", refusal),
+    };
+    let tenant = match asked_tenant(request).and_then(|asked| identity.authorize(requirement, asked)) {
+        Ok(tenant) => tenant,
+        Err(refusal) => return refuse(&identity.name, refusal),
+    };
+    if is_enforced {
+        if let Some(tenant) = tenant {
+            let value = HeaderValue::from_str(tenant.as_str()).expect("a tenant id is printable ASCII");
+            request.headers_mut().insert(TENANT_HEADER, value);
+        }
+        request.extensions_mut().insert(Caller(identity));
+    }
+    Ok(())
+}
+
+fn asked_tenant(request: &Request) -> Result<Option<TenantId>, Refusal> {
+    let is_asked = request.headers().get_all(TENANT_HEADER).iter().any(|value| !value.is_empty());
+    is_asked.then(|| tenant_of(request.headers())).transpose().map_err(|error| Refusal::InvalidTenant(error.message))
+}
+
+/// An extractor for the tenants whose queries a request may see and cancel.
+#[derive(Debug)]
+pub enum Reach {
+    AllTenants,
+    Only(TenantId),
+}
+
+impl Reach {
+    pub fn includes(&self, tenant: &str) -> bool {
+        match self {
+            Self::AllTenants => true,
+            Self::Only(own) => own.as_str() == tenant,
+        }
+    }
+}
+
+impl FromRequestParts<HttpState> for Reach {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
+        let caller = parts.extensions.get::<Caller>();
+        // Without a policy, every client of a node with the admin API counts as an operator.
+        if caller.map_or(state.app.flags.web_admin_api, |Caller(identity)| identity.is_operator()) {
+            return Ok(Self::AllTenants);
+        }
+        tenant_of(&parts.headers).map(Self::Only)
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads the credentials of a request.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use http::{Extensions, HeaderMap, header};
+
+use crate::node::auth::{Credentials, TokenHash};
+
+/// A request extension that names the user of `--web.config.file` whose password was verified.
+#[derive(Clone, Debug)]
+pub struct VerifiedUser(pub String);
+
+pub(super) fn credentials<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Credentials<'a> {
+    match (extensions.get::<VerifiedUser>(), token(headers)) {
+        (Some(VerifiedUser(user)), _) => Credentials::User(user),
+        (None, Some(hash)) => Credentials::Token(hash),
+        (None, None) if headers.contains_key(header::AUTHORIZATION) => Credentials::Unrecognized,
+        (None, None) => Credentials::None,
+    }
+}
+
+/// Returns the hash of a bearer token, or of a token that is sent as the password of any user.
+pub fn token(headers: &HeaderMap) -> Option<TokenHash> {
+    match of_scheme(headers, "bearer") {
+        Some(token) => TokenHash::of(token.trim().as_bytes()),
+        None => TokenHash::of(&basic_credentials(headers)?.1),
+    }
+}
+
+/// Returns the user and password from an `Authorization: Basic …` header.
+pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let decoded = BASE64_STANDARD.decode(of_scheme(headers, "basic")?).ok()?;
+    let colon = decoded.iter().position(|&byte| byte == b':')?;
+    Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, decoded[colon + 1..].to_vec()))
+}
+
+fn of_scheme<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case(wanted).then_some(rest)
+}

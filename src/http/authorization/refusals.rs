@@ -1,0 +1,89 @@
+//! Counts and logs the requests that `auth.yml` does not allow, and builds the responses to them.
+
+use std::collections::HashSet;
+
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, header};
+use parking_lot::Mutex;
+use pharos_model::metrics;
+use prometheus::{IntCounterVec, Opts, Registry};
+use tracing::warn;
+
+use crate::http::error::{ApiError, ErrorType};
+use crate::node::auth::Refusal;
+
+const REASONS: [&str; 4] = ["credentials", "role", "tenant", "no_policy"];
+/// Each kind of refusal is logged once in this time, so that a sender that retries does not flood the log.
+const LOG_INTERVAL_MS: i64 = 60_000;
+/// Maximum number of refusals that are logged in one interval.
+const LOGGED_MAX: usize = 100;
+
+/// A request that is not allowed.
+#[derive(Debug)]
+pub(super) struct Refused<'a> {
+    /// The name of the identity, which is empty if there is none.
+    pub identity: &'a str,
+    pub route: &'a str,
+    pub client: String,
+    pub refusal: &'a Refusal,
+    pub is_enforced: bool,
+}
+
+#[derive(Debug)]
+pub struct Refusals {
+    total: IntCounterVec,
+    /// The current interval, and the identities, routes and reasons that were logged in it.
+    logged: Mutex<(i64, HashSet<(String, String, &'static str)>)>,
+}
+
+impl Refusals {
+    pub fn register(registry: &Registry) -> prometheus::Result<Self> {
+        let help = "Requests that auth.yml does not allow. In the mode report, they are served anyway.";
+        let total = IntCounterVec::new(Opts::new("pharos_auth_refused_total", help), &["mode", "reason"])?;
+        for labels in ["enforce", "report"].into_iter().flat_map(|mode| REASONS.map(|reason| [mode, reason])) {
+            total.with_label_values(&labels).reset();
+        }
+        Ok(Self { total: metrics::register(registry, total)?, logged: Mutex::default() })
+    }
+
+    pub(super) fn record(&self, refused: &Refused<'_>, now_ms: i64) {
+        let Refused { identity, route, client, refusal, is_enforced } = refused;
+        let (mode, reason) = (if *is_enforced { "enforce" } else { "report" }, reason(refusal));
+        self.total.with_label_values(&[mode, reason]).inc();
+        let mut logged = self.logged.lock();
+        if logged.0 != now_ms / LOG_INTERVAL_MS {
+            *logged = (now_ms / LOG_INTERVAL_MS, HashSet::new());
+        }
+        if logged.1.len() < LOGGED_MAX && logged.1.insert(((*identity).to_owned(), (*route).to_owned(), reason)) {
+            warn!(mode, identity, client, route, reason = %refusal, "auth.yml does not allow a request");
+        }
+    }
+}
+
+fn reason(refusal: &Refusal) -> &'static str {
+    let [credentials, role, tenant, no_policy] = REASONS;
+    match refusal {
+        Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired => credentials,
+        Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous => role,
+        Refusal::AmbiguousTenant(_) | Refusal::InvalidTenant(_) => tenant,
+        Refusal::NoPolicy => no_policy,
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let text = self.to_string();
+        match self {
+            Self::NoCredentials | Self::UnknownCredentials | Self::Expired => {
+                let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];
+                (challenge, ApiError::new(ErrorType::Unauthorized, text)).into_response()
+            }
+            Self::NoGrant { .. } | Self::NoRole(_) | Self::OnlyAnonymous => {
+                ApiError::new(ErrorType::Forbidden, text).into_response()
+            }
+            Self::AmbiguousTenant(_) | Self::InvalidTenant(_) => ApiError::bad_data(text).into_response(),
+            // Senders drop their samples after a 4xx status, and the fault is not theirs.
+            Self::NoPolicy => ApiError::temporary(text).into_response(),
+        }
+    }
+}

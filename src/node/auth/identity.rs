@@ -1,0 +1,175 @@
+//! Decides whether an identity may make a request, and for which tenant.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use pharos_model::{TenantId, TimestampMs};
+use serde::Deserialize;
+
+/// A set of routes. No role implies another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    Read,
+    Write,
+    Admin,
+    Operator,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Admin => "admin",
+            Self::Operator => "operator",
+        })
+    }
+}
+
+/// What a route requires of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    Nothing,
+    /// Valid credentials, whatever their grants are.
+    Identity,
+    /// A role in the tenant of the request.
+    Tenant(Role),
+    /// A role in the tenant `anonymous`, which is the only one that the route serves.
+    Anonymous(Role),
+    /// A role in the tenant of the request, or the role `operator`, which reaches all tenants on this route.
+    TenantOrOperator(Role),
+    Operator,
+}
+
+/// The reason why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("this request needs a token or a password")]
+    NoCredentials,
+    #[error("auth.yml has no identity with these credentials")]
+    UnknownCredentials,
+    #[error("the credentials of this identity have expired")]
+    Expired,
+    #[error("this request needs the role {role} in the tenant {tenant}")]
+    NoGrant { role: Role, tenant: TenantId },
+    #[error("this request needs the role {0}")]
+    NoRole(Role),
+    #[error("this route serves only the tenant anonymous")]
+    OnlyAnonymous,
+    #[error("this identity has the role {0} in several tenants: select one with the X-Scope-OrgID header")]
+    AmbiguousTenant(Role),
+    #[error("{0}")]
+    InvalidTenant(String),
+    #[error("this node cannot check credentials, because it is starting or has no valid auth.yml")]
+    NoPolicy,
+}
+
+/// One role in one tenant, or in all tenants if `tenant` is `None`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Grant {
+    pub role: Role,
+    pub tenant: Option<TenantId>,
+}
+
+/// A person or program, and what it may do.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    pub name: String,
+    pub(super) expires_ms: Option<TimestampMs>,
+    pub(super) grants: BTreeSet<Grant>,
+}
+
+impl Identity {
+    /// Returns an identity that has only the role `operator`.
+    pub(super) fn operator(name: &str) -> Self {
+        let grants = BTreeSet::from([Grant { role: Role::Operator, tenant: None }]);
+        Self { name: name.to_owned(), expires_ms: None, grants }
+    }
+
+    pub fn is_operator(&self) -> bool {
+        self.has(Role::Operator, None)
+    }
+
+    pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {
+        self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+    }
+
+    /// Checks a request whose header names the tenant `asked`, if any. Returns the tenant that the request is for.
+    pub fn authorize(&self, requirement: Requirement, asked: Option<TenantId>) -> Result<Option<TenantId>, Refusal> {
+        let (role, tenant) = match requirement {
+            Requirement::Nothing | Requirement::Identity => return Ok(None),
+            Requirement::Operator | Requirement::TenantOrOperator(_) if self.is_operator() => return Ok(None),
+            Requirement::Operator => return Err(Refusal::NoRole(Role::Operator)),
+            Requirement::Anonymous(_) if asked.as_ref().is_some_and(|asked| *asked != TenantId::anonymous()) => {
+                return Err(Refusal::OnlyAnonymous);
+            }
+            Requirement::Anonymous(role) => (role, TenantId::anonymous()),
+            Requirement::Tenant(role) | Requirement::TenantOrOperator(role) => {
+                (role, asked.map_or_else(|| self.default_tenant(role), Ok)?)
+            }
+        };
+        if self.may(role, &tenant) { Ok(Some(tenant)) } else { Err(Refusal::NoGrant { role, tenant }) }
+    }
+
+    /// Returns the tenant of a request without a header: `anonymous` if it is granted, and otherwise the only one that is.
+    fn default_tenant(&self, role: Role) -> Result<TenantId, Refusal> {
+        if self.may(role, &TenantId::anonymous()) {
+            return Ok(TenantId::anonymous());
+        }
+        let mut granted = self.grants.iter().filter(|grant| grant.role == role).filter_map(|it| it.tenant.as_ref());
+        match (granted.next(), granted.next()) {
+            (Some(only), None) => Ok(only.clone()),
+            (Some(_), Some(_)) => Err(Refusal::AmbiguousTenant(role)),
+            (None, _) => Err(Refusal::NoRole(role)),
+        }
+    }
+
+    fn may(&self, role: Role, tenant: &TenantId) -> bool {
+        self.has(role, None) || self.has(role, Some(tenant.clone()))
+    }
+
+    fn has(&self, role: Role, tenant: Option<TenantId>) -> bool {
+        self.grants.contains(&Grant { role, tenant })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tenant(name: &str) -> Option<TenantId> {
+        (!name.is_empty()).then(|| TenantId::new(name).unwrap())
+    }
+
+    fn identity(grants: &[(Role, &str)]) -> Identity {
+        let grants = grants.iter().map(|(role, name)| Grant { role: *role, tenant: tenant(name) }).collect();
+        Identity { name: "test".to_owned(), expires_ms: None, grants }
+    }
+
+    #[test]
+    fn a_request_without_a_header_is_for_anonymous_or_for_the_only_tenant() {
+        let read = |grants: &[(Role, &str)]| identity(grants).authorize(Requirement::Tenant(Role::Read), None);
+        assert_eq!(read(&[(Role::Read, "a"), (Role::Write, "b")]), Ok(tenant("a")));
+        assert_eq!(read(&[(Role::Read, "a"), (Role::Read, "anonymous")]), Ok(tenant("anonymous")));
+        assert_eq!(read(&[(Role::Read, "")]), Ok(tenant("anonymous")));
+        assert_eq!(read(&[(Role::Read, "a"), (Role::Read, "b")]), Err(Refusal::AmbiguousTenant(Role::Read)));
+        assert_eq!(read(&[(Role::Admin, "a"), (Role::Operator, "")]), Err(Refusal::NoRole(Role::Read)));
+    }
+
+    #[test]
+    fn a_role_holds_only_in_its_own_tenant() {
+        let both = identity(&[(Role::Read, "a"), (Role::Write, "b")]);
+        let may = |role, name| both.authorize(Requirement::Tenant(role), tenant(name)).is_ok();
+        assert!(may(Role::Read, "a") && may(Role::Write, "b"));
+        assert!(!may(Role::Read, "b") && !may(Role::Write, "a") && !may(Role::Admin, "a"));
+    }
+
+    #[test]
+    fn a_route_of_anonymous_refuses_the_header_of_another_tenant() {
+        let all = identity(&[(Role::Write, "")]);
+        let push = |name| all.authorize(Requirement::Anonymous(Role::Write), tenant(name));
+        assert_eq!(push(""), Ok(tenant("anonymous")));
+        assert_eq!(push("a"), Err(Refusal::OnlyAnonymous));
+    }
+}

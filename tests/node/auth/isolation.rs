@@ -1,0 +1,127 @@
+//! Sends every route with every role. The routes come from the manual, which `tests/docs` compares with the router.
+
+use std::collections::BTreeSet;
+
+use regex::Regex;
+
+use super::{ADMIN_API, Token, document};
+use crate::harness::{Node, eventually, now_ms, send};
+
+const MANUAL: &str = include_str!("../../../docs/manual/http-api.md");
+/// The names of the metrics of tenants `a` and `b`, and of the job, rule group and receiver of `anonymous`.
+const OF_A: &str = "marker_of_team_a";
+const OF_B: &str = "marker_of_team_b";
+const OF_ANONYMOUS: &str = "marker_of_anonymous";
+
+/// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
+const PUBLIC: &str = r"GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon\..*";
+const ANY_IDENTITY: &str = "GET /(|graph|version|alertmanager-discovery|query|explore|tsdb-status|alerts|rules|notifications|\
+    silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)|\
+    .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|walreplay))";
+const READ: &str = "GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
+    metadata|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
+const WRITE: &str = "POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
+const ADMIN: &str = ".* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
+const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\
+    GET /api/v1/(targets|targets/metadata|scrape_pools|rules|alerts|alertmanagers|status/notifications)";
+const WRITE_ANONYMOUS: &str = "POST /api/v2/alerts|.* /pushgateway/metrics/.*";
+const ADMIN_ANONYMOUS: &str = "(POST|DELETE) /api/v2/silence.*|PUT /pushgateway/api/v1/admin/wipe";
+const ALSO_OPERATOR: &str = ".* /api/v1/status/(active_queries.*|slow_queries)";
+
+type Routes = BTreeSet<String>;
+
+fn all_routes() -> Routes {
+    let row = Regex::new(r"(?m)^\| `([A-Z ]+)` \| `(/[^`]*)` \|").unwrap();
+    let rows = row.captures_iter(MANUAL).map(|row| row.extract().1);
+    rows.flat_map(|[methods, path]| methods.split(' ').map(move |method| format!("{method} {path}"))).collect()
+}
+
+fn matching(patterns: &[&str]) -> Routes {
+    let pattern = Regex::new(&format!("^(?:{})$", patterns.join("|"))).unwrap();
+    all_routes().into_iter().filter(|route| pattern.is_match(route)).collect()
+}
+
+/// Sends all routes, and returns those that were not refused, and the text of all responses.
+fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
+    let (mut served, mut text, now) = (Routes::new(), String::new(), now_ms() / 1000 + 1);
+    let all = "%7B__name__%3D~%22marker.*%22%7D";
+    // Without `match[]`, a deletion fails only after it has been authorized.
+    let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
+    for route in all_routes() {
+        let selector = if route.contains("delete_series") { String::new() } else { format!("&match[]={all}") };
+        let path = route.replace("{name}", "__name__").replace("{id}", "1").replace("{*group}", "job/j");
+        let mut refusals = BTreeSet::new();
+        for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), path]) {
+            let (status, body) = ask(&format!("{path}?{parameters}{selector}"));
+            refusals.insert(status == 401 || body.contains(r#""errorType":"forbidden""#));
+            text += &body;
+        }
+        assert_eq!(refusals.len(), 1, "{route} is treated differently below /prometheus");
+        served.extend(refusals.contains(&false).then_some(route));
+    }
+    (served, text)
+}
+
+fn start(folder: &std::path::Path) -> Node {
+    let alertmanager = folder.join("alertmanager.yml");
+    std::fs::write(
+        &alertmanager,
+        format!("{{route: {{receiver: {OF_ANONYMOUS}}}, receivers: [name: {OF_ANONYMOUS}]}}"),
+    )
+    .unwrap();
+    let rules = format!("groups: [{{name: {OF_ANONYMOUS}, rules: [{{alert: {OF_ANONYMOUS}, expr: vector(1)}}]}}]");
+    std::fs::write(folder.join("rules.yml"), rules).unwrap();
+    let flags =
+        [ADMIN_API, "--web.enable-pushgateway", &format!("--alertmanager.config.file={}", alertmanager.display())];
+    let node = Node::start_in(folder, "rule_files: [rules.yml]\n", &[&flags[..], &["--web.enable-lifecycle"]].concat());
+    let pushed = format!("# HELP {OF_ANONYMOUS} {OF_ANONYMOUS}\n{OF_ANONYMOUS} 1\n");
+    assert_eq!(node.post("/pushgateway/metrics/job/pushed", &[], pushed.as_bytes()).0, 200);
+    node.reconfigure(&format!(
+        "rule_files: [rules.yml]\nscrape_configs: [{{job_name: {OF_ANONYMOUS}, scrape_interval: 1s, \
+         metrics_path: /pushgateway/metrics, static_configs: [targets: ['{}']]}}]\n",
+        node.address
+    ));
+    eventually("the metadata has been scraped", || node.get("/api/v1/metadata").1.contains(OF_ANONYMOUS));
+    node
+}
+
+#[test]
+fn each_role_reaches_only_its_routes_and_its_tenant() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    let (operator, roles) = (Token::new(), ["read", "write", "admin"]);
+    let [of_a, of_b, of_anonymous] = [(); 3].map(|()| roles.map(|_| Token::new()));
+    let mut identities = vec![operator.with_role("operator", &[])];
+    for (tokens, tenant) in [(&of_a, "a"), (&of_b, "b"), (&of_anonymous, "anonymous")] {
+        identities.extend(tokens.iter().zip(roles).map(|(token, role)| token.with_role(role, &[tenant])));
+    }
+    assert_eq!(operator.push(&node, 0, &document(&identities)).0, 200);
+    assert_eq!((of_a[1].write(&node, OF_A), of_b[1].write(&node, OF_B)), (204, 204));
+    let served_to =
+        |token: &Token, tenant: &str| served(|line| token.send(&node, line, &[("x-scope-orgid", tenant)], b""));
+    // This also warms the caches.
+    assert!(served_to(&of_b[0], "").1.contains(OF_B));
+
+    let (routes, text) = served(|line| send(&format!("{line} HTTP/1.1"), &node.address, &[], b"").unwrap());
+    assert_eq!(routes, matching(&[PUBLIC]));
+    assert!(!text.contains("marker_of"), "{text}");
+    let own = [(READ, READ_ANONYMOUS), (WRITE, WRITE_ANONYMOUS), (ADMIN, ADMIN_ANONYMOUS)];
+    for (at, (of_tenant, only_anonymous)) in own.into_iter().enumerate() {
+        for tenant in ["", "a", "b", "anonymous"] {
+            let (routes, text) = served_to(&of_a[at], tenant);
+            let is_own = matches!(tenant, "" | "a");
+            let expected = matching(&[PUBLIC, ANY_IDENTITY, if is_own { of_tenant } else { PUBLIC }]);
+            assert_eq!(routes, expected, "{} with the header {tenant:?}", roles[at]);
+            assert!(!text.contains(OF_B) && !text.contains(OF_ANONYMOUS), "{text}");
+            assert_eq!(text.contains(OF_A), is_own && at == 0, "{text}");
+        }
+        let (routes, text) = served_to(&of_anonymous[at], "");
+        assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, of_tenant, only_anonymous]), "{}", roles[at]);
+        assert!(!text.contains(OF_A) && !text.contains(OF_B), "{text}");
+    }
+
+    let of_tenants = matching(&own.map(|(of_tenant, only_anonymous)| [of_tenant, only_anonymous]).concat());
+    let expected = &(&all_routes() - &of_tenants) | &matching(&[ALSO_OPERATOR]);
+    let spare_the_node = |line: &str| operator.send(&node, &line.replace("/-/quit", "/-/reload"), &[], b"");
+    assert_eq!(served(spare_the_node).0, expected);
+}

@@ -43,6 +43,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
             ],
         },
         checkpoint_interval: read.duration("storage.checkpoint-interval")?,
+        tenants_max: Some(read.number("storage.max-tenants", 0)?).filter(|max| *max > 0),
         series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),
         partitions: read.partitions("cluster.partitions")?,
         cluster: read_cluster(texts)?,

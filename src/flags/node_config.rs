@@ -33,6 +33,8 @@ pub struct NodeConfig {
     pub downsampling: Downsampling,
     pub checkpoint_interval: Duration,
     pub series_limit: Option<u32>,
+    /// Maximum number of tenants. `None` means no limit.
+    pub tenants_max: Option<usize>,
     pub start_timestamps: StartTimestampMode,
     pub partitions: u16,
     /// `None` for a standalone node.

@@ -256,6 +256,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "Maximum time between checkpoints, which bounds how much of the WAL is replayed after a crash.",
     ),
     text(
+        "storage.max-tenants",
+        "N",
+        "10000",
+        "Maximum number of tenants from which a node accepts samples. The tenant anonymous and those in limits.yml are always accepted. 0 means no limit.",
+    ),
+    text(
         "storage.series-limit",
         "N",
         "0",

@@ -125,7 +125,12 @@ impl Node {
         });
 
         let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
-        let write_rules = WriteRules { limits, start_timestamps: config.start_timestamps, guard: Some(guard.clone()) };
+        let write_rules = WriteRules {
+            limits,
+            tenants_max: config.tenants_max,
+            start_timestamps: config.start_timestamps,
+            guard: Some(guard.clone()),
+        };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let maintenance = Maintenance {
             local: local.clone(),

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, eventually, now_ms};
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, now_ms, send, write_request};
 
 /// Starts a node with `count` series of one metric, each with one current sample.
 fn with_series(count: usize, arguments: &[&str]) -> Node {
@@ -93,4 +93,18 @@ fn a_query_stops_when_its_client_leaves() {
     eventually("the query runs", || running(1));
     drop(client);
     eventually("the query is stopped", || running(0));
+}
+
+#[test]
+fn stray_tenants_lock_out_neither_anonymous_nor_a_configured_tenant() {
+    let node = Node::start(NO_SCRAPES, &["--storage.max-tenants=1", "--web.enable-admin-api"]);
+    let write = |tenant: &str| {
+        let body = write_request(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]);
+        node.post("/api/v1/write", &[&WRITE_HEADERS[..], &[("x-scope-orgid", tenant)]].concat(), &body).0
+    };
+    assert_eq!(["stray", "team-a", "anonymous"].map(write), [204, 503, 204]);
+    let put = "PUT /api/v1/config/documents/limits.yml?expected=0 HTTP/1.1";
+    assert_eq!(send(put, &node.address, &[], b"tenants: {team-a: {}}").unwrap().0, 200);
+    eventually("the configured tenant is accepted", || write("team-a") == 204);
+    assert_eq!(["stray", "team-b"].map(write), [204, 503]);
 }

@@ -48,9 +48,6 @@ const WRITE_MAX: Duration = Duration::from_secs(25);
 /// Batches above these limits are split on a blocking thread. Smaller ones take less than half a millisecond.
 const SPLIT_INLINE_MAX: usize = 2_000;
 const SPLIT_INLINE_LABEL_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of tenants from which a node accepts samples. Each tenant has a head in some partitions for as long
-/// as the node has its data.
-const TENANTS_MAX: usize = 10_000;
 /// Maximum number of parts of one batch in flight to one partition. One is written while the next one waits.
 const PARTS_OUTSTANDING_MAX: usize = 2;
 
@@ -73,6 +70,8 @@ pub struct WriteRouter {
 pub struct WriteRules {
     /// The per-partition series limits of tenants.
     pub limits: SeriesLimits,
+    /// Maximum number of tenants from which samples are accepted. `None` means no limit.
+    pub tenants_max: Option<usize>,
     /// How start timestamps are handled.
     pub start_timestamps: StartTimestampMode,
     /// Decides which new series fit into memory. Without it, all do.
@@ -88,7 +87,7 @@ impl WriteRouter {
     ) -> Self {
         let known = stores.all().into_iter().flat_map(|(_, store)| store.tenants());
         Self {
-            tenants: TenantLimit::new(known, TENANTS_MAX),
+            tenants: TenantLimit::new(known, write_rules.tenants_max.unwrap_or(usize::MAX)),
             cluster,
             stores,
             clock,
@@ -256,9 +255,7 @@ impl Sink for WriteRouter {
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
-        if !self.tenants.admit(&batch.tenant) {
-            return Err(AppendError::TooManyTenants { max: TENANTS_MAX });
-        }
+        self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
             return Err(unavailable(
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),

@@ -1,9 +1,10 @@
-//! Limits the number of tenants from which a node accepts samples. Existing tenants are always accepted, and new ones
-//! up to the limit.
+//! Limits the number of tenants from which a node accepts samples. Each tenant has a head in some partitions for as
+//! long as the node has its data.
 
 use std::collections::HashSet;
 
 use parking_lot::RwLock;
+use pharos_append::AppendError;
 use pharos_model::TenantId;
 
 /// The set of admitted tenants.
@@ -20,17 +21,19 @@ impl TenantLimit {
         Self { tenants: RwLock::new(known.collect()), tenants_max }
     }
 
-    /// Returns whether the tenant's samples are accepted, and admits a new tenant if the limit allows.
-    pub(super) fn admit(&self, tenant: &TenantId) -> bool {
+    /// Admits a tenant unless it is new and the limit is reached. Stray tenants must not lock out `anonymous`, to which
+    /// scrapes and rules write, or a tenant that the operator has configured.
+    pub(super) fn admit(&self, tenant: &TenantId, is_configured: impl FnOnce() -> bool) -> Result<(), AppendError> {
         if self.tenants.read().contains(tenant) {
-            return true;
+            return Ok(());
         }
+        let is_exempt = *tenant == TenantId::anonymous() || is_configured();
         let mut tenants = self.tenants.write();
-        let is_below_limit = tenants.len() < self.tenants_max;
-        if is_below_limit {
-            tenants.insert(tenant.clone());
+        if tenants.len() >= self.tenants_max && !is_exempt && !tenants.contains(tenant) {
+            return Err(AppendError::TooManyTenants { max: self.tenants_max });
         }
-        is_below_limit || tenants.contains(tenant)
+        tenants.insert(tenant.clone());
+        Ok(())
     }
 }
 
@@ -39,10 +42,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_tenants_are_let_in_up_to_the_limit_and_known_ones_always() {
+    fn the_limit_refuses_only_new_tenants_that_are_not_configured() {
         let tenant = |id: &str| TenantId::new(id).unwrap();
-        let admission = TenantLimit::new([tenant("a"), tenant("b")].into_iter(), 3);
-        let admitted = ["a", "c", "d", "c", "b"].map(|id| admission.admit(&tenant(id)));
-        assert_eq!(admitted, [true, true, false, true, true]);
+        let limit = TenantLimit::new([tenant("a"), tenant("b")].into_iter(), 3);
+        let ids = ["a", "c", "d", "c", "b", "anonymous", "configured"];
+        let admitted = ids.map(|id| limit.admit(&tenant(id), || id == "configured").is_ok());
+        assert_eq!(admitted, [true, true, false, true, true, true, true]);
     }
 }

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
 
+use super::authorization::credentials::VerifiedNames;
 use super::long_query::{self, HEAD_BYTES_MAX};
 use super::request_line::Escaping;
 use super::request_origin::ClientAddress;
@@ -121,21 +122,30 @@ async fn connection(
     let watch = limits.send_timeout.clone().with(peer);
     let builder = builder(limits.read_timeout, watch.clone());
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
+        let peer = Peer { address: peer, names: None };
         return serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await;
     };
-    let stream = tokio::select! {
+    let (stream, names) = tokio::select! {
         accepted = access.accept(stream, limits.read_timeout) => accepted?,
         () = stop.cancelled() => return Ok(()),
     };
+    let peer = Peer { address: peer, names };
     let builder = if access.http2() { builder } else { builder.http1_only() };
     serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await
+}
+
+/// The client of a connection.
+#[derive(Clone)]
+struct Peer {
+    address: SocketAddr,
+    names: Option<VerifiedNames>,
 }
 
 /// Serves one connection until the client disconnects, the connection is idle for too long, or the node shuts down. In
 /// the last two cases, requests in flight are completed.
 async fn serve_one(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    peer: SocketAddr,
+    peer: Peer,
     guarded: ProtectedService,
     builder: auto::Builder<Watch>,
     read_timeout: Duration,
@@ -179,11 +189,11 @@ async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
     }
 }
 
-/// Records when the last request of a connection started, and attaches the client's address to each request.
+/// Records when the last request of a connection started, and attaches what is known of the client to each request.
 #[derive(Clone)]
 struct IdleTracker {
     guarded: ProtectedService,
-    peer: SocketAddr,
+    peer: Peer,
     last_request: Arc<Mutex<Instant>>,
 }
 
@@ -198,7 +208,10 @@ impl Service<http::Request<Incoming>> for IdleTracker {
 
     fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
         *self.last_request.lock() = Instant::now();
-        request.extensions_mut().insert(ClientAddress(self.peer));
+        request.extensions_mut().insert(ClientAddress(self.peer.address));
+        if let Some(names) = self.peer.names.clone() {
+            request.extensions_mut().insert(names);
+        }
         let parsed_as = request.version();
         long_query::rejoin(&mut request);
         let is_misread = request.version() != parsed_as;
@@ -263,7 +276,7 @@ mod tests {
         tokio::spawn(async move {
             serve_one(
                 near,
-                ([127, 0, 0, 1], 1).into(),
+                Peer { address: ([127, 0, 0, 1], 1).into(), names: None },
                 ProtectedService { gate, access: None },
                 builder,
                 LIMIT,

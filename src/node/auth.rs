@@ -31,7 +31,9 @@ pub enum Credentials<'a> {
     Token(TokenHash),
     /// A user of `--web.config.file` whose password has been verified.
     User(&'a str),
-    /// An `Authorization` header that holds neither.
+    /// The subject alternative names of a client certificate that has been verified.
+    Certificate(&'a [String]),
+    /// An `Authorization` header with neither a token nor a verified password.
     Unrecognized,
 }
 
@@ -125,6 +127,7 @@ impl Authenticator {
             Credentials::None => return Err(Refusal::NoCredentials),
             Credentials::Token(hash) => policy.by_token.get(hash),
             Credentials::User(user) => policy.by_user.get(*user),
+            Credentials::Certificate(names) => names.iter().find_map(|name| policy.by_certificate.get(name)),
             Credentials::Unrecognized => None,
         };
         let identity = identity.ok_or(Refusal::UnknownCredentials)?;

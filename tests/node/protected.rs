@@ -126,6 +126,41 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
 }
 
 #[test]
+fn only_a_verified_certificate_is_an_identity() {
+    let own = tempfile::tempdir().unwrap();
+    let (folder, authority) = (own.path(), Authority::new());
+    authority.publish(folder, "ca.pem");
+    authority.issue(folder, "server");
+    authority.issue(folder, "client");
+    Authority::new().issue(folder, "stranger");
+    let (web, client, policy) = (folder.join("web.yml"), folder.join("client.yml"), folder.join("auth.yml"));
+    let authenticate = |kind: &str| {
+        let server = "cert_file: server.pem, key_file: server.key, client_ca_file: ca.pem";
+        std::fs::write(&web, format!("tls_server_config: {{{server}, client_auth_type: {kind}}}")).unwrap();
+    };
+    authenticate("VerifyClientCertIfGiven");
+    let flags = ["--web.enable-admin-api", &format!("--web.config.file={}", web.display())];
+    let node = Node::launch_in(folder, NO_SCRAPES, &flags);
+    let url = format!("https://{}", node.address);
+    let asked_with = |certificate: &str| {
+        std::fs::write(&client, format!("tls_config: {{ca_file: ca.pem, {certificate}}}")).unwrap();
+        ask(&url, "vector(7)", &client)
+    };
+    eventually("the node is ready", || asked_with("").is_ok());
+    let grants = "[{roles: [operator]}, {roles: [read], tenants: [a]}]";
+    std::fs::write(&policy, format!("identities: [{{name: a, certificate_san: 127.0.0.1, grants: {grants}}}]"))
+        .unwrap();
+    let flags = [format!("--url={url}"), format!("--http.config.file={}", client.display())];
+    let pushed = binary().args(["cluster", "config", "push", "auth.yml"]).arg(&policy).args(flags).output().unwrap();
+    assert!(pushed.status.success(), "{pushed:?}");
+
+    assert_eq!(asked_with("cert_file: client.pem, key_file: client.key"), Ok("{} 7".to_owned()));
+    assert!(asked_with("").unwrap_err().contains("401"));
+    authenticate("RequireAnyClientCert");
+    assert!(asked_with("cert_file: stranger.pem, key_file: stranger.key").unwrap_err().contains("401"));
+}
+
+#[test]
 fn pages_work_over_tls_with_a_password_below_a_prefix() {
     if !installed("chromium") {
         return;

@@ -1,5 +1,7 @@
 //! Reads the credentials of a request.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::{Extensions, HeaderMap, header};
@@ -10,12 +12,19 @@ use crate::node::auth::{Credentials, TokenHash};
 #[derive(Clone, Debug)]
 pub struct VerifiedUser(pub String);
 
+/// A request extension with the subject alternative names of a client certificate that was verified.
+#[derive(Clone, Debug)]
+pub struct VerifiedNames(pub Arc<[String]>);
+
+/// Returns the credentials of a request. A header takes precedence, because a proxy shares its certificate among clients.
 pub(super) fn credentials<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Credentials<'a> {
     match (extensions.get::<VerifiedUser>(), token(headers)) {
         (Some(VerifiedUser(user)), _) => Credentials::User(user),
         (None, Some(hash)) => Credentials::Token(hash),
         (None, None) if headers.contains_key(header::AUTHORIZATION) => Credentials::Unrecognized,
-        (None, None) => Credentials::None,
+        (None, None) => {
+            extensions.get().map_or(Credentials::None, |VerifiedNames(names)| Credentials::Certificate(names))
+        }
     }
 }
 

@@ -25,11 +25,12 @@ use tokio_rustls::server::TlsStream;
 use tower::Service;
 use tracing::{error, warn};
 
+use super::alternative_names::alternative_names;
 use super::passwords::{CHECKS_WAITING_MAX, Passwords};
 use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
-use crate::http::authorization::credentials::{VerifiedUser, basic_credentials, token};
+use crate::http::authorization::credentials::{VerifiedNames, VerifiedUser, basic_credentials, token};
 use crate::http::error::with_retry_after;
 use crate::http::startup_service::StartupService;
 use crate::node::auth::{Authenticator, Credentials, Refusal, TokenHash};
@@ -151,8 +152,8 @@ impl Access {
         Ok(current.1.clone())
     }
 
-    /// Returns the TLS configuration for the current file and certificates.
-    fn tls_server(&self) -> Result<Arc<ServerConfig>, WebConfigError> {
+    /// Returns the TLS configuration for the current file and certificates, and whether it verifies clients.
+    fn tls_server(&self) -> Result<(Arc<ServerConfig>, bool), WebConfigError> {
         let config = self.config()?;
         let section = config.tls.as_ref().ok_or(TlsError::Removed)?;
         let material = section.read(self.options.file.parent().unwrap_or(Path::new("")), &*self.fs)?;
@@ -161,23 +162,31 @@ impl Access {
             && Arc::ptr_eq(&current.config, &config)
             && current.material == material
         {
-            return Ok(current.server.clone());
+            return Ok((current.server.clone(), section.verifies_clients()));
         }
         let server = Arc::new(section.server(&material, self.http2)?);
         *current = Some(TlsServer { config: config.clone(), material, server: server.clone() });
-        Ok(server)
+        Ok((server, section.verifies_clients()))
     }
 
-    /// Performs the TLS handshake of a new connection.
-    pub async fn accept(&self, stream: TcpStream, timeout: Duration) -> io::Result<TlsStream<TcpStream>> {
+    /// Performs the TLS handshake of a new connection. Also returns the names of a client certificate that was verified.
+    pub async fn accept(
+        &self,
+        stream: TcpStream,
+        timeout: Duration,
+    ) -> io::Result<(TlsStream<TcpStream>, Option<VerifiedNames>)> {
         let refused = |reason| self.refused.with_label_values(&[reason]).inc();
-        let server = self.tls_server().map_err(|error| {
+        let (server, verifies_clients) = self.tls_server().map_err(|error| {
             refused("configuration");
             error!(err = %error, "Unable to parse configuration");
             io::Error::other(error)
         })?;
         let accepted = tokio::time::timeout(timeout, handshake::accept(server, stream)).await;
-        accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).inspect_err(|_| refused("handshake"))
+        let accepted = accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let stream = accepted.inspect_err(|_| refused("handshake"))?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).filter(|_| verifies_clients);
+        let names = certificate.and_then(|certificate| alternative_names(certificate));
+        Ok((stream, names.map(|names| VerifiedNames(names.into()))))
     }
 
     /// Returns the error response if the request is not allowed.

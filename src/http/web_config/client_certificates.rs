@@ -35,7 +35,7 @@ impl ClientAuth {
         })
     }
 
-    fn is_verified(self) -> bool {
+    pub(super) fn is_verified(self) -> bool {
         matches!(self, Self::VerifyClientCertIfGiven | Self::RequireAndVerifyClientCert)
     }
 }

@@ -151,6 +151,10 @@ impl TlsServerConfig {
         warnings.map(|(key, name)| format!("tls_server_config.{key}: {name} is not supported and is ignored")).collect()
     }
 
+    pub(super) fn verifies_clients(&self) -> bool {
+        self.client_auth().is_ok_and(ClientAuth::is_verified)
+    }
+
     fn client_auth(&self) -> Result<ClientAuth, TlsError> {
         let text = self.client_auth_type.as_deref().unwrap_or_default();
         ClientAuth::parse(text).ok_or_else(|| TlsError::ClientAuth(text.to_owned()))

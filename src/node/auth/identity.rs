@@ -45,7 +45,7 @@ pub enum Requirement {
 /// The reason why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("this request needs a token or a password")]
+    #[error("this request needs a token, a password or a client certificate")]
     NoCredentials,
     #[error("auth.yml has no identity with these credentials")]
     UnknownCredentials,

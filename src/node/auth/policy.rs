@@ -32,6 +32,7 @@ pub struct Policy {
     pub has_public_metrics: bool,
     pub(super) by_token: HashMap<TokenHash, Arc<Identity>>,
     pub(super) by_user: HashMap<String, Arc<Identity>>,
+    pub(super) by_certificate: HashMap<String, Arc<Identity>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -48,6 +49,7 @@ struct IdentityEntry {
     name: String,
     token_sha256: Option<String>,
     user: Option<String>,
+    certificate_san: Option<String>,
     expires: Option<String>,
     grants: Vec<GrantEntry>,
 }
@@ -79,7 +81,7 @@ impl Policy {
     }
 
     pub(super) fn identities(&self) -> impl Iterator<Item = &Identity> {
-        self.by_token.values().chain(self.by_user.values()).map(Arc::as_ref)
+        self.by_token.values().chain(self.by_user.values()).chain(self.by_certificate.values()).map(Arc::as_ref)
     }
 
     fn add(&mut self, entry: &IdentityEntry) -> Result<(), String> {
@@ -91,13 +93,14 @@ impl Policy {
         }
         let expires_ms = expires.map(|time| time.timestamp_millis());
         let identity = Arc::new(Identity { name: entry.name.clone(), expires_ms, grants });
-        let other = match (&entry.token_sha256, &entry.user) {
-            (Some(hex), None) => {
+        let other = match (&entry.token_sha256, &entry.user, &entry.certificate_san) {
+            (Some(hex), None, None) => {
                 let hash = TokenHash::parse(hex).ok_or("token_sha256 must be 64 hexadecimal digits, not the token")?;
                 self.by_token.insert(hash, identity)
             }
-            (None, Some(user)) => self.by_user.insert(user.clone(), identity),
-            _ => return Err("set exactly one of token_sha256 and user".to_owned()),
+            (None, Some(user), None) => self.by_user.insert(user.clone(), identity),
+            (None, None, Some(name)) => self.by_certificate.insert(name.clone(), identity),
+            _ => return Err("set exactly one of token_sha256, user and certificate_san".to_owned()),
         };
         other.map_or(Ok(()), |other| Err(format!("identity {:?} has the same credentials", other.name)))
     }

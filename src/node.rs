@@ -35,6 +35,7 @@ mod process_metrics;
 mod replicas;
 mod restore_error;
 mod signals;
+mod tenant_limits;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +67,6 @@ pub use write::import::{ImportRefused, ImportState};
 pub use write::pushgateway::PushError;
 pub use write::router::{SeriesLimits, WriteRouter};
 pub use write::targets::LocalScrapes;
-pub(crate) use write::tenant_limits::read as read_limits;
 
 use parking_lot::RwLock;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
@@ -99,6 +99,8 @@ pub use recovery::Recovery;
 pub use signals::Signals;
 pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;
+pub(crate) use tenant_limits::Limits;
+pub use tenant_limits::{LimitError, TenantLimits};
 pub use write::scraping::{client_context, discovery_options};
 
 /// A running node.
@@ -113,6 +115,9 @@ pub struct Node {
     guard: Arc<MemoryGuard>,
     /// The task that renews the plan of the memory guard.
     measuring: AbortOnDropHandle<()>,
+    limits: Arc<TenantLimits>,
+    /// The task that reports the usage of rate limits to the other nodes.
+    reporting: AbortOnDropHandle<()>,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
     memory: MemoryBudget,
@@ -135,6 +140,10 @@ impl Node {
 
     pub fn memory_guard(&self) -> &MemoryGuard {
         &self.guard
+    }
+
+    pub fn limits(&self) -> &TenantLimits {
+        &self.limits
     }
 
     pub fn source(&self) -> &Arc<dyn SeriesSource> {
@@ -224,6 +233,7 @@ impl Node {
     /// Finishes the work that was accepted and closes the WAL.
     pub async fn close(&self) {
         self.measuring.abort();
+        self.reporting.abort();
         self.tasks.stop().await;
         match &self.member {
             Some(member) => member.shutdown().await,

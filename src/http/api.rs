@@ -22,6 +22,7 @@ pub mod status;
 pub mod store;
 pub mod targets;
 pub mod tenants;
+mod user_limits;
 
 use axum::Router;
 use axum::body::Body;
@@ -74,6 +75,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/metric_usage", get(metric_usage::list))
         .route("/status/self_metrics", get(self_metrics::self_metrics))
         .route("/status/walreplay", get(status::wal_replay))
+        .route("/user_limits", get(user_limits::user_limits))
         .route("/features", get(features::features))
         .route("/notifications", get(status::notifications))
         .route("/notifications/live", get(status::live_notifications))

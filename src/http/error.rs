@@ -14,6 +14,7 @@ use pharos_storage::select::ReadError;
 use serde_json::json;
 
 use super::body::BodyError;
+use crate::node::LimitError;
 
 /// The `Retry-After` of temporary errors, which is about the duration of an election.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -30,6 +31,7 @@ pub enum ErrorType {
     NotFound,
     Unauthorized,
     Forbidden,
+    TooManyRequests,
     /// A concurrent write won.
     Conflict,
     /// The request body exceeds its limit. Clients see the type `bad_data`.
@@ -48,6 +50,7 @@ impl ErrorType {
             Self::NotFound => "not_found",
             Self::Unauthorized => "unauthorized",
             Self::Forbidden => "forbidden",
+            Self::TooManyRequests => "too_many_requests",
             Self::Conflict => "conflict",
         }
     }
@@ -63,6 +66,7 @@ impl ErrorType {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Unauthorized => StatusCode::UNAUTHORIZED,
             Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::Conflict => StatusCode::CONFLICT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         }
@@ -105,6 +109,13 @@ impl ApiError {
     pub fn into_plain(self) -> Response {
         let response = (self.status(), format!("{}\n", self.message)).into_response();
         with_retry_after(response, self.retry_after)
+    }
+}
+
+impl From<LimitError> for ApiError {
+    fn from(error: LimitError) -> Self {
+        let kind = if error.retry_after.is_some() { ErrorType::TooManyRequests } else { ErrorType::BadData };
+        Self { retry_after: error.retry_after, ..Self::new(kind, error.to_string()) }
     }
 }
 

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
+use pharos_ingest::receive::{WriteError, WriteSummary};
 use prost::Message as _;
 use serde::Serialize;
 
@@ -54,10 +55,21 @@ async fn store(
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Rejection::Export)?;
+    app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
-    admission.with_memory(body.memory()).write(&tenant, body.bytes.clone()).await.map_err(Rejection::Export)?;
-    Ok(format)
+    let written = admission.with_memory(body.memory()).write(&tenant, body.bytes.clone()).await;
+    app.node.limits().count_samples(&tenant, stored_samples(&written));
+    written.map(|_| format).map_err(Rejection::Export)
+}
+
+/// Returns the number of samples that an export has stored. If some points were not translated, it counts the others.
+fn stored_samples(written: &Result<WriteSummary, ExportError>) -> usize {
+    match written {
+        Ok(stored) | Err(ExportError::Write(WriteError::PartlyRejected { stored, .. })) => stored.samples,
+        Err(ExportError::Untranslated { refused, points, .. }) => points.saturating_sub(*refused),
+        Err(_) => 0,
+    }
 }
 
 /// Returns the format of a request, or `None` if it is not one of OTLP.

@@ -24,10 +24,7 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
             .into_response();
     }
     let (version, written) = write(&state, &headers, body).await;
-    let stored = match &written {
-        Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => *summary,
-        Err(_) => WriteSummary::default(),
-    };
+    let stored = stored(&written);
     let mut response = match written {
         Ok(_) => StatusCode::NO_CONTENT.into_response(),
         Err(rejection) => rejection.into_response(),
@@ -36,6 +33,13 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
         put_counts(response.headers_mut(), stored);
     }
     response
+}
+
+fn stored(written: &Result<WriteSummary, WriteRejection>) -> WriteSummary {
+    match written {
+        Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => *summary,
+        Err(_) => WriteSummary::default(),
+    }
 }
 
 /// Adds the counts of written data, which remote write 2.0 requires in every response.
@@ -63,7 +67,11 @@ async fn write(
     body: Body,
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
     match admit(&state.app, headers) {
-        Ok((tenant, admission)) => (Some(admission.version()), receive(state, &tenant, admission, body).await),
+        Ok((tenant, admission)) => {
+            let (version, written) = (admission.version(), receive(state, &tenant, admission, body).await);
+            state.app.node.limits().count_samples(&tenant, stored(&written).samples);
+            (Some(version), written)
+        }
         Err(rejection) => (None, Err(rejection)),
     }
 }
@@ -82,6 +90,7 @@ fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteR
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::new(&app.receiver, about).map_err(WriteRejection::Write)?;
+    app.node.limits().admit_write(&tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
     Ok((tenant, admission))
 }
 

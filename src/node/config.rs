@@ -26,9 +26,9 @@ use crate::node::alerting::rules::RuleFileError;
 use crate::node::alerting::rules::RuleFiles;
 use crate::node::auth::AUTH_DOCUMENT;
 use crate::node::maintenance::retention_rules::RETENTION_DOCUMENT;
+use crate::node::tenant_limits::{self, LIMITS_DOCUMENT};
 use crate::node::write::otlp;
 use crate::node::write::scraping::Scraping;
-use crate::node::write::tenant_limits::LIMITS_DOCUMENT;
 use source::Source;
 
 pub use report::{ConfigReport, Difference, config_report, differences};
@@ -304,9 +304,7 @@ impl App {
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
-            LIMITS_DOCUMENT => {
-                crate::node::write::tenant_limits::read(text, self.flags.node.series_limit).map(|_| Vec::new())
-            }
+            LIMITS_DOCUMENT => tenant_limits::check(text, self.node.cluster.protocol()).map(|()| Vec::new()),
             RETENTION_DOCUMENT => RetentionRules::read_new(text, &self.parser_options).map(|_| Vec::new()),
             AUTH_DOCUMENT => {
                 self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()).map(|()| Vec::new())

@@ -49,7 +49,7 @@ use crate::node::restore::{self, Restore};
 use crate::node::write::guard::MemoryGuard;
 use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
-use crate::node::{Node, OpenError, disk_space, random_bytes};
+use crate::node::{Node, OpenError, TenantLimits, disk_space, random_bytes};
 
 /// The directories in the storage path.
 pub(super) const CLUSTER_DIR: &str = "cluster";
@@ -116,7 +116,11 @@ impl Node {
             MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
         let measuring = guard.clone();
         let measuring = supervisor.run("memory", Need::Optional, move || measuring.clone().run());
+        let limits = Arc::new(TenantLimits::new(config.series_limit, clock.clone(), &registry)?);
+        let (reported, peers) = (limits.clone(), locator.clone());
+        let reporting = supervisor.run("rates", Need::Optional, move || reported.clone().report(peers.clone()));
         peer_api.open(PeerApiState {
+            limits: limits.clone(),
             local: local.clone(),
             worker: worker.clone(),
             guard: guard.clone(),
@@ -124,9 +128,8 @@ impl Node {
             threads,
         });
 
-        let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
         let write_rules = WriteRules {
-            limits,
+            limits: SeriesLimits { default: config.series_limit, ..SeriesLimits::default() },
             tenants_max: config.tenants_max,
             start_timestamps: config.start_timestamps,
             guard: Some(guard.clone()),
@@ -154,6 +157,8 @@ impl Node {
             locator,
             guard,
             measuring: AbortOnDropHandle::new(tokio::spawn(measuring)),
+            limits,
+            reporting: AbortOnDropHandle::new(tokio::spawn(reporting)),
             tasks,
             store_monitor,
             downsampling: config.downsampling,

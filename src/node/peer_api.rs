@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
+use crate::node::TenantLimits;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
@@ -58,6 +59,7 @@ pub(crate) struct PeerApiState {
     pub local: Arc<LocalPartitions>,
     pub worker: Worker,
     pub guard: Arc<MemoryGuard>,
+    pub limits: Arc<TenantLimits>,
     /// The memory budget that lookups for other nodes are charged to.
     pub memory: MemoryBudget,
     /// The runtime for query fragments, which also runs whole queries.
@@ -183,6 +185,10 @@ impl Service for PeerApi {
                 answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
             method::MEMORY => Arc::clone(&serving.guard).answer_report().await,
+            method::RATES => {
+                serving.limits.receive(decode(&body)?);
+                Ok(Bytes::new())
+            }
             method::HAS_SERIES => existing::answer(&serving.local, body).await,
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;

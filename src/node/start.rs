@@ -38,10 +38,10 @@ use crate::node::read::query_threads::QueryThreads;
 use crate::node::start_error::StartError;
 use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
-use crate::node::write::{otlp, scraping, tenant_limits};
+use crate::node::write::{otlp, scraping};
 use crate::node::{
     App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, cluster_move, config,
-    parser_options, process_metrics,
+    parser_options, process_metrics, tenant_limits,
 };
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.

@@ -13,4 +13,3 @@ pub mod router;
 pub mod scrape_threads;
 pub mod scraping;
 pub mod targets;
-pub mod tenant_limits;

@@ -17,6 +17,7 @@ mod restore;
 mod rules;
 mod shipping;
 mod silences;
+mod tenant_limits;
 
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};

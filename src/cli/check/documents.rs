@@ -8,7 +8,7 @@ use pharos_fs::{Disk, read_text};
 
 use super::super::{features, files, files_arg, print_line};
 use crate::node::auth::Policy;
-use crate::node::{RetentionRules, read_limits};
+use crate::node::{Limits, RetentionRules};
 
 pub fn commands() -> [Command; 3] {
     let command = |name: &'static str| {
@@ -26,7 +26,7 @@ pub fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 pub fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    check_files(matches, |text| read_limits(text, None).map(drop))
+    check_files(matches, |text| Limits::read(text, None).map(drop))
 }
 
 pub fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

@@ -31,7 +31,12 @@ pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Pa
     let (options, _) = options(&params, &headers)?;
     let options = QueryOptions { resolution: resolution(&app, &params)?, ..options };
     let tenant = tenant_of(&headers)?;
+    let length_ms = match &times {
+        ExplainTimes::Range(range) => range.end_ms.saturating_sub(range.start_ms),
+        ExplainTimes::Instant(_) => 0,
+    };
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
+    app.node.limits().check_query(&tenant, request.text, length_ms)?;
     let explanation = app.engine.explain(&tenant, request, options).await?;
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
     Ok(json_response(data_body(&plan, &explanation.warnings, &explanation.infos)))

@@ -38,6 +38,7 @@ pub async fn instant(
     let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
     let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
+    app.node.limits().check_query(&tenant, query, 0)?;
     let outcome = app.engine.instant(&tenant, query, ts, options).await?;
     Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
 }
@@ -54,6 +55,7 @@ pub async fn range(
     let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
     let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
+    app.node.limits().check_query(&tenant, query, range.end_ms.saturating_sub(range.start_ms))?;
     let outcome = app.engine.range(&tenant, query, range, options).await?;
     Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
 }

@@ -36,7 +36,7 @@ fn of_api(route: &str) -> Requirement {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
         "status/buildinfo" | "status/walreplay" => Identity,
         "query" | "query_range" | "query_exemplars" | "explain" | "read" => Tenant(Read),
-        "labels" | "label/{name}/values" | "series" | "metadata" => Tenant(Read),
+        "labels" | "label/{name}/values" | "series" | "metadata" | "user_limits" => Tenant(Read),
         "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),
         "write" | "push" | "otlp/v1/metrics" | "import" => Tenant(Write),
         "admin/tsdb/delete_series" | "admin/tsdb/clean_tombstones" => Tenant(Admin),

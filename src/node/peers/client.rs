@@ -45,6 +45,8 @@ pub(crate) mod method {
     pub(crate) const REPAIR: Method = Method(0x10b);
     /// A call: returns the node's report of the memory of its heads.
     pub(crate) const MEMORY: Method = Method(0x10c);
+    /// A call: reports what the caller has accepted from tenants that have rate limits.
+    pub(crate) const RATES: Method = Method(0x115);
     /// A call: returns which of the given series exist in a partition.
     pub(crate) const HAS_SERIES: Method = Method(0x10d);
     /// A download: the state of WAL shipping in the partitions that the node leads.

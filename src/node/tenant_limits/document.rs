@@ -1,0 +1,164 @@
+//! Parses the document `limits.yml`, and finds the limits of a tenant in it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use pharos_config::PromDuration;
+use pharos_config::load::parse;
+use pharos_model::TenantId;
+use serde::Deserialize;
+
+use super::rates::{Rate, Rates};
+use crate::node::SeriesLimits;
+
+/// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
+const INGESTION_BURST_DEFAULT: f64 = 200_000.0;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Document {
+    default: Keys,
+    tenants: BTreeMap<String, Keys>,
+    /// Mimir's name for `tenants`.
+    overrides: Option<BTreeMap<String, Keys>>,
+}
+
+/// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Keys {
+    /// Maximum number of active series in one partition.
+    pub series_limit: Option<u32>,
+    ingestion_rate: Option<f64>,
+    ingestion_burst_size: Option<f64>,
+    request_rate: Option<f64>,
+    request_burst_size: Option<f64>,
+    pub max_total_query_length: Option<PromDuration>,
+    pub max_query_expression_size_bytes: Option<usize>,
+}
+
+/// A valid `limits.yml`, with the defaults filled in.
+#[derive(Debug, Default)]
+pub(crate) struct Limits {
+    default: Keys,
+    tenants: HashMap<TenantId, Keys>,
+    /// Whether it has keys that nodes of protocol version 6 reject.
+    pub has_new_keys: bool,
+}
+
+impl Keys {
+    pub fn rates(&self) -> Rates {
+        let rate = |per_second: Option<f64>, burst| per_second.filter(|it| *it > 0.0).map(|it| Rate::new(it, burst));
+        Rates {
+            requests: rate(self.request_rate, self.request_burst_size.unwrap_or_default()),
+            samples: rate(self.ingestion_rate, self.ingestion_burst_size.unwrap_or(INGESTION_BURST_DEFAULT)),
+        }
+    }
+
+    fn or(self, default: Self) -> Self {
+        Self {
+            series_limit: self.series_limit.or(default.series_limit),
+            ingestion_rate: self.ingestion_rate.or(default.ingestion_rate),
+            ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
+            request_rate: self.request_rate.or(default.request_rate),
+            request_burst_size: self.request_burst_size.or(default.request_burst_size),
+            max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
+            max_query_expression_size_bytes: self
+                .max_query_expression_size_bytes
+                .or(default.max_query_expression_size_bytes),
+        }
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        let numbers = [self.ingestion_rate, self.ingestion_burst_size, self.request_rate, self.request_burst_size];
+        let are_valid = numbers.into_iter().flatten().all(|number| number.is_finite() && number >= 0.0);
+        if are_valid { Ok(()) } else { Err("rates and burst sizes must be numbers of at least 0") }
+    }
+
+    fn has_new_keys(&self) -> bool {
+        Self { series_limit: None, ..*self } != Self::default()
+    }
+}
+
+impl Limits {
+    /// Returns the limits without a document.
+    pub(super) fn of_flags(series_limit: Option<u32>) -> Self {
+        Self { default: Keys { series_limit, ..Keys::default() }, ..Self::default() }
+    }
+
+    /// Parses the document, with `series_limit` from the flags. An empty document sets no limits of its own.
+    pub(crate) fn read(text: &str, series_limit: Option<u32>) -> Result<Self, String> {
+        let Document { default, tenants, overrides } =
+            parse(text).map_err(|error| error.to_string())?.unwrap_or_default();
+        if overrides.is_some() && !tenants.is_empty() {
+            return Err("tenants and overrides mean the same: use only one of them".to_owned());
+        }
+        default.check().map_err(|reason| format!("default: {reason}"))?;
+        let has_new_keys = overrides.is_some() || default.has_new_keys() || tenants.values().any(Keys::has_new_keys);
+        let default = default.or(Self::of_flags(series_limit).default);
+        let tenant = |(name, keys): (String, Keys)| {
+            let tenant = TenantId::new(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
+            keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
+            Ok((tenant, keys.or(default)))
+        };
+        let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
+        Ok(Self { default, tenants, has_new_keys })
+    }
+
+    pub(super) fn of(&self, tenant: &TenantId) -> Keys {
+        *self.tenants.get(tenant).unwrap_or(&self.default)
+    }
+
+    pub(super) fn series(&self) -> SeriesLimits {
+        let limit = |keys: &Keys| keys.series_limit.filter(|limit| *limit > 0);
+        let tenants = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), limit(keys))).collect();
+        SeriesLimits { default: limit(&self.default), tenants }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn series(text: &str) -> SeriesLimits {
+        Limits::read(text, Some(7)).unwrap().series()
+    }
+
+    #[test]
+    fn a_tenant_has_its_own_limit_or_the_default_or_the_flag() {
+        let limits =
+            series("default: {series_limit: 10}\ntenants: {a: {series_limit: 5}, b: {series_limit: 0}, c: {}}");
+        let of = |name: &str| limits.tenants[&TenantId::new(name).unwrap()];
+        assert_eq!((limits.default, of("a"), of("b"), of("c")), (Some(10), Some(5), None, Some(10)));
+        assert_eq!(series(""), SeriesLimits { default: Some(7), ..SeriesLimits::default() });
+        assert_eq!(series("default: {series_limit: 0}").default, None);
+    }
+
+    #[test]
+    fn each_key_of_a_rate_falls_back_by_itself() {
+        let text = "default: {request_rate: 2, request_burst_size: 9}\noverrides: {a: {request_rate: 3}, b: {request_rate: 0}}";
+        let limits = Limits::read(text, None).unwrap();
+        let rates = ["a", "b", "c"].map(|name| limits.of(&TenantId::new(name).unwrap()).rates().requests);
+        assert_eq!(rates, [Some(Rate::new(3.0, 9.0)), None, Some(Rate::new(2.0, 9.0))]);
+    }
+
+    #[test]
+    fn keys_that_older_nodes_reject_are_noticed() {
+        let has_new_keys = |text| Limits::read(text, Some(7)).unwrap().has_new_keys;
+        assert!(!has_new_keys("default: {series_limit: 1}\ntenants: {a: {series_limit: 2}}"));
+        let new = ["overrides: {}", "default: {request_rate: 0}", "tenants: {a: {max_total_query_length: 1d}}"];
+        assert!(new.into_iter().all(has_new_keys));
+    }
+
+    #[test]
+    fn a_mistake_is_rejected_with_its_place() {
+        for (text, expected) in [
+            ("tenants:\n  a: {series: 5}\n", "line 2"),
+            ("tenants: {'a/b': {}}", "a/b"),
+            ("tenants: {a: {ingestion_rate: -1}}", "tenant \"a\": rates"),
+            ("tenants: {a: {}}\noverrides: {b: {}}", "only one of them"),
+        ] {
+            let error = Limits::read(text, None).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

@@ -88,8 +88,8 @@ impl AddressBook {
         };
     }
 
-    /// Returns whether any member has an address that is not recorded yet, and forgets the moves that are.
-    pub(super) fn has_moves(&self) -> bool {
+    /// Forgets the moves that have been recorded, and returns whether any others are left.
+    pub(super) fn prune_moves(&self) -> bool {
         let mut moves = self.moves.lock();
         moves.retain(|node, moved| {
             self.recorded_status(*node) == PeerMembership::Member { address: moved.from.clone() }

@@ -76,7 +76,7 @@ impl AddressRefresher {
             let led = meta.status().is_leader
                 || meta.since_leader_contact().is_some_and(|silence| silence < self.silence_max);
             // A node that has moved may move back before its address is recorded.
-            if self.book.has_moves() || !led {
+            if self.book.prune_moves() || !led {
                 self.probe_members(&mut random).await;
             }
         }

@@ -32,8 +32,15 @@ pub(super) struct Refused<'a> {
 #[derive(Debug)]
 pub struct Refusals {
     total: IntCounterVec,
-    /// The current interval, and the identities, routes and reasons that were logged in it.
-    logged: Mutex<(i64, HashSet<(String, String, &'static str)>)>,
+    logged: Mutex<Logged>,
+}
+
+/// The refusals that were logged in one interval.
+#[derive(Debug, Default)]
+struct Logged {
+    interval: i64,
+    /// The identity, route and reason of each.
+    kinds: HashSet<[String; 3]>,
 }
 
 impl Refusals {
@@ -50,11 +57,11 @@ impl Refusals {
         let Refused { identity, route, client, refusal, is_enforced } = refused;
         let (mode, reason) = (if *is_enforced { "enforce" } else { "report" }, reason(refusal));
         self.total.with_label_values(&[mode, reason]).inc();
-        let mut logged = self.logged.lock();
-        if logged.0 != now_ms / LOG_INTERVAL_MS {
-            *logged = (now_ms / LOG_INTERVAL_MS, HashSet::new());
+        let (mut logged, interval) = (self.logged.lock(), now_ms / LOG_INTERVAL_MS);
+        if logged.interval != interval {
+            *logged = Logged { interval, kinds: HashSet::new() };
         }
-        if logged.1.len() < LOGGED_MAX && logged.1.insert(((*identity).to_owned(), (*route).to_owned(), reason)) {
+        if logged.kinds.len() < LOGGED_MAX && logged.kinds.insert([*identity, *route, reason].map(str::to_owned)) {
             warn!(mode, identity, client, route, reason = %refusal, "auth.yml does not allow a request");
         }
     }

@@ -39,9 +39,9 @@ impl BatchBuilder<'_> {
             from = position.samples_end;
             match handle {
                 Some(handle) if !position.has_exemplars && has_only_floats => {
-                    self.known_floats(at as u32, *handle, samples)?;
+                    self.known::<false>(at as u32, *handle, samples)?;
                 }
-                Some(handle) if !position.has_exemplars => self.known(at as u32, *handle, samples)?,
+                Some(handle) if !position.has_exemplars => self.known::<true>(at as u32, *handle, samples)?,
                 _ if samples.is_empty() && !position.has_exemplars => {}
                 _ => self.with_labels(at as u32, *handle, samples, &mut meter)?,
             }
@@ -49,23 +49,14 @@ impl BatchBuilder<'_> {
         Ok(self.decoded)
     }
 
-    /// Does what [`Self::known`] does, in a request without histograms and start timestamps.
+    /// Adds a cached series. `HAS_EXTRAS` may be false if the request has no histograms and no start timestamps.
     #[inline(always)]
-    fn known_floats(&mut self, series: u32, handle: SeriesHandle, samples: Range<u32>) -> Result<(), WireError> {
-        for sample in samples {
-            let Sample { ts, value } = self.scratch.samples[sample as usize];
-            if ts > self.ts_max {
-                self.refuse_ahead(Origin { series, sample })?;
-                continue;
-            }
-            self.decoded.batch.known.push(KnownSample { series: handle, ts, value });
-            self.decoded.sent.known.push(Origin { series, sample });
-        }
-        Ok(())
-    }
-
-    #[inline]
-    fn known(&mut self, series: u32, handle: SeriesHandle, samples: Range<u32>) -> Result<(), WireError> {
+    fn known<const HAS_EXTRAS: bool>(
+        &mut self,
+        series: u32,
+        handle: SeriesHandle,
+        samples: Range<u32>,
+    ) -> Result<(), WireError> {
         for sample in samples {
             let Sample { ts, value } = self.scratch.samples[sample as usize];
             if ts > self.ts_max {
@@ -73,9 +64,14 @@ impl BatchBuilder<'_> {
                 continue;
             }
             let batch = &mut self.decoded.batch;
-            let histogram = self.scratch.histograms.at(sample).cloned();
-            batch.histograms.known.extend(histogram.map(|histogram| (batch.known.len(), histogram)));
-            batch.start_timestamps.known.extend(self.scratch.start_at(sample).map(|start| (batch.known.len(), start)));
+            if HAS_EXTRAS {
+                let at = batch.known.len();
+                batch
+                    .histograms
+                    .known
+                    .extend(self.scratch.histograms.at(sample).map(|histogram| (at, histogram.clone())));
+                batch.start_timestamps.known.extend(self.scratch.start_at(sample).map(|start| (at, start)));
+            }
             batch.known.push(KnownSample { series: handle, ts, value });
             self.decoded.sent.known.push(Origin { series, sample });
         }
@@ -106,7 +102,7 @@ impl BatchBuilder<'_> {
         };
         self.exemplars(&series, &labels)?;
         match handle {
-            Some(handle) => Ok(self.known(at, handle, samples)?),
+            Some(handle) => Ok(self.known::<true>(at, handle, samples)?),
             None => Ok(self.fresh(at, &labels, samples)?),
         }
     }

@@ -1,5 +1,5 @@
 //! Checks whether a cluster has converged: all members agree on the membership, the placement is at its target, and all
-//! entries are applied.
+//! replicas have the same entries and apply them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,15 +88,23 @@ fn partitions(members: &[Arc<Member>], topology: &Topology) -> Option<String> {
     None
 }
 
-/// Returns the status of the single leader of these replicas, provided that all have the same entries and have applied
-/// them.
+/// Returns a check of whether every replica has applied the entries that it has now. Under a steady load there is no
+/// moment at which all have applied everything, because a follower learns of a commit with the next entry.
+pub(super) fn all_apply(hosts: &[SimHost]) -> impl Fn() -> bool + use<> {
+    let groups = hosts.iter().filter_map(SimHost::member).flat_map(|member| member.node().groups());
+    let ends: Vec<_> = groups.map(|group| (group.applied(), group.last().map(|id| id.index))).collect();
+    move || ends.iter().all(|(applied, end)| applied.borrow().map(|id| id.index) >= *end)
+}
+
+/// Returns the status of the single leader of these replicas, provided that all have the same entries and one has
+/// applied them.
 fn sole_leader(groups: &[Arc<Group>]) -> Result<GroupStatus, String> {
     let leaders: Vec<GroupStatus> =
         groups.iter().map(|group| group.status()).filter(|status| status.is_leader).collect();
     let [leader] = &leaders[..] else { return Err(format!("{} leaders", leaders.len())) };
     let applied: Vec<Option<u64>> = groups.iter().map(|group| group.applied().borrow().map(|id| id.index)).collect();
     let ends: Vec<Option<u64>> = groups.iter().map(|group| group.last().map(|id| id.index)).collect();
-    if applied.iter().chain(&ends).any(|at| *at != applied[0]) {
+    if ends.iter().any(|end| Some(end) != applied.iter().max()) {
         return Err(format!("replicas have applied {applied:?} of {ends:?}"));
     }
     Ok(leader.clone())

@@ -10,13 +10,15 @@ use super::checks;
 use super::cluster::SimCluster;
 use super::faults::{Change, Host, Plan, PlanPhase};
 use super::host::{Ended, SimHost};
-use super::quiescence::convergence_blocker;
+use super::quiescence::{all_apply, convergence_blocker};
 use super::random::Running;
 use crate::member::Member;
 use crate::meta::{MemberChange, MemberState, Topology};
 
 /// Simulated time within which a cluster must converge after the last fault.
 const REST_MAX: Duration = Duration::from_secs(240);
+/// Simulated time within which the followers of a converged cluster must apply the entries that they have.
+const APPLY_MAX: Duration = Duration::from_secs(5);
 /// Simulated time within which an operator's change must complete.
 const CHANGE_MAX: Duration = Duration::from_secs(120);
 /// Interval at which an operator action that had no effect is repeated.
@@ -113,6 +115,10 @@ impl Run {
         if !self.run_until(REST_MAX, |run| convergence_blocker(&run.cluster.present()).is_none()) && !self.failed() {
             let reason = convergence_blocker(&self.cluster.present()).unwrap_or_default();
             self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {reason}"));
+        }
+        let are_applied = all_apply(&self.cluster.present());
+        if !self.run_until(APPLY_MAX, |_| are_applied()) && !self.failed() {
+            self.cluster.history().violated(format!("a replica does not apply its entries within {APPLY_MAX:?}"));
         }
         self.cluster.is_hurt = false;
         self.cluster.log_event("at rest".to_owned());

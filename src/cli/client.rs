@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use serde_json::Value;
 
 pub use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
-use crate::http::api::TENANT_HEADER;
+use crate::http::tenant_header::TENANT_HEADER;
 
 /// A client for one server.
 #[derive(Debug)]

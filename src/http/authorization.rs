@@ -4,7 +4,6 @@
 //! has the role of the route.
 
 pub mod credentials;
-mod refusals;
 mod routes;
 
 use std::sync::Arc;
@@ -16,12 +15,11 @@ use http::HeaderValue;
 use http::request::Parts;
 use pharos_model::TenantId;
 
-pub use self::refusals::Refusals;
-use self::refusals::Refused;
 use super::HttpState;
-use super::api::{TENANT_HEADER, tenant_of};
 use super::error::ApiError;
+use super::refusals::Refused;
 use super::request_origin::ClientAddress;
+use super::tenant_header::{TENANT_HEADER, tenant_of};
 use crate::node::auth::{AuthState, Identity, Refusal, Requirement};
 
 /// A request extension with the caller's identity. It exists only under an enforced policy.

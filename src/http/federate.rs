@@ -17,11 +17,11 @@ use http::{HeaderMap, HeaderValue, header};
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name};
 use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
 
-use super::api::tenant_of;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
 use super::patterns::parse_params;
+use super::tenant_header::tenant_of;
 use crate::node::{App, look_up};
 
 /// Serves `/federate`. Errors are plain text, which is easier to read in a scraper's log.

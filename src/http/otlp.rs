@@ -9,9 +9,9 @@ use pharos_ingest::receive::{WriteError, WriteSummary};
 use prost::Message as _;
 use serde::Serialize;
 
-use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
+use super::tenant_header::tenant_of;
 use crate::http::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";

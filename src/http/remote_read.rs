@@ -22,11 +22,11 @@ use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
 use prost::Message;
 
-use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::patterns;
+use super::tenant_header::tenant_of;
 use crate::http::HttpState;
 use crate::node::{App, look_up};
 use request::{AnswerType, BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, Selection};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 
-use super::authorization::Refusals;
 use super::body::{BodyMemory, BodyReader};
 use super::metrics::HttpMetrics;
 use super::read_gate::ReadGate;
+use super::refusals::Refusals;
 use crate::node::App;
 
 #[derive(Clone, Debug)]

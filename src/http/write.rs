@@ -9,9 +9,9 @@ use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
 use pharos_model::TenantId;
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
-use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
+use super::tenant_header::tenant_of;
 use crate::http::HttpState;
 use crate::node::App;
 

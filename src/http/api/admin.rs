@@ -11,7 +11,8 @@ use serde_json::json;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::super::patterns::parse_params;
-use super::{success, tenant_of, warned};
+use super::{success, warned};
+use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 /// Checks that the admin API is enabled, with the error message of Prometheus.

@@ -11,7 +11,8 @@ use pharos_storage::manifest::FileEntry;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
-use super::{success, tenant_of};
+use super::success;
+use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 pub async fn blocks(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {

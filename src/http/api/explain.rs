@@ -17,8 +17,9 @@ use serde_json::{Value, json};
 use super::super::error::ApiError;
 use super::super::json::data_body;
 use super::super::params::Params;
+use super::json_response;
 use super::query::{options, resolution, steps};
-use super::{json_response, tenant_of};
+use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {

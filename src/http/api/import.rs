@@ -12,8 +12,9 @@ use serde_json::json;
 use super::super::body::BodyError;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
-use super::{success, tenant_of};
+use super::success;
 use crate::http::HttpState;
+use crate::http::tenant_header::tenant_of;
 use crate::node::import_part::{PART_BYTES_MAX, is_block_name};
 use crate::node::{App, ImportRefused};
 

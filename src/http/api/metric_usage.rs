@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::super::error::ApiError;
 use super::super::params::Params;
-use super::{tenant_of, warned};
+use super::warned;
+use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 pub async fn list(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {

@@ -19,7 +19,8 @@ use super::super::params::Params;
 use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
-use super::{json_response, success, tenant_of};
+use super::{json_response, success};
+use crate::http::tenant_header::tenant_of;
 use crate::json::StatsDetail;
 use crate::node::{App, IndexRequest, look_up};
 

@@ -17,7 +17,8 @@ use super::super::json::{self, List};
 use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
 use super::tenants::empty_tenant_annotation;
-use super::{json_response, tenant_of, truncate};
+use super::{json_response, truncate};
+use crate::http::tenant_header::tenant_of;
 use crate::node::{App, IndexRequest, look_up};
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 
 use super::super::error::ApiError;
 use super::super::params::Params;
-use super::{success, tenant_of};
+use super::success;
 use crate::build_info;
+use crate::http::tenant_header::tenant_of;
 use crate::node::{App, IndexRequest, look_up};
 
 /// The default and the maximum number of entries in each list of `status/tsdb`.

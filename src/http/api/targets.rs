@@ -15,7 +15,8 @@ use super::super::error::ApiError;
 use super::super::params::Params;
 use super::super::patterns::parse_params;
 use super::query::label_map;
-use super::{success, tenant_of, warned};
+use super::{success, warned};
+use crate::http::tenant_header::tenant_of;
 use crate::node::{App, look_up};
 
 /// Go's zero time, reported for an event that has not happened.

@@ -8,7 +8,8 @@ use http::HeaderMap;
 use serde_json::json;
 
 use super::super::error::ApiError;
-use super::{json_response, tenant_of};
+use super::json_response;
+use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {

@@ -3,6 +3,7 @@
 
 mod histogram;
 mod list;
+mod samples;
 
 use std::convert::Infallible;
 use std::io::Write as _;
@@ -14,6 +15,7 @@ use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
 
 use self::histogram::write_histogram;
 pub use self::list::{List, list_answer};
+use self::samples::{SampleWriter, write_sample};
 use crate::json::{StatsDetail, write_comma, write_list, write_stats, write_timestamp};
 
 /// Maximum number of warnings, and of infos, in a response.
@@ -21,6 +23,9 @@ const ANNOTATIONS_MAX: usize = 10;
 
 /// The size at which a piece of a long response is sent. A smaller response is sent whole.
 const PIECE_BYTES: usize = 64 << 10;
+/// The usual size of a sample, and of the labels or samples by which a piece exceeds its size.
+const SAMPLE_BYTES: usize = 40;
+const SPARE_BYTES: usize = 1 << 10;
 
 /// Returns the response body of a successful query. A long body is serialized piece by piece while it is sent, so that
 /// it neither needs a second copy in memory nor occupies a thread for long.
@@ -39,6 +44,7 @@ struct Pieces {
     outcome: QueryOutcome,
     stats: StatsDetail,
     next: JsonCursor,
+    samples: SampleWriter,
 }
 
 /// The part of the response that is written next.
@@ -55,11 +61,21 @@ enum JsonCursor {
 
 impl Pieces {
     fn new(outcome: QueryOutcome, stats: StatsDetail) -> Self {
-        Self { outcome, stats, next: JsonCursor::Beginning }
+        Self { outcome, stats, next: JsonCursor::Beginning, samples: SampleWriter::default() }
+    }
+
+    /// Estimates the size of a piece, so that its buffer rarely has to grow.
+    fn piece_bytes(&self) -> usize {
+        let items = match &self.outcome.value {
+            Value::Matrix(series) => series.len() * series.first().map_or(0, |first| first.samples.len()),
+            Value::Vector(elements) => elements.len(),
+            Value::Scalar(_) | Value::String { .. } => 0,
+        };
+        (items * SAMPLE_BYTES).min(PIECE_BYTES) + SPARE_BYTES
     }
 
     /// Writes the next part and returns the position after it.
-    fn write(&self, out: &mut Vec<u8>) -> JsonCursor {
+    fn write(&mut self, out: &mut Vec<u8>) -> JsonCursor {
         match (self.next, &self.outcome.value) {
             (JsonCursor::Beginning, value) => write_beginning(out, value),
             (JsonCursor::Element(at), Value::Vector(elements)) => match elements.get(at) {
@@ -71,7 +87,7 @@ impl Pieces {
                 None => JsonCursor::End,
             },
             (JsonCursor::Sample(at, sample), Value::Matrix(series)) => match series.get(at) {
-                Some(series) => write_samples(out, series, at, sample),
+                Some(_) => write_samples(out, &mut self.samples, series, at, sample),
                 None => JsonCursor::End,
             },
             _ => {
@@ -104,7 +120,7 @@ impl Iterator for Pieces {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(self.piece_bytes());
         while self.next != JsonCursor::Nothing && out.len() < PIECE_BYTES {
             self.next = self.write(&mut out);
         }
@@ -151,9 +167,10 @@ fn write_element(out: &mut Vec<u8>, element: &VectorElement) {
     out.push(b'}');
 }
 
-/// Writes samples from index `from` until the piece is full. Floats come first and native histograms second, each in
-/// their own list.
-fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> JsonCursor {
+/// Writes the samples of series `at` from index `from` until the piece is full. Floats come first and native histograms
+/// second, each in their own list.
+fn write_samples(out: &mut Vec<u8>, writer: &mut SampleWriter, all: &[Series], at: usize, from: usize) -> JsonCursor {
+    let (series, has_more) = (&all[at], at + 1 < all.len());
     let (floats, histograms) = (series.samples.len(), series.histograms.len());
     if from == 0 {
         write_comma(out, at);
@@ -163,8 +180,11 @@ fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> 
     for i in from..floats + histograms {
         match i.checked_sub(floats) {
             None => {
-                out.extend_from_slice(if i == 0 { br#","values":["# } else { b"," });
-                write_sample(out, &series.samples[i]);
+                out.push(b',');
+                if i == 0 {
+                    out.extend_from_slice(br#""values":["#);
+                }
+                writer.write(out, i, series.samples[i], has_more);
             }
             Some(own) => {
                 out.extend_from_slice(if own == 0 { br#","histograms":["# } else { b"," });
@@ -226,14 +246,6 @@ fn write_labels(out: &mut Vec<u8>, labels: &LabelSet) {
         write_utf8(out, label.value);
     }
     out.push(b'}');
-}
-
-fn write_sample(out: &mut Vec<u8>, sample: &Sample) {
-    out.push(b'[');
-    write_timestamp(out, sample.ts);
-    out.extend_from_slice(b",\"");
-    number::push_json(out, sample.value);
-    out.extend_from_slice(b"\"]");
 }
 
 fn write_string(out: &mut Vec<u8>, text: &str) {

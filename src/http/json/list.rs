@@ -5,15 +5,21 @@ use std::convert::Infallible;
 use axum::body::Body;
 use pharos_model::{LabelSet, StringList};
 
-use super::{PIECE_BYTES, write_annotations, write_comma, write_labels, write_string};
+use super::{PIECE_BYTES, SPARE_BYTES, write_annotations, write_comma, write_labels, write_string};
 
 /// A list that can be serialized as a response.
 pub trait List: Send + 'static {
     fn len(&self) -> usize;
+    /// Estimates the size of the serialized list.
+    fn bytes(&self) -> usize;
     fn write(&self, at: usize, out: &mut Vec<u8>);
 }
 
 impl List for StringList {
+    fn bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
     fn len(&self) -> usize {
         self.len()
     }
@@ -24,6 +30,10 @@ impl List for StringList {
 }
 
 impl List for Vec<LabelSet> {
+    fn bytes(&self) -> usize {
+        self.first().map_or(0, |first| 2 * first.as_bytes().len()) * self.len()
+    }
+
     fn len(&self) -> usize {
         self.len()
     }
@@ -88,7 +98,7 @@ impl<T: List> Iterator for Pieces<T> {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(self.list.bytes().min(PIECE_BYTES) + SPARE_BYTES);
         while self.next != Next::Nothing && out.len() < PIECE_BYTES {
             self.next = self.write(&mut out);
         }

@@ -116,8 +116,7 @@ impl LabelSet {
 
     /// Returns the value of a label, or `None` if the label is absent.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let label = iter_encoded(&self.0).find(|label| label.name == name.as_bytes())?;
-        Some(std::str::from_utf8(label.value).expect(VALID))
+        value_in(&self.0, name)
     }
 
     /// Returns the value of a label, or an empty string if the label is absent, as in PromQL.
@@ -159,6 +158,13 @@ pub fn iter_canonical(bytes: &[u8]) -> Iter<'_> {
     Iter { rest: bytes }
 }
 
+/// Returns the value of a label in canonical bytes that are known to be valid.
+#[inline]
+pub fn value_in<'a>(bytes: &'a [u8], name: &str) -> Option<&'a str> {
+    let label = iter_encoded(bytes).find(|label| label.name == name.as_bytes())?;
+    Some(std::str::from_utf8(label.value).expect(VALID))
+}
+
 /// A label in the canonical encoding, as raw bytes without UTF-8 validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodedLabel<'a> {
@@ -170,6 +176,7 @@ pub struct EncodedLabel<'a> {
 
 /// Iterates over the raw labels in canonical bytes that are known to be valid, for callers that copy labels by name.
 /// This is much cheaper than [`iter_canonical`], which revalidates names and values as UTF-8.
+#[inline]
 pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
@@ -203,6 +210,7 @@ fn push_str(out: &mut Vec<u8>, s: &str) {
     out.extend_from_slice(s.as_bytes());
 }
 
+#[inline]
 fn split_len(bytes: &[u8]) -> Option<(usize, &[u8])> {
     match bytes {
         [255, a, b, c, rest @ ..] => Some((u32::from_le_bytes([*a, *b, *c, 0]) as usize, rest)),
@@ -215,6 +223,7 @@ fn take_checked<'a>(rest: &mut &'a [u8]) -> Result<&'a str, LabelsError> {
     std::str::from_utf8(take_bytes(rest)?).map_err(|_| LabelsError::InvalidUtf8)
 }
 
+#[inline]
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], LabelsError> {
     let (len, tail) = split_len(rest).ok_or(LabelsError::Truncated)?;
     let (head, tail) = tail.split_at_checked(len).ok_or(LabelsError::Truncated)?;
@@ -282,13 +291,15 @@ impl Ord for LabelSet {
 
 /// Compares two encodings label by label. Strings are compared as bytes, which gives the same order as `str`.
 fn cmp_canonical(mut a: &[u8], mut b: &[u8]) -> Ordering {
+    // The strings within a common prefix are equal, and label sets that are compared usually have a long one.
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let unequal_len = a.len() - 8 * words.take_while(|(a, b)| a == b).count();
     while !a.is_empty() && !b.is_empty() {
-        // Compare the names first, then the values.
-        for _ in 0..2 {
-            let order = take_bytes(&mut a).expect(VALID).cmp(take_bytes(&mut b).expect(VALID));
-            if order.is_ne() {
-                return order;
-            }
+        let (of_a, of_b) = (take_bytes(&mut a).expect(VALID), take_bytes(&mut b).expect(VALID));
+        if a.len() < unequal_len
+            && let order @ (Ordering::Less | Ordering::Greater) = of_a.cmp(of_b)
+        {
+            return order;
         }
     }
     a.len().cmp(&b.len())
@@ -472,5 +483,19 @@ mod tests {
         let short = LabelSet::from_pairs([("a", "zz")]);
         let long = LabelSet::from_pairs([("a", "bbb")]);
         assert!(long < short);
+    }
+
+    #[test]
+    fn the_order_is_that_of_the_labels_however_long_the_common_prefix_is() {
+        let values = ["a", "b", "ab", "aaaaaaaa", "aaaaaaab", "aaaaaaaaa"].map(String::from);
+        for prefix in (1..20).chain([300]).map(|len| "p".repeat(len)) {
+            let mut sets = vec![LabelSet::from_pairs([("a", &prefix)])];
+            for (name, value) in values.iter().flat_map(|name| values.iter().map(move |value| (name, value))) {
+                sets.push(LabelSet::from_pairs([("a", &prefix), (name, value)]));
+            }
+            for (a, b) in sets.iter().flat_map(|a| sets.iter().map(move |b| (a, b))) {
+                assert_eq!(a.cmp(b), a.iter().cmp(b), "{a} and {b}");
+            }
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::{DataFusionError, Result};
 use futures::{StreamExt, TryStreamExt};
-use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, iter_canonical};
+use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, value_in};
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, TimestampMs};
 use pharos_promql::Span;
 
@@ -55,11 +55,12 @@ impl RangeEval {
         let points = PointsOut { present: &mut *present, values, histograms: &mut *histograms };
         let go_on =
             || query.check_deadline().map_err(|e| QueryError::from_datafusion(&e, query.limits.memory_bytes_max));
-        let around = SeriesContext { metric_name: metric_name(labels), go_on: &go_on };
+        let metric_name = metric_name(labels);
+        let around = SeriesContext { metric_name, go_on: &go_on };
         self.kernel.eval_series(samples, around, points, &mut annotations)?;
         let has_floats = (0..present.len()).any(|at| present[at] & !histograms.word(at) != 0);
         if self.function.wants_counter() && has_floats {
-            self.check_counter(labels, query);
+            self.check_counter(metric_name, labels, query);
         }
         if !annotations.is_empty() {
             query.annotations.add_function_annotations(annotations, &self.arg_spans);
@@ -77,11 +78,9 @@ impl RangeEval {
 
     /// Adds an annotation if the series does not look like a counter. The series of a metric are consecutive, so each
     /// metric is checked only once.
-    fn check_counter(&mut self, labels: &[u8], query: &QueryContext) {
-        let value_of =
-            |name: &str| iter_canonical(labels).find(|label| label.name == name).map_or("", |label| label.value);
-        let name = value_of(METRIC_NAME);
-        let metric_type = if query.type_and_unit_labels { value_of(TYPE_LABEL) } else { "" };
+    fn check_counter(&mut self, name: &str, labels: &[u8], query: &QueryContext) {
+        let metric_type =
+            if query.type_and_unit_labels { value_in(labels, TYPE_LABEL).unwrap_or_default() } else { "" };
         if self.judged.as_ref().is_some_and(|judged| (judged.0.as_str(), judged.1.as_str()) == (name, metric_type)) {
             return;
         }
@@ -202,5 +201,5 @@ fn without_hint(histogram: &Arc<FloatHistogram>) -> Arc<FloatHistogram> {
 
 /// Returns the metric name for use in annotations, or an empty string if there is none.
 pub(super) fn metric_name(labels: &[u8]) -> &str {
-    iter_canonical(labels).find(|label| label.name == METRIC_NAME).map_or("", |label| label.value)
+    value_in(labels, METRIC_NAME).unwrap_or_default()
 }

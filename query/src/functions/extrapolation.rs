@@ -1,5 +1,4 @@
-//! Extrapolation from the samples of a window to the whole window, for one window at a time. `range::rate` does the
-//! same for blocks of steps.
+//! Extrapolation from the samples of a window to the whole window.
 
 /// The position of the samples within their window, in seconds.
 #[derive(Clone, Copy, Debug)]

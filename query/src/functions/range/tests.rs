@@ -383,7 +383,7 @@ fn parameters_may_change_from_step_to_step() {
 #[test]
 fn more_steps_than_a_block_and_more_than_a_word() {
     let samples: Vec<(i64, f64)> = (0..2000).map(|i| (i * 15_000, (i % 700) as f64)).collect();
-    let grid = Grid { start_ms: 0, step_ms: 30_000, n: 700 };
+    let grid = Grid { start_ms: 0, step_ms: 10_000, n: 2_100 };
     let (row, _) = run(F::Rate, grid, plain(300_000), Vec::new(), &samples).unwrap();
     for (step, value) in row.into_iter().enumerate() {
         let want = at(F::Rate, grid.at(step), plain(300_000), &[], &samples);
@@ -652,6 +652,31 @@ fn samples() -> impl Strategy<Value = Vec<(i64, f64)>> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
+
+    #[test]
+    fn a_kernel_gives_each_series_the_result_that_a_new_kernel_gives(
+        (first, other) in (samples(), samples()),
+        values in prop::collection::vec(value(), 1..8),
+        (n, step_ms) in prop_oneof![9 => (1..70_usize, Just(15_000)), 1 => (2_047..2_051_usize, Just(100))],
+    ) {
+        let same_times: Vec<_> = first.iter().zip(values.iter().cycle()).map(|((ts, _), value)| (*ts, *value)).collect();
+        let grid = Grid { start_ms: 0, step_ms, n };
+        let eval = |kernel: &mut RangeKernel, samples: &[(i64, f64)]| {
+            let (ts, values): (Vec<_>, Vec<_>) = samples.iter().copied().unzip();
+            let (mut present, mut out) = (vec![0; grid.words()], vec![0.0; n]);
+            let writer = StepWriter { present: &mut present, values: &mut out };
+            kernel.eval(Samples { ts: &ts, values: &values }, writer, &mut FunctionAnnotations::default()).unwrap();
+            let bits: Vec<_> = (0..n).map(|step| is_set(&present, step).then(|| out[step].to_bits())).collect();
+            (bits, kernel.samples_read())
+        };
+        for function in [F::Rate, F::Increase, F::Delta] {
+            let new = || RangeKernel::new(function, grid, plain(120_000), Vec::new());
+            let mut reused = new();
+            for samples in [&first, &same_times, &first, &Vec::new(), &same_times, &other, &first] {
+                prop_assert_eq!(eval(&mut reused, samples), eval(&mut new(), samples));
+            }
+        }
+    }
 
     #[test]
     fn every_kernel_agrees_to_the_bit_with_each_window_by_itself(

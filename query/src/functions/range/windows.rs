@@ -101,10 +101,19 @@ impl<'a> Windows<'a> {
         Some(Window { step, start_ms, end_ms, first: self.first, end: self.end })
     }
 
+    /// Returns the count of the samples in all windows so far, which a function that skips the windows has to set.
+    pub(super) fn samples_read(&mut self) -> &mut u64 {
+        self.samples_read
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        (self.is_over)()
+    }
+
     #[cold]
     fn check(&mut self) {
         self.check_at = *self.samples_read + SAMPLES_PER_CHECK;
-        if (self.is_over)() {
+        if self.is_over() {
             self.steps = self.next_step;
         }
     }

@@ -1,6 +1,7 @@
 //! The Arrow schema of the batches that one operator passes to the next.
 
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 
@@ -10,6 +11,19 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 /// Panics if `steps` exceeds the capacity of a fixed-size list (2^31). A query with that many steps is rejected when
 /// its plan is bound to the evaluation times.
 pub fn batch_schema(steps: usize) -> SchemaRef {
+    thread_local! {
+        /// The operators of a query all need the same schema, and building it takes a dozen allocations.
+        static LAST: RefCell<SchemaRef> = RefCell::new(build(1));
+    }
+    LAST.with_borrow_mut(|last| {
+        if steps_of(last) != Some(steps) {
+            *last = build(steps);
+        }
+        Arc::clone(last)
+    })
+}
+
+fn build(steps: usize) -> SchemaRef {
     let list = i32::try_from(steps).expect("a grid is checked against STEPS_MAX when the plan is bound");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("smaller than the list");
     Arc::new(Schema::new(vec![
@@ -30,5 +44,6 @@ pub fn steps_of(schema: &Schema) -> Option<usize> {
 }
 
 pub(super) fn item_field() -> Arc<Field> {
-    Arc::new(Field::new("item", DataType::Float64, false))
+    static ITEM: LazyLock<Arc<Field>> = LazyLock::new(|| Arc::new(Field::new("item", DataType::Float64, false)));
+    Arc::clone(&ITEM)
 }

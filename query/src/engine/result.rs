@@ -14,6 +14,7 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::{QueryContext, SAME_LABELSET, sort_by};
 use crate::functions::Grid;
+use crate::functions::grid::set_bits;
 use crate::plan::names::drop_metadata;
 use crate::plan::{Plan, Shape};
 use crate::value::{HistogramSample, Series, Value, VectorElement};
@@ -93,7 +94,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
         query.check_deadline()?;
         memory.try_grow(answer_bytes(&batch))?;
         for row in batch.rows() {
-            let samples = row.float_steps().map(|step| Sample { ts: grid.at(step), value: row.values[step] });
+            let samples = float_samples(row, grid);
             let histograms = row
                 .histogram_steps()
                 .map(|(step, histogram)| HistogramSample { ts: grid.at(step), histogram: Arc::clone(histogram) });
@@ -105,10 +106,8 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
                     joined.insert(place);
                 }
                 None => {
-                    let mut own = Vec::with_capacity(floats(row));
-                    own.extend(samples);
                     positions.insert(labels.clone(), series.len());
-                    series.push(Series { labels, samples: own, histograms: histograms.collect() });
+                    series.push(Series { labels, samples, histograms: histograms.collect() });
                 }
             }
         }
@@ -119,6 +118,18 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
     }
     query.keep_for_answer(memory);
     sorted(series, query)
+}
+
+fn float_samples(row: Row<'_>, grid: &Grid) -> Vec<Sample> {
+    let sample = |(step, value): (usize, &f64)| Sample { ts: grid.at(step), value: *value };
+    let mut samples = Vec::with_capacity(floats(row));
+    for (at, values) in row.values.chunks(64).enumerate() {
+        match row.float_word(at) {
+            u64::MAX => samples.extend((64 * at..64 * at + 64).zip(values).map(sample)),
+            word => samples.extend(set_bits(word).map(|bit| sample((64 * at + bit, &values[bit])))),
+        }
+    }
+    samples
 }
 
 /// Sorts the samples of a series that was merged from several rows. Fails if two samples have the same timestamp.

@@ -117,6 +117,17 @@ impl Accumulator for Avg {
         lanes[2 * steps + step] = count;
     }
 
+    /// Adds to the sums in a vectorized loop, unless one of them overflows or has overflowed.
+    fn add_run(lanes: &mut [f64], steps: usize, first: usize, values: &[f64]) {
+        let states = lanes[first..].iter().zip(&lanes[3 * steps + first..]).zip(values);
+        let overflows = |((sum, is_mean), value): ((&f64, &f64), &f64)| (*is_mean != 0.0) | (sum + value).is_infinite();
+        if states.fold(false, |any, state| any | overflows(state)) {
+            return (first..).zip(values).for_each(|(step, value)| Self::add(lanes, steps, step, *value));
+        }
+        Sum::add_run(lanes, steps, first, values);
+        lanes[2 * steps + first..][..values.len()].iter_mut().for_each(|count| *count += 1.0);
+    }
+
     fn merge(lanes: &mut [f64], other: &[f64], steps: usize, step: usize) {
         let (own_is_mean, other_is_mean) = (lanes[3 * steps + step] != 0.0, other[3 * steps + step] != 0.0);
         let more = KahanSum { sum: other[step], lost: other[steps + step] };

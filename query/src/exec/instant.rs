@@ -82,6 +82,9 @@ pub(super) fn eval(
 ) {
     let SeriesSamples { floats, float_start_ts, histograms, .. } = series.samples;
     match read {
+        InstantRead::Newest { lookback_ms } if histograms.is_empty() && series.wide_lookback.spans.is_empty() => {
+            newest_floats(floats, times, lookback_ms, out);
+        }
         InstantRead::Newest { lookback_ms } => newest(series, times, lookback_ms, |step, at| match at {
             StepSample::Float(at) => out.set(step, floats.values[at]),
             StepSample::Histogram(at) => out.set(step, Arc::clone(&histograms.list[at])),
@@ -158,6 +161,21 @@ fn newest(
         if ts > reference.saturating_sub(lookback_ms) || !wide_lookback.spans.is_empty() && reaches_next() {
             found(step, sample);
         }
+    }
+}
+
+/// Does what [`newest`] does for a series of raw floats, which nearly all series are.
+fn newest_floats(floats: Samples<'_>, times: ReferenceTimes<'_>, lookback_ms: i64, out: &mut PointsOut<'_>) {
+    let (mut next, mut references) = (0, times.iter());
+    for (word, values) in out.present.iter_mut().zip(out.values.chunks_mut(64)) {
+        let mut bits = 0;
+        for (value, (step, reference)) in values.iter_mut().zip(&mut references) {
+            let Some(at) = last_until(floats.ts, &mut next, reference) else { continue };
+            *value = floats.values[at];
+            bits |=
+                u64::from(!is_stale(*value) & (floats.ts[at] > reference.saturating_sub(lookback_ms))) << (step % 64);
+        }
+        *word = bits;
     }
 }
 

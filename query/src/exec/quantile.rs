@@ -35,14 +35,16 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             call.query.annotations.add(Annotation { note, span: *vector });
         }
         let reservation = QueryContext::reserve(&call.task, "quantile");
-        reservation.try_grow(groups.len() * call.grid.n * 8)?;
+        let members_max = groups.values().map(|(_, members)| members.len()).max().unwrap_or(0);
+        reservation.try_grow(groups.len() * call.grid.n * 8 + members_max * size_of::<Row<'_>>())?;
         let mut output = BatchWriter::new(call.grid.n);
         let mut values = Vec::new();
         for (key, (drop_name, members)) in &groups {
+            let rows: Vec<Row<'_>> = members.iter().map(|id| input.rows.get(*id)).collect();
             output.builder()?.push_with(key, *drop_name, |mut out: StepWriter<'_>| {
                 for step in 0..call.grid.n {
                     call.query.check_deadline()?;
-                    let present = members.iter().map(|id| input.rows.get(*id)).filter(|row| is_float(*row, step));
+                    let present = rows.iter().filter(|row| is_float(row, step));
                     values.clear();
                     values.extend(present.map(|row| row.values[step]));
                     if !values.is_empty() {
@@ -56,7 +58,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     }))
 }
 
-fn is_float(row: Row<'_>, step: usize) -> bool {
+fn is_float(row: &Row<'_>, step: usize) -> bool {
     row.float_word(step / 64) >> (step % 64) & 1 == 1
 }
 

@@ -60,6 +60,8 @@ pub(super) fn selections(
             for lost in selections.iter().flat_map(|selection| selection.lost()) {
                 query.annotations.warn(missing(lost), span);
             }
+            // A selector for one host matches nothing in most partitions.
+            selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
             let matchers: Arc<[Matcher]> = request.matchers.clone().into();
             let selected =
                 |selection| Selected::new(selection, &task, read.clone(), Arc::clone(&query), Arc::clone(&matchers));

@@ -149,8 +149,23 @@ impl OpenChunk {
         (leading as u8, significant as u8)
     }
 
+    /// Appends the lowest `len` bits. A short code that fits into the current block takes one operation on a word.
     #[inline]
-    fn put(&mut self, pool: &mut ChunkArena, bits: u128, mut len: u32) {
+    fn put(&mut self, pool: &mut ChunkArena, bits: u128, len: u32) {
+        let at = u32::from(self.bits % BLOCK_BITS);
+        let byte = (at as usize / 8).min(BLOCK_PAYLOAD_BYTES - 8);
+        let Some(shift) = (64 + 8 * byte as u32).checked_sub(at + len).filter(|_| at > 0) else {
+            return self.put_bytewise(pool, bits, len);
+        };
+        // Blocks start zeroed, so an unchanged sample need not load its block into the CPU cache.
+        if bits != 0 {
+            let word = pool.payload_mut(self.tail)[byte..].first_chunk_mut().expect("the word is within the block");
+            *word = (u64::from_be_bytes(*word) | (bits as u64) << shift).to_be_bytes();
+        }
+        self.bits += len as u16;
+    }
+
+    fn put_bytewise(&mut self, pool: &mut ChunkArena, bits: u128, mut len: u32) {
         let mut left = bits << (128 - len);
         while len > 0 {
             let at = self.bits % BLOCK_BITS;
@@ -271,7 +286,28 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
     let mut step = 0_i64;
     let (mut leading, mut significant) = (0_u32, 0_u32);
     sample(ts, value);
-    for _ in 1..count {
+    let mut left = u32::from(count) - 1;
+    while left > 0 {
+        // The two most common codes are read from one word: a run of unchanged samples, and a value in the same window.
+        let (word, valid) = reader.peek();
+        let unchanged = word.leading_zeros().min(valid).min(left);
+        if unchanged > 0 {
+            for _ in 0..unchanged {
+                ts = ts.wrapping_add(step);
+                sample(ts, value);
+            }
+            reader.at += unchanged as usize;
+            left -= unchanged;
+            continue;
+        }
+        left -= 1;
+        if word >> 61 == 0b100 && significant > 0 && 3 + significant <= valid {
+            value ^= word << 3 >> (64 - significant) << (64 - leading - significant);
+            reader.at += 3 + significant as usize;
+            ts = ts.wrapping_add(step);
+            sample(ts, value);
+            continue;
+        }
         let mut changed = false;
         if reader.bit()? {
             changed = true;
@@ -302,6 +338,13 @@ struct BitReader<'a> {
 }
 
 impl BitReader<'_> {
+    /// Returns the next bits at the top of a word without consuming them, and how many of them belong to the stream.
+    #[inline]
+    fn peek(&self) -> (u64, u32) {
+        let skipped = self.at % 8;
+        (self.read_word(self.at / 8) << skipped, (self.bytes.len() * 8 - self.at).min(64 - skipped) as u32)
+    }
+
     #[inline]
     fn bit(&mut self) -> Result<bool, Malformed> {
         let byte = *self.bytes.get(self.at / 8).ok_or(END)?;
@@ -334,10 +377,7 @@ impl BitReader<'_> {
         if let Some(chunk) = self.bytes[byte..].first_chunk::<8>() {
             return u64::from_be_bytes(*chunk);
         }
-        let mut padded = [0; 8];
-        let rest = &self.bytes[byte..];
-        padded[..rest.len()].copy_from_slice(rest);
-        u64::from_be_bytes(padded)
+        self.bytes[byte..].iter().enumerate().fold(0, |word, (at, byte)| word | u64::from(*byte) << (56 - 8 * at))
     }
 
     #[inline]

@@ -82,18 +82,29 @@ pub(super) fn decode_into(
 }
 
 fn decode_floats(stream: &[u8], count: u8, range: TimeRange, out: &mut SampleColumns) -> Result<(), Malformed> {
-    out.ts.reserve(usize::from(count));
-    out.values.reserve(usize::from(count));
-    if range == TimeRange::ALL {
-        // Most chunks lie entirely within the requested range, so skip the check of each sample.
-        return decode(stream, count, |ts, bits| push(out, ts, bits));
+    if count == 0 {
+        return Ok(());
     }
-    let add = |ts, bits| {
-        if range.contains(ts) {
-            push(out, ts, bits);
+    // Writing to slots that exist keeps the lengths of the columns out of the loop.
+    let start = out.ts.len();
+    out.ts.resize(start + usize::from(count), 0);
+    out.values.resize(start + usize::from(count), 0.0);
+    let mut slots = out.ts[start..].iter_mut().zip(&mut out.values[start..]);
+    decode(stream, count, |ts, bits| {
+        if let Some(slot) = slots.next() {
+            (*slot.0, *slot.1) = (ts, f64::from_bits(bits));
         }
-    };
-    decode(stream, count, add)
+    })?;
+    // Most chunks lie entirely within the requested range.
+    if range != TimeRange::ALL {
+        let end = start + out.ts[start..].partition_point(|ts| *ts <= range.end_ms);
+        let first = start + out.ts[start..end].partition_point(|ts| *ts < range.start_ms);
+        out.ts.truncate(end);
+        out.values.truncate(end);
+        out.ts.drain(start..first);
+        out.values.drain(start..first);
+    }
+    Ok(())
 }
 
 #[inline]

@@ -350,6 +350,17 @@ impl ChunkFile {
         self.read_somewhere(offset, chunk).map_err(|reason| self.record_damage(offset, reason))
     }
 
+    /// Reads only the header of the chunk at `offset`, without verifying its checksum.
+    pub(crate) fn unverified_header(&self, offset: usize, scratch: &mut ChunkBytes) -> Option<ChunkHeader> {
+        let (bytes, range) = (&mut scratch.bytes, offset..offset + CHUNK_HEADER_BYTES);
+        bytes.clear();
+        if range.end > self.written.load(Ordering::Acquire) {
+            return self.read_somewhere(offset, scratch).ok();
+        }
+        self.backing.get()?.map.copy_to(range, bytes);
+        bytes.first_chunk().map(parse_header)
+    }
+
     fn record_damage(&self, offset: usize, reason: &'static str) -> ChunkDamage {
         if !self.damaged.swap(true, Ordering::Relaxed) {
             error!(file = %self.path.display(), offset, reason, "cannot read a chunk: queries that need it fail. Check the disk");
@@ -458,6 +469,21 @@ fn flags(header: &ChunkHeader) -> u8 {
     out_of_order | histogram
 }
 
+fn parse_header(bytes: &[u8; CHUNK_HEADER_BYTES]) -> ChunkHeader {
+    let [_, _, _, _, _, _, count, flags, ref fields @ ..] = *bytes;
+    let (series, fields) = fields.split_first_chunk().expect("a header has 28 bytes");
+    let (prev, max_ts) = fields.split_first_chunk().expect("a header has 28 bytes");
+    let kind = if flags & FLAG_HISTOGRAM != 0 { ChunkKind::Histogram } else { ChunkKind::Float };
+    ChunkHeader {
+        series: SeriesRef(u32::from_le_bytes(*series)),
+        prev: ChunkPtr::from_bits(u64::from_le_bytes(*prev)),
+        max_ts: i64::from_le_bytes(max_ts.try_into().expect("a header has 28 bytes")),
+        count,
+        out_of_order: flags & FLAG_OUT_OF_ORDER != 0,
+        kind,
+    }
+}
+
 /// Reads and verifies one chunk into `chunk`. `take` appends a byte range, relative to the start of the chunk, and
 /// returns `None` if the range is out of bounds. The checksum is computed over the copied bytes because the source may
 /// change.
@@ -471,20 +497,10 @@ fn read_chunk(
     chunk.stream_len = 0;
     take(0..CHUNK_HEADER_BYTES, bytes).ok_or(CUT_OFF)?;
     let header: [u8; CHUNK_HEADER_BYTES] = bytes[..].try_into().expect("as many bytes were taken");
-    let [c0, c1, c2, c3, l0, l1, count, flags, ref fields @ ..] = header;
-    let (series, fields) = fields.split_first_chunk().expect("a header has 28 bytes");
-    let (prev, max_ts) = fields.split_first_chunk().expect("a header has 28 bytes");
-    let kind = if flags & FLAG_HISTOGRAM != 0 { ChunkKind::Histogram } else { ChunkKind::Float };
-    let header = ChunkHeader {
-        series: SeriesRef(u32::from_le_bytes(*series)),
-        prev: ChunkPtr::from_bits(u64::from_le_bytes(*prev)),
-        max_ts: i64::from_le_bytes(max_ts.try_into().expect("a header has 28 bytes")),
-        count,
-        out_of_order: flags & FLAG_OUT_OF_ORDER != 0,
-        kind,
-    };
+    let [c0, c1, c2, c3, l0, l1, count, flags, ..] = header;
+    let header = parse_header(&header);
     let stream_len = usize::from(u16::from_le_bytes([l0, l1]));
-    if stream_len > kind.stream_bytes_max() || count > CHUNK_SAMPLES_MAX || count == 0 {
+    if stream_len > header.kind.stream_bytes_max() || count > CHUNK_SAMPLES_MAX || count == 0 {
         return Err("impossible header");
     }
     let mut end = CHUNK_HEADER_BYTES + stream_len;

@@ -6,6 +6,7 @@
 
 mod copying;
 mod decoding;
+mod full_chunks;
 mod late;
 mod salvage;
 
@@ -16,7 +17,7 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
 use super::histograms::OutOfOrderHistograms;
 use super::lookup::{ChunkWalk, first_ts};
-use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkHeader, ChunkKind, ChunkPtr};
+use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkKind, ChunkPtr};
 use crate::chunk::files::{ChunkFileList, RecoveredChunks};
 use crate::copy_budget::CopyCharge;
 use crate::read::histograms::{self, HistogramDetail, HistogramRequest};
@@ -305,60 +306,6 @@ impl HeadSelection {
             histograms::push(out, form, *ts, histogram);
         }
         out.histogram_ts.len() > before
-    }
-
-    /// Decodes the full chunks of a series, oldest first: those in `found` if given, and otherwise the linked list.
-    /// Returns which sample types had out-of-order chunks.
-    fn read_full_chunks(
-        &self,
-        series: &SelectedSeries,
-        range: TimeRange,
-        found: Option<&RecoveredChunks>,
-        out: &mut SampleColumns,
-    ) -> Result<NeedsSort, ChunkDamage> {
-        let mut out_of_order = NeedsSort::default();
-        let (mut streams, mut start_timestamps) = (Vec::new(), Vec::new());
-        let mut chunks = Vec::new();
-        let mut bytes = ChunkBytes::default();
-        let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, range.start_ms);
-        let mut positions = found.map(|found| found.of(series.series, series.last_chunk));
-        loop {
-            let read = match &mut positions {
-                Some(positions) => positions.next().and_then(|at| self.segments.read(at, &mut bytes)),
-                None => walk.next(&mut bytes),
-            };
-            let Some(header) = read.transpose()? else { break };
-            if header.prev == ChunkPtr::NONE {
-                // Any earlier chunks are from before the series was rewritten without its deleted samples.
-                (positions, walk) =
-                    (None, ChunkWalk::new(&self.segments, series.series, ChunkPtr::NONE, range.start_ms));
-            }
-            let overlaps = |first: &TimestampMs| *first <= range.end_ms && header.max_ts >= range.start_ms;
-            if let Some(first) = first_ts(bytes.stream()).filter(overlaps) {
-                out_of_order.floats |= header.out_of_order && header.kind == ChunkKind::Float;
-                out_of_order.histograms |= header.out_of_order && header.kind == ChunkKind::Histogram;
-                let inside = range.start_ms <= first && header.max_ts <= range.end_ms;
-                let range = if inside { TimeRange::ALL } else { range };
-                let stream = streams.len()..streams.len() + bytes.stream().len();
-                chunks.push((
-                    stream,
-                    start_timestamps.len()..start_timestamps.len() + bytes.start_timestamps().len(),
-                    header,
-                    range,
-                ));
-                streams.extend_from_slice(bytes.stream());
-                start_timestamps.extend_from_slice(bytes.start_timestamps());
-            }
-        }
-        let form = self.form(series, out_of_order);
-        for (stream, starts_at, ChunkHeader { count, kind, .. }, range) in chunks.into_iter().rev() {
-            let start_timestamps = if self.has_start_timestamps { &start_timestamps[starts_at] } else { &[] };
-            let chunk = StoredChunk { stream: &streams[stream], start_timestamps, count, kind };
-            chunk
-                .decode(HistogramRequest { range, form }, out)
-                .map_err(|reason| ChunkDamage { at: series.last_chunk, reason })?;
-        }
-        Ok(out_of_order)
     }
 
     fn damaged(&self, i: usize, ChunkDamage { at, reason }: ChunkDamage) -> ReadError {

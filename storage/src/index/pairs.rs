@@ -11,6 +11,9 @@ use twox_hash::XxHash3_64;
 use super::values::{Named, SortedValues};
 use super::{PairId, labels, push_tight};
 
+/// In a piece of up to this size, the name and the value each have a length prefix of one byte.
+const SHORT_PIECE_BYTES: usize = 128;
+
 #[derive(Debug)]
 pub(super) struct Pairs {
     /// Identifies this table, because pair numbers are only meaningful within it.
@@ -104,7 +107,17 @@ impl Pairs {
     }
 
     pub(super) fn find(&self, name: &str, value: &str) -> Option<PairId> {
-        let mut piece = Vec::with_capacity(name.len() + value.len() + 8);
+        // A query looks up each of its matchers in every partition, so a short piece is built on the stack.
+        let mut short = [0; SHORT_PIECE_BYTES];
+        if let Some(piece) = short.get_mut(..2 + name.len() + value.len()) {
+            let (of_name, of_value) = piece.split_at_mut(1 + name.len());
+            for (encoded, text) in [(of_name, name), (of_value, value)] {
+                encoded[0] = text.len() as u8;
+                encoded[1..].copy_from_slice(text.as_bytes());
+            }
+            return self.find_piece(piece);
+        }
+        let mut piece = Vec::new();
         push_label(&mut piece, name, value);
         self.find_piece(&piece)
     }

@@ -52,6 +52,17 @@ impl SeriesBatch {
         }
     }
 
+    /// Returns whether series `i` is known to have only floats, and at most `samples_max` of them to decode.
+    pub fn is_short(&self, i: usize, samples_max: usize) -> bool {
+        match self {
+            Self::Decoded(series) => {
+                let samples = series.samples(i);
+                samples.histograms.is_empty() && samples.ts.len() <= samples_max
+            }
+            Self::Head(series) => series.head.is_short(series.rows.start + i, samples_max),
+        }
+    }
+
     /// Returns the time ranges in which series `i` was read from downsampled files whose raw files have expired.
     pub fn past_raw(&self, i: usize) -> &[PastRawSpan] {
         match self {

@@ -9,6 +9,12 @@ use crate::chunk::files::ChunkFileList;
 use crate::index::{RegexMatches, Slot, Undecided};
 use crate::read::SelectRequest;
 
+/// The buffers start with room for up to this many series of these usual sizes. Growing them from nothing would be
+/// half of the cost of a small selection.
+const RESERVED_SERIES_MAX: usize = 256;
+const LABEL_BYTES: usize = 160;
+const STREAM_BYTES: usize = 96;
+
 impl Head {
     /// Selects the series that satisfy the matchers, except those whose newest sample is before the range.
     pub(crate) fn select(
@@ -25,7 +31,15 @@ impl Head {
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
-        for slot in self.index.select_by(&request.matchers, regex_matches)? {
+        let slots = self.index.select_by(&request.matchers, regex_matches)?;
+        let expected = RESERVED_SERIES_MAX.min(slots.len() as usize);
+        selection.series.reserve(expected);
+        selection.labels.reserve(expected * LABEL_BYTES);
+        match request.newest_only {
+            true => selection.out_of_order.reserve(expected),
+            false => selection.streams.reserve(expected * STREAM_BYTES),
+        }
+        for slot in slots {
             let series = &self.series[slot as usize];
             let newest_ts = series.chunk.newest_ts();
             if newest_ts < request.range.start_ms {

@@ -19,6 +19,7 @@ use crate::flags::ServerFlags;
 const REQUEST_BODIES_BYTES_MAX: usize = 256 << 20;
 const SERIES_CACHE_BYTES_MAX: usize = 256 << 20;
 const SHIPPING_BUFFER_BYTES_MAX: usize = 64 << 20;
+const PAGE_CACHE_BYTES_MAX: usize = 256 << 20;
 /// The WAL caches at most this much of each partition.
 const WAL_CACHE_PARTITION_BYTES_MAX: usize = 4 << 20;
 /// The default share of the heads, in percent.
@@ -69,7 +70,7 @@ impl MemoryShares {
             request_bodies: (limit / 16).min(REQUEST_BODIES_BYTES_MAX),
             scrape_bodies: (limit / 16).min(SCRAPE_BODIES_BYTES_MAX),
             series_cache: (limit / 25).min(SERIES_CACHE_BYTES_MAX),
-            file_cache: (limit / 25).min(FILE_CACHE_BYTES_MAX),
+            file_cache: (limit / 25).min(FILE_CACHE_BYTES_MAX + PAGE_CACHE_BYTES_MAX),
             wal_cache: (limit / 50).min(usize::from(partitions) * WAL_CACHE_PARTITION_BYTES_MAX),
             shipping_buffer: (limit / 32).min(SHIPPING_BUFFER_BYTES_MAX),
             head_copies: limit / 16,
@@ -82,6 +83,11 @@ impl MemoryShares {
         shares.queries = requested.queries.unwrap_or(queries.max(two_queries));
         shares.heads = requested.heads.unwrap_or(heads.max(rest.saturating_sub(shares.queries)));
         shares
+    }
+
+    /// Returns the part of `file_cache` that is for indexes. The rest is for decompressed pages.
+    pub fn index_cache(&self) -> usize {
+        (self.file_cache / 4 * 3).min(FILE_CACHE_BYTES_MAX)
     }
 
     /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.

@@ -235,7 +235,11 @@ fn local_partitions(
         cluster: cluster.clone(),
         stores: stores.clone(),
         catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
-        cache: Arc::new(FileCache::new(shares.file_cache, metrics.clone()).with_disk(disk_cache)),
+        cache: Arc::new(
+            FileCache::new(shares.index_cache(), metrics.clone())
+                .with_pages(shares.file_cache - shares.index_cache())
+                .with_disk(disk_cache),
+        ),
         metrics,
         shippers: Shippers::new(shipping, cluster.clone()),
         is_clustered: member.is_some(),

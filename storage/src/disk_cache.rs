@@ -20,8 +20,7 @@ use pharos_fs::FileSystem;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use self::lru::Lru;
-pub(crate) use self::lru::{FileId, Piece, allocated};
+pub(crate) use self::lru::{FileId, Lru, Piece, allocated};
 pub use self::metrics::DiskCacheMetrics;
 
 /// Maximum size of the pending writes in bytes. Further pieces are not cached, so that no query waits for the disk.

@@ -5,7 +5,7 @@
 //! series. A series needs no heap allocation of its own. Removing a series leaves its pieces behind, and the head
 //! rebuilds the index when too much of it is unused.
 
-mod cost;
+pub(crate) mod cost;
 mod distinct_values;
 mod labels;
 mod memory;
@@ -23,6 +23,7 @@ use twox_hash::XxHash3_64;
 use pairs::Pairs;
 use postings::Postings;
 pub(crate) use regex_matches::{RegexMatches, Undecided};
+pub(crate) use select::needs_engine;
 
 /// The number of a label pair. Numbers are assigned sequentially and are stable until the index is rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -50,6 +50,9 @@ pub struct StorageMetrics {
     pub index_cache_hits: IntCounter,
     pub index_cache_misses: IntCounter,
     pub index_cache_bytes: IntGauge,
+    pub page_cache_hits: IntCounter,
+    pub page_cache_misses: IntCounter,
+    pub page_cache_bytes: IntGauge,
     pub index_rebuilds: IntCounter,
     pub files_with_deleted: IntGauge,
     /// Data files by level.
@@ -174,6 +177,18 @@ impl StorageMetrics {
             index_cache_bytes: gauge(
                 "pharos_storage_index_cache_bytes",
                 "Memory used by cached indexes of data files.",
+            )?,
+            page_cache_hits: counter(
+                "pharos_storage_page_cache_hits_total",
+                "Pages of data files that small queries found decompressed in memory.",
+            )?,
+            page_cache_misses: counter(
+                "pharos_storage_page_cache_misses_total",
+                "Pages of data files that small queries had to fetch and decompress.",
+            )?,
+            page_cache_bytes: gauge(
+                "pharos_storage_page_cache_bytes",
+                "Memory used by decompressed pages of data files.",
             )?,
             index_rebuilds: counter(
                 "pharos_storage_index_rebuilds_total",

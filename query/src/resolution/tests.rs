@@ -156,7 +156,7 @@ impl Store {
         let pointers = Arc::new(MemoryPointers::default());
         let catalog = Arc::new(Catalog::new(PartitionId(0), bucket.unwrap(), pointers, 0));
         let metrics = StorageMetrics::register(&registry).unwrap();
-        let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
+        let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()).with_pages(8 << 20));
         let sealer = Sealer {
             partition: partition.clone(),
             catalog: catalog.clone(),

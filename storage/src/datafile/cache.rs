@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::identity::FileIdentity;
 use super::index::SharedTables;
+use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
 use crate::disk_cache::{DiskCache, allocated};
 use crate::metrics::StorageMetrics;
@@ -28,6 +29,7 @@ pub struct FileCache {
     metrics: StorageMetrics,
     kept: Mutex<CacheState>,
     disk: Option<Arc<DiskCache>>,
+    pages: Option<Arc<PageCache>>,
     /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
     unreadable: Mutex<HashMap<String, u64>>,
 }
@@ -52,13 +54,23 @@ struct Entry {
 
 impl FileCache {
     pub fn new(bytes_max: usize, metrics: StorageMetrics) -> Self {
-        Self { bytes_max, metrics, kept: Mutex::default(), disk: None, unreadable: Mutex::default() }
+        Self { bytes_max, metrics, kept: Mutex::default(), disk: None, pages: None, unreadable: Mutex::default() }
     }
 
     /// Adds a disk cache, which is checked after memory and before the bucket.
     #[must_use]
     pub fn with_disk(self, disk: Option<Arc<DiskCache>>) -> Self {
         Self { disk, ..self }
+    }
+
+    /// Also keeps up to `bytes_max` of the pages that small selections have decompressed.
+    #[must_use]
+    pub fn with_pages(self, bytes_max: usize) -> Self {
+        Self { pages: Some(Arc::new(PageCache::new(bytes_max, &self.metrics))), ..self }
+    }
+
+    pub(crate) fn pages(&self) -> Option<&Arc<PageCache>> {
+        self.pages.as_ref()
     }
 
     pub fn has_disk(&self) -> bool {

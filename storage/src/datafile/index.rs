@@ -14,12 +14,14 @@
 
 mod builder;
 mod codec;
+mod cost;
 mod durations;
 mod matching;
 mod pages;
 mod rows;
 mod shared_tables;
 mod usage;
+mod whole;
 
 pub(crate) use builder::{IndexBuilder, RowMetadata};
 pub use codec::{INDEX_BYTES_MAX, IndexError};
@@ -49,7 +51,24 @@ pub struct Index {
     /// The labels of all runs, concatenated.
     run_labels: Vec<RunLabel>,
     rows: RowTable,
+    extremes: Extremes,
     pages: [Vec<PageMetadata>; SampleColumn::ALL.len()],
+}
+
+/// Bounds over all rows, which let a read skip work or predict its cost.
+#[derive(Debug)]
+struct Extremes {
+    /// See [`RowTable::innermost_offsets_ms`].
+    innermost_offsets_ms: (u32, u32),
+    /// The length of the longest label value.
+    value_bytes_max: usize,
+}
+
+impl Extremes {
+    fn of(rows: &RowTable, labels: &[LabelColumn]) -> Self {
+        let lengths = labels.iter().flat_map(|column| column.values.iter().map(str::len));
+        Self { innermost_offsets_ms: rows.innermost_offsets_ms(), value_bytes_max: lengths.max().unwrap_or(0) }
+    }
 }
 
 /// Size and checksum of the data file that an index belongs to.
@@ -120,7 +139,7 @@ struct RunLabel {
 }
 
 /// Sorted strings, concatenated into one buffer.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 struct StringTable {
     bytes: String,
     /// End offset of each string.

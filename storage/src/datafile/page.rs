@@ -135,9 +135,9 @@ pub(crate) struct Levels<T> {
 }
 
 /// A decompressed page of a sample column: its row boundaries and its still encoded values.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct DecompressedPage<V> {
-    pub rows: Rows,
+    pub rows: Arc<Rows>,
     pub values: V,
 }
 
@@ -171,7 +171,7 @@ impl<V: Values> DecompressedPage<V> {
         let (rep, def) = (levels(descriptor.max_rep_level())?, levels(descriptor.max_def_level())?);
         let rows = Rows::decode(rep, def, descriptor.max_def_level() as u8, rows as usize)?;
         let values = V::open(buf.slice(buf.len() - rest.len()..), rows.values())?;
-        Ok(Self { rows, values })
+        Ok(Self { rows: Arc::new(rows), values })
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -8,6 +8,7 @@ mod aggregates;
 mod decoded;
 mod ends;
 mod fetch;
+mod held_pages;
 mod mixed;
 mod open;
 mod start_timestamps;
@@ -21,15 +22,15 @@ use std::sync::Arc;
 
 use self::aggregates::AggregatePages;
 use self::decoded::RowPage;
+use self::held_pages::HeldPage;
 use self::whole_copy::AllAggregatePages;
 use super::decimal::join_all;
 use super::index::Index;
-use super::page::PageMetadata;
 use super::page::values::{ByteStreamSplit, DeltaBinaryPacked, DeltaLengthByteArray, Plain, Values};
+use super::page_cache::PageCache;
 use super::schema::SampleColumn;
 use crate::read::histograms::{HistogramRequest, HistogramRun};
 use crate::read::{Aggregate, ReadError, SampleColumns};
-use bytes::Bytes;
 use pharos_model::TimeRange;
 
 /// A reader of one file. It holds the fetched pages that are still needed and at most one open page per column.
@@ -41,7 +42,9 @@ pub(crate) struct RowReader {
     /// The aggregate to read if the file is downsampled.
     aggregate: Aggregate,
     /// Verified pages, by column and page number.
-    fetched: [BTreeMap<usize, Bytes>; SampleColumn::ALL.len()],
+    fetched: [BTreeMap<usize, HeldPage>; SampleColumn::ALL.len()],
+    /// The cache to which decompressed pages are offered.
+    cache: Option<Arc<PageCache>>,
     timestamps: Option<RowPage<DeltaBinaryPacked>>,
     mantissas: Option<RowPage<ByteStreamSplit>>,
     doubles: Option<RowPage<Plain>>,
@@ -67,6 +70,7 @@ impl RowReader {
             with_start_timestamps,
             aggregate,
             fetched: Default::default(),
+            cache: None,
             timestamps: None,
             mantissas: None,
             doubles: None,
@@ -141,7 +145,7 @@ impl RowReader {
 
     /// Returns the memory usage of the fetched and the open pages, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let fetched = self.fetched.iter().flat_map(BTreeMap::values).map(Bytes::len).sum::<usize>();
+        let fetched = self.fetched.iter().flat_map(BTreeMap::values).map(HeldPage::own_bytes).sum::<usize>();
         fetched
             + self.timestamps.as_ref().map_or(0, RowPage::memory_bytes)
             + self.mantissas.as_ref().map_or(0, RowPage::memory_bytes)
@@ -161,13 +165,6 @@ impl RowReader {
         self.start_timestamps = None;
         self.aggregates = AggregatePages::default();
         self.durations = None;
-    }
-
-    /// Stores pages that [`DataFile::fetch`] has fetched and verified.
-    pub(crate) fn fetch_pages(&mut self, pages: Vec<(SampleColumn, usize, Bytes)>) {
-        for (column, page, bytes) in pages {
-            self.fetched[column as usize].insert(page, bytes);
-        }
     }
 
     /// Appends the requested samples of a row to `out`. The pages of the row must have been fetched. This is CPU-bound.
@@ -265,17 +262,7 @@ impl RowReader {
         if let Some(open) = open.filter(|open| open.page == position.page) {
             return Ok(open);
         }
-        let (mark, bytes) = self.page(column, position.page)?;
-        RowPage::open(column, position, mark, bytes)
-    }
-
-    /// Returns a fetched page for decoding. The page is retained in case its decompressed form is dropped. Earlier
-    /// pages are discarded, because no later row needs them.
-    fn page(&mut self, column: SampleColumn, page: usize) -> Result<(PageMetadata, Bytes), String> {
-        let fetched = &mut self.fetched[column as usize];
-        *fetched = fetched.split_off(&page);
-        let bytes = fetched.get(&page).ok_or_else(|| format!("page {page} of {} was not fetched", column.path()))?;
-        Ok((self.file.index().pages(column)[page], bytes.clone()))
+        Ok(RowPage::new(column, position, self.decompressed(column, position.page)?))
     }
 }
 

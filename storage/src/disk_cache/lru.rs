@@ -1,4 +1,4 @@
-//! The admission and eviction policy of the disk cache. Does no I/O.
+//! The admission and eviction policy of the disk cache, which the cache of decompressed pages also uses. Does no I/O.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -50,7 +50,7 @@ pub(crate) fn allocated(len: u64) -> u64 {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lru {
+pub(crate) struct Lru {
     bytes_max: u64,
     bytes: u64,
     /// The length of each piece and the logical time of its last use.
@@ -61,11 +61,11 @@ pub(super) struct Lru {
 }
 
 impl Lru {
-    pub(super) fn new(bytes_max: u64) -> Self {
+    pub(crate) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, ..Self::default() }
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
@@ -74,7 +74,7 @@ impl Lru {
     }
 
     /// Marks a piece as recently used and returns its length, if it is cached.
-    pub(super) fn touch(&mut self, piece: Piece) -> Option<u64> {
+    pub(crate) fn touch(&mut self, piece: Piece) -> Option<u64> {
         let (len, used) = self.pieces.get_mut(&piece)?;
         self.by_use.remove(used);
         self.uses += 1;
@@ -85,7 +85,7 @@ impl Lru {
 
     /// Returns whether to cache a piece. A full cache admits a page only on its second read, so that one full scan does
     /// not flush the cache.
-    pub(super) fn admits(&mut self, piece: Piece, len: u64) -> bool {
+    pub(crate) fn admits(&mut self, piece: Piece, len: u64) -> bool {
         if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.rejected.remove(&piece) {
             return true;
         }
@@ -97,7 +97,7 @@ impl Lru {
     }
 
     /// Inserts a piece and returns the evicted pieces.
-    pub(super) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
+    pub(crate) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
         let mut gone: Vec<_> = self.remove(piece).filter(|(_, before)| *before != len).into_iter().collect();
         if allocated(len) > self.bytes_max {
             gone.push((piece, len));

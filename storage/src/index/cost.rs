@@ -9,9 +9,9 @@ use super::Index;
 use super::select::needs_engine;
 
 /// Reads with more matchers than this get no bound.
-const MATCHERS_MAX: usize = 16;
+pub(crate) const MATCHERS_MAX: usize = 16;
 /// Each of these many bytes in a label set adds one unit of cost.
-const BYTES_PER_UNIT: usize = 512;
+pub(crate) const BYTES_PER_UNIT: usize = 512;
 /// The number of series that a set operation on postings handles for one unit.
 const POSTINGS_PER_UNIT: usize = 64;
 /// The number of label values that are listed for one unit.

@@ -65,6 +65,8 @@ impl Index {
     ) -> Result<RoaringBitmap, Undecided> {
         if let Some(value) = matcher.single_value() {
             match self.pairs.find(&matcher.name, value) {
+                // A label that all series have, such as the only job, removes none.
+                Some(pair) if self.postings[pair.0 as usize].len() == self.len() as u64 => {}
                 Some(pair) => self.postings[pair.0 as usize].intersect_into(&mut selected),
                 None => selected.clear(),
             }
@@ -206,7 +208,7 @@ fn lookups(matcher: &Matcher) -> usize {
     accepted(matcher).map_or(usize::MAX, <[String]>::len)
 }
 
-pub(super) fn needs_engine(matcher: &Matcher) -> bool {
+pub(crate) fn needs_engine(matcher: &Matcher) -> bool {
     matcher.regex().is_some_and(|pattern| !pattern.is_cheap())
 }
 

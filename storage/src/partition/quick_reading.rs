@@ -25,6 +25,13 @@ impl Default for QuickBudget {
     }
 }
 
+impl QuickBudget {
+    /// Returns whether all costs are known and fit into the budget together.
+    pub(crate) fn covers(self, mut costs: impl Iterator<Item = Option<usize>>) -> bool {
+        costs.try_fold(self.0, |left, cost| left.checked_sub(cost?)).is_some()
+    }
+}
+
 impl Partition {
     /// Returns an upper bound of the number of matching series, if it is known at once.
     pub(crate) fn series_bound(&self, request: &SelectRequest) -> Option<usize> {

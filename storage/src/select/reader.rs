@@ -1,5 +1,6 @@
 //! Queries on one partition: samples, series, label names and label values.
 
+mod file_labels;
 mod known_manifest;
 mod labels;
 mod selection;
@@ -127,13 +128,18 @@ impl PartitionReader {
         let heads = Self::select_heads(&readers, request).await?;
         readers.truncate(heads.len());
         let files = Self::open_many(&readers, request, request.downsampling, with_originals).await?;
-        let are_heads_alone = files.iter().all(|opened| opened.files.is_empty());
+        // The series of a head are matched with the rows of its files, if it has any.
+        let costs =
+            files.iter().zip(&heads).filter(|(opened, _)| !opened.files.is_empty()).flat_map(|(opened, head)| {
+                opened.files.iter().map(|it| it.file.index().select_cost(&request.matchers)).chain([Some(head.len())])
+            });
+        let is_quick = QuickBudget::default().covers(costs);
         let request = request.clone();
         let join = move |caller: &CancelCheck| {
             let parts = readers.into_iter().zip(heads).zip(files);
             parts.map(|((reader, head), files)| Selection::new(reader, Some(head), files, &request, caller)).collect()
         };
-        if are_heads_alone { join(&CancelCheck::default()) } else { run_blocking_cancellable(join).await }
+        if is_quick { join(&CancelCheck::default()) } else { run_blocking_cancellable(join).await }
     }
 
     /// Estimates the memory for the indexes of a selection, based on the cached manifest.
@@ -195,11 +201,15 @@ impl PartitionReader {
         with_originals: bool,
     ) -> Result<Vec<OpenedFiles>, ReadError> {
         let manifests = Self::manifests(readers, tenant).await?;
+        if manifests.iter().all(|manifest| manifest.all_files().next().is_none()) {
+            let none = |manifest: &Arc<Manifest>| OpenedFiles {
+                lost: manifest.lost_in(*range).collect(),
+                ..OpenedFiles::default()
+            };
+            return Ok(manifests.iter().map(none).collect());
+        }
         let opens = readers.iter().cloned().zip(manifests).map(|(reader, manifest)| async move {
-            match manifest.all_files().next() {
-                Some(_) => reader.open(&manifest, *range, downsampling, with_originals).await,
-                None => Ok(OpenedFiles { lost: manifest.lost_in(*range).collect(), ..OpenedFiles::default() }),
-            }
+            reader.open(&manifest, *range, downsampling, with_originals).await
         });
         try_join_all(opens).await
     }

@@ -110,7 +110,7 @@ impl Stored {
         let metrics = StorageMetrics::register(&registry).expect("a registry of its own");
         let id = PartitionId(position as u16);
         let catalog = Arc::new(Catalog::new(id, bucket, Arc::clone(pointers) as _, 0));
-        let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
+        let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()).with_pages(1 << 20));
         self.fill(position, &partition).await?;
         let sealer = Sealer {
             partition: partition.clone(),

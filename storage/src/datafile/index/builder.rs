@@ -9,7 +9,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::super::page::PageMetadata;
 use super::super::schema::SampleColumn;
 use super::rows::RowTable;
-use super::{FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowLayout, RunLabel, StringTable};
+use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowLayout, RunLabel, StringTable};
 
 /// The metadata that the writer provides for each row.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +112,8 @@ impl IndexBuilder {
             (run.start, shape)
         });
         let (runs, run_labels) = build_runs(shapes, rows.len() as u32, &mut labels);
-        Index { file, min_ts, max_ts, labels, runs, run_labels, rows, pages: self.pages }
+        let extremes = Extremes::of(&rows, &labels);
+        Index { file, min_ts, max_ts, labels, runs, run_labels, rows, extremes, pages: self.pages }
     }
 }
 

@@ -14,7 +14,7 @@ use super::super::schema::SampleColumn;
 use super::builder::build_runs;
 use super::pages::{put_pages, read_pages};
 use super::rows::RowTable;
-use super::{FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, durations};
+use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, durations};
 use crate::datafile::decimal::SCALE_MAX;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
@@ -170,7 +170,8 @@ impl Index {
         if !reader.is_empty() {
             return Err(Malformed("end").into());
         }
-        Ok(Self { file, min_ts, max_ts, labels, runs, run_labels, rows, pages })
+        let extremes = Extremes::of(&rows, &labels);
+        Ok(Self { file, min_ts, max_ts, labels, runs, run_labels, rows, extremes, pages })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Matcher evaluation on an index, and the label names and values of the matching rows.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use pharos_model::{MatchOp, Matcher, TimeRange};
@@ -30,8 +31,7 @@ impl Index {
             return Ok(Vec::new());
         }
         let mut order: Vec<&Matcher> = matchers.iter().collect();
-        // Apply equality matchers first, because they leave the fewest rows for the more expensive matchers.
-        order.sort_by_key(|matcher| matcher.op != MatchOp::Equal || matcher.value.is_empty());
+        order.sort_by_key(|matcher| self.rank(matcher));
         let mut rows = RowSet::All(self.len() as u32);
         for matcher in order {
             rows = RowSet::Listed(self.filter(&rows, matcher, caller)?);
@@ -46,11 +46,17 @@ impl Index {
         })
     }
 
+    /// Returns a key that sorts first the matchers that leave the fewest rows: those for one value out of many.
+    pub(super) fn rank(&self, matcher: &Matcher) -> Reverse<usize> {
+        let value = matcher.single_value().filter(|value| !value.is_empty());
+        Reverse(value.map_or(0, |_| self.column(&matcher.name).map_or(usize::MAX, |column| column.values.len())))
+    }
+
     fn overlaps(&self, range: TimeRange) -> bool {
         !self.is_empty() && !range.is_empty() && TimeRange::new(self.min_ts, self.max_ts).overlaps(range)
     }
 
-    fn column(&self, name: &str) -> Option<&LabelColumn> {
+    pub(super) fn column(&self, name: &str) -> Option<&LabelColumn> {
         let i = self.labels.binary_search_by(|column| column.name.as_str().cmp(name)).ok()?;
         Some(&self.labels[i])
     }
@@ -132,11 +138,8 @@ impl MatchingValues {
 
 impl LabelColumn {
     fn wanted(&self, matcher: &Matcher, caller: &CancelCheck) -> Result<MatchingValues, ReadError> {
-        if matcher.op == MatchOp::Equal {
-            return Ok(self
-                .values
-                .find(&matcher.value)
-                .map_or(MatchingValues::None, |id| MatchingValues::One(id as u32)));
+        if let Some(value) = matcher.single_value() {
+            return Ok(self.values.find(value).map_or(MatchingValues::None, |id| MatchingValues::One(id as u32)));
         }
         let mut table = vec![false; self.values.len()];
         let mut any = false;
@@ -181,9 +184,9 @@ impl LabelColumn {
                     out.extend(segment.start..segment.end);
                 }
             }
-            Ids::U8(all) => collect(segment.start, all[ids].iter().map(|id| u32::from(*id)), wanted, out),
-            Ids::U16(all) => collect(segment.start, all[ids].iter().map(|id| u32::from(*id)), wanted, out),
-            Ids::U32(all) => collect(segment.start, all[ids].iter().copied(), wanted, out),
+            Ids::U8(all) => collect(segment.start, &all[ids], wanted, out),
+            Ids::U16(all) => collect(segment.start, &all[ids], wanted, out),
+            Ids::U32(all) => collect(segment.start, &all[ids], wanted, out),
         }
     }
 
@@ -221,12 +224,26 @@ fn wanted_has(wanted: &MatchingValues, id: u32) -> bool {
     }
 }
 
-fn collect(first_row: u32, ids: impl Iterator<Item = u32>, wanted: &MatchingValues, out: &mut Vec<u32>) {
+fn collect<T: Copy + Eq + Into<u32> + TryFrom<u32>>(
+    first_row: u32,
+    ids: &[T],
+    wanted: &MatchingValues,
+    out: &mut Vec<u32>,
+) {
+    const BLOCK: usize = 128;
     match wanted {
         MatchingValues::None => {}
-        MatchingValues::One(one) => out.extend((first_row..).zip(ids).filter(|(_, id)| id == one).map(|(row, _)| row)),
+        MatchingValues::One(one) => {
+            let Ok(one) = T::try_from(*one) else { return };
+            for (first_row, block) in (first_row..).step_by(BLOCK).zip(ids.chunks(BLOCK)) {
+                // Most blocks have no match, and a search that does not stop early is vectorized.
+                if block.iter().fold(false, |found, id| found | (*id == one)) {
+                    out.extend((first_row..).zip(block).filter(|(_, id)| **id == one).map(|(row, _)| row));
+                }
+            }
+        }
         MatchingValues::Table(table) => {
-            out.extend((first_row..).zip(ids).filter(|(_, id)| table[*id as usize]).map(|(row, _)| row));
+            out.extend((first_row..).zip(ids).filter(|(_, id)| table[(**id).into() as usize]).map(|(row, _)| row));
         }
     }
 }

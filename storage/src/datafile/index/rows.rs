@@ -48,6 +48,13 @@ impl RowTable {
         (0..self.len).map(|row| self.get(row))
     }
 
+    /// Returns the latest offset at which a row starts, and the earliest at which one ends.
+    pub(super) fn innermost_offsets_ms(&self) -> (u32, u32) {
+        let narrow =
+            |(first, last): (u32, u32), row: &Row| (first.max(row.first_offset_ms), last.min(row.last_offset_ms));
+        self.distinct.iter().fold((0, u32::MAX), narrow)
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.distinct.len() * size_of::<Row>() + self.ids.as_ref().map_or(0, Ids::memory_bytes)
     }

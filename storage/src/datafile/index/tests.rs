@@ -59,6 +59,10 @@ proptest! {
             .filter(|row| all_match(&matchers, &rows[*row]) && index.row_range(*row as u32).overlaps(range))
             .map(|row| row as u32)
             .collect();
+        prop_assert!(index.select_cost(&matchers).is_none_or(|cost| cost > expected.len()));
+        if !rows.is_empty() {
+            prop_assert_eq!(index.all_rows_overlap(range), index.select(&[], range).len() == rows.len());
+        }
         prop_assert_eq!(index.select(&matchers, range), expected);
     }
 
@@ -81,10 +85,12 @@ proptest! {
         let expected: std::collections::BTreeSet<String> =
             rows.iter().flatten().map(|label| label.name.to_owned()).collect();
         prop_assert_eq!(&names, &expected);
+        prop_assert!(index.names().eq(&expected));
         for name in expected {
             let mut values = std::collections::BTreeSet::new();
             index.values_of(&name, &all, &mut values);
             let expected = rows.iter().filter_map(|labels| labels.get(&name).map(str::to_owned)).collect();
+            prop_assert!(index.values(&name).eq(&values));
             prop_assert_eq!(values, expected);
         }
     }

@@ -1,18 +1,24 @@
 //! Lazy decoders for the values of a page. A page stays encoded in memory, and each row is decoded on demand.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::errors::{ParquetError, Result};
 use pharos_model::binary::{Reader, unzigzag};
 
 /// The values of a page in one Parquet encoding.
-pub(crate) trait Values: Sized {
+pub(crate) trait Values: Clone + Send + Sync + 'static {
     type Value;
     /// Opens `bytes`, which encode `len` values.
     fn open(bytes: Bytes, len: usize) -> Result<Self>;
     /// Appends the values in `range` to `out`. This is fastest if successive ranges ascend.
     fn read(&mut self, range: Range<usize>, out: &mut Vec<Self::Value>) -> Result<()>;
+    /// Makes later reads fast wherever they start. This may take as long as reading all values.
+    fn prepare_seeking(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     fn memory_bytes(&self) -> usize;
 }
 
@@ -21,7 +27,7 @@ fn damaged(what: &str) -> ParquetError {
 }
 
 /// Integers in `BYTE_STREAM_SPLIT` encoding: the first bytes of all values, then the second bytes, and so on.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ByteStreamSplit {
     bytes: Bytes,
     len: usize,
@@ -64,7 +70,7 @@ fn transposed(mut words: [u64; 8]) -> [u64; 8] {
 }
 
 /// Doubles in `PLAIN` encoding.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Plain(Bytes);
 
 impl Values for Plain {
@@ -85,12 +91,14 @@ impl Values for Plain {
 }
 
 /// Integers in `DELTA_BINARY_PACKED` encoding, which can only be decoded from the start.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct DeltaBinaryPacked {
     bytes: Bytes,
     len: usize,
     blocks: Blocks,
     front: ReadPosition,
+    /// Ascending positions between two miniblocks, at which decoding can also start.
+    marks: Arc<[ReadPosition]>,
     at: ReadPosition,
     /// The decoded values of the current miniblock. The unread values are at its end.
     block: Vec<i64>,
@@ -124,6 +132,8 @@ struct ReadPosition {
 /// Maximum number of values per miniblock. This bounds the memory needed to decode one.
 const MINIBLOCK_VALUES_MAX: usize = 1 << 12;
 const MINIBLOCKS_MAX: usize = 64;
+/// The distance between two marks, in values.
+const MARK_VALUES: usize = 512;
 
 impl DeltaBinaryPacked {
     /// Opens a list. Other data may follow it in `bytes`.
@@ -151,7 +161,8 @@ impl DeltaBinaryPacked {
             smallest: 0,
             last: first,
         };
-        let mut deltas = Self { bytes, len, blocks, front, at: front, block: Vec::new(), padded: Vec::new() };
+        let mut deltas =
+            Self { bytes, len, blocks, front, marks: Arc::default(), at: front, block: Vec::new(), padded: Vec::new() };
         deltas.rewind();
         Ok(deltas)
     }
@@ -284,17 +295,34 @@ impl Values for DeltaBinaryPacked {
         if range.start < self.at.read {
             self.rewind();
         }
+        let before = &self.marks[..self.marks.partition_point(|mark| mark.read <= range.start)];
+        if let Some(mark) = before.last().filter(|mark| mark.read > self.at.read) {
+            self.at = *mark;
+            self.block.clear();
+        }
         self.advance(range.start - self.at.read, None)?;
         self.advance(range.len(), Some(out))
     }
 
+    fn prepare_seeking(&mut self) -> Result<()> {
+        let (mut walker, distance) = (self.clone(), MARK_VALUES.next_multiple_of(self.blocks.values));
+        walker.rewind();
+        // The first value precedes the first miniblock.
+        let marks = (1 + distance..self.len).step_by(distance).map(|read| {
+            walker.advance(read - walker.at.read, None)?;
+            Ok(ReadPosition { of_block: 0, ..walker.at })
+        });
+        self.marks = marks.collect::<Result<_>>()?;
+        Ok(())
+    }
+
     fn memory_bytes(&self) -> usize {
-        self.bytes.len() + self.block.capacity() * 8 + self.padded.capacity()
+        self.bytes.len() + size_of_val(&*self.marks) + self.block.capacity() * 8 + self.padded.capacity()
     }
 }
 
 /// Byte strings in `DELTA_LENGTH_BYTE_ARRAY` encoding: the delta-encoded lengths, then the concatenated strings.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct DeltaLengthByteArray {
     bytes: Bytes,
     /// End offset of each string.
@@ -390,6 +418,23 @@ mod tests {
                 let mut read = vec![7];
                 deltas.read(range.clone(), &mut read).unwrap();
                 prop_assert_eq!(&read[1..], &values[range]);
+            }
+        }
+
+        #[test]
+        fn a_read_that_starts_at_a_mark_gives_the_same_values(
+            stretches in prop::collection::vec((-9_i64..9, 1..300_usize), 4..20),
+            runs in prop::collection::vec((prop_oneof![0..3_000_usize, 511..516_usize], 0..600_usize), 1..12),
+        ) {
+            let steps = stretches.into_iter().flat_map(|(step, count)| std::iter::repeat_n(step, count));
+            let values: Vec<i64> = steps.scan(0, |at, step| { *at += step; Some(*at) }).collect();
+            let mut deltas = DeltaBinaryPacked::open(encode(&values).into(), values.len()).unwrap();
+            deltas.prepare_seeking().unwrap();
+            prop_assert_eq!(deltas.marks.len(), (values.len() - 2) / MARK_VALUES);
+            for (start, len) in runs {
+                let (range, mut read) = (values.len().min(start)..values.len().min(start + len), Vec::new());
+                deltas.read(range.clone(), &mut read).unwrap();
+                prop_assert_eq!(&read[..], &values[range]);
             }
         }
 

@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
-
+use super::super::page::DecompressedPage;
 use super::super::page::values::Values;
-use super::super::page::{DecompressedPage, PageMetadata};
 use super::super::schema::{DEF_VALUE, SampleColumn};
 use super::{RowPosition, WantedSamples};
 
@@ -33,15 +31,9 @@ pub(super) struct List<'a, V> {
 }
 
 impl<V: Values> RowPage<V> {
-    pub(super) fn open(
-        column: SampleColumn,
-        position: RowPosition,
-        mark: PageMetadata,
-        bytes: Bytes,
-    ) -> Result<Self, String> {
+    pub(super) fn new(column: SampleColumn, position: RowPosition, open: DecompressedPage<V>) -> Self {
         let RowPosition { page, first_row } = position;
-        let open = DecompressedPage::new(column, bytes, mark.rows).map_err(|error| error.to_string())?;
-        Ok(Self { page, column, first_row, open, row: Vec::new() })
+        Self { page, column, first_row, open, row: Vec::new() }
     }
 
     pub(super) fn row(&mut self, row: u32) -> Result<List<'_, V::Value>, String> {

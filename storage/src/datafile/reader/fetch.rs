@@ -12,6 +12,11 @@ use crate::object::Bucket;
 use crate::read::ReadError;
 
 impl DataFile {
+    /// Returns the key of a page in the caches.
+    pub(super) fn piece(&self, column: SampleColumn, page: usize) -> Piece {
+        Piece { file: self.id, offset: Some(self.index.pages(column)[page].offset) }
+    }
+
     /// Fetches pages from the bucket.
     pub(crate) async fn fetch(
         &self,
@@ -40,9 +45,9 @@ impl DataFile {
         bucket: &Bucket,
         wanted: Vec<(SampleColumn, usize)>,
     ) -> Result<Vec<(SampleColumn, usize, Bytes)>, ReadError> {
-        let Some((disk, file)) = &self.disk else { return self.fetch(bucket, wanted).await };
+        let Some(disk) = &self.disk else { return self.fetch(bucket, wanted).await };
         let mark = |column, page: usize| self.index.pages(column)[page];
-        let piece = |column, page| Piece { file: *file, offset: Some(mark(column, page).offset) };
+        let piece = |column, page| self.piece(column, page);
         let pieces: Vec<_> = wanted.iter().map(|(column, page)| piece(*column, *page)).collect();
         let (mut pages, mut missing) = (Vec::with_capacity(wanted.len()), Vec::new());
         for ((column, page), cached) in wanted.into_iter().zip(disk.get(&pieces).await) {

@@ -20,8 +20,10 @@ pub(crate) struct DataFile {
     pub(super) index: Index,
     /// First row of each page of each sample column.
     pub(super) page_firsts: [Vec<u32>; SampleColumn::ALL.len()],
-    /// The disk cache that may hold pages of this file, and the id of the file in that cache.
-    pub(super) disk: Option<(Arc<DiskCache>, FileId)>,
+    /// The id of the file in the caches.
+    pub(super) id: FileId,
+    /// The disk cache that may hold pages of this file.
+    pub(super) disk: Option<Arc<DiskCache>>,
 }
 
 /// Whether the index was read from its object or had to be rebuilt.
@@ -40,7 +42,7 @@ impl DataFile {
         identity: &FileIdentity,
     ) -> Result<(Self, IndexOrigin), ReadError> {
         let piece = identity.index_piece();
-        let file = |index| Self { disk: disk.map(|disk| (Arc::clone(disk), piece.file)), ..Self::new(identity, index) };
+        let file = |index| Self { disk: disk.cloned(), ..Self::new(identity, index) };
         if let Some(disk) = disk
             && let Some(bytes) = disk.get(&[piece]).await.pop().flatten()
         {
@@ -74,7 +76,7 @@ impl DataFile {
             });
             firsts.collect()
         });
-        Self { key: identity.key.clone(), index, page_firsts, disk: None }
+        Self { key: identity.key.clone(), index, page_firsts, id: identity.index_piece().file, disk: None }
     }
 
     /// Returns the memory usage in bytes.

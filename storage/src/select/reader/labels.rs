@@ -6,19 +6,16 @@ use std::sync::Arc;
 use pharos_model::{LabelSet, StringList, TimestampMs};
 
 use super::PartitionReader;
+use super::file_labels::{Names, Series, Values};
 use crate::partition::{Partition, QuickBudget};
-use crate::read::{Aggregate, CancelCheck, Downsampling, ReadError, SelectRequest, run_blocking_cancellable};
-use crate::select::files::{ROWS_PER_CHECK, SelectedFile};
+use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking_cancellable};
 
 impl PartitionReader {
     /// Returns the label names of the matching series in several partitions, as sorted lists.
     pub async fn label_names(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<StringList>, ReadError> {
         let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_label_names(request, budget);
         let heads = Self::of_heads(&readers, request, quickly, Partition::label_names).await?;
-        let of_file = |selected: &SelectedFile, rows: &[u32], names: &mut BTreeSet<String>| {
-            selected.file.index().names_of(rows, names);
-        };
-        Ok(with_files(heads, &Self::of_files(&readers, request, of_file).await?))
+        Ok(with_files(heads, &Self::of_files(&readers, request, Names::default()).await?.0))
     }
 
     /// Returns the values of one label among the matching series in several partitions, as sorted lists.
@@ -30,17 +27,12 @@ impl PartitionReader {
         let label: Arc<str> = name.into();
         let quickly =
             |partition: &Partition, budget: &mut QuickBudget| partition.try_label_values(name, request, budget);
-        let of_head = {
-            let label = Arc::clone(&label);
-            move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-                partition.label_values(&label, request, caller)
-            }
+        let values = Values::new(Arc::clone(&label));
+        let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
+            partition.label_values(&label, request, caller)
         };
         let heads = Self::of_heads(&readers, request, quickly, of_head).await?;
-        let of_file = move |selected: &SelectedFile, rows: &[u32], values: &mut BTreeSet<String>| {
-            selected.file.index().values_of(&label, rows, values);
-        };
-        Ok(with_files(heads, &Self::of_files(&readers, request, of_file).await?))
+        Ok(with_files(heads, &Self::of_files(&readers, request, values).await?.found))
     }
 
     /// Returns up to `limit` sorted label sets of the matching series in several partitions.
@@ -58,17 +50,7 @@ impl PartitionReader {
             partition.series(request, limit, caller)
         };
         let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
-        let of_file = move |selected: &SelectedFile, rows: &[u32], series: &mut BTreeSet<LabelSet>| {
-            let mut bytes = Vec::new();
-            for &row in rows {
-                if series.len() >= limit {
-                    break;
-                }
-                selected.file.index().label_bytes(row, &mut bytes);
-                series.insert(LabelSet::from_canonical_trusted(&bytes));
-            }
-        };
-        let mut series = Self::of_files(&readers, request, of_file).await?;
+        let mut series = Self::of_files(&readers, request, Series { found: BTreeSet::new(), limit }).await?.found;
         series.append(&mut heads.into_iter().flatten().collect());
         while series.len() > limit {
             series.pop_last();
@@ -101,34 +83,6 @@ impl PartitionReader {
                 heads.push(of_head(&partition, &request, caller)?);
             }
             Ok(heads)
-        })
-        .await
-    }
-
-    /// Calls `of_file` on the matching rows of every file, in chunks, on one blocking task.
-    async fn of_files<F: Default + Send + 'static>(
-        readers: &[Self],
-        request: &SelectRequest,
-        of_file: impl Fn(&SelectedFile, &[u32], &mut F) + Send + 'static,
-    ) -> Result<F, ReadError> {
-        // Series whose raw samples have expired may still exist in downsampled files.
-        let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
-        let files = Self::open_many(readers, request, Some(any), false).await?;
-        if files.iter().all(|opened| opened.files.is_empty()) {
-            return Ok(F::default());
-        }
-        let request = request.clone();
-        run_blocking_cancellable(move |caller| {
-            let mut found = F::default();
-            for selected in files.iter().flat_map(|opened| &opened.files) {
-                let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
-                selected.drop_deleted(&mut rows, request.range);
-                for rows in rows.chunks(ROWS_PER_CHECK) {
-                    caller.check()?;
-                    of_file(selected, rows, &mut found);
-                }
-            }
-            Ok(found)
         })
         .await
     }

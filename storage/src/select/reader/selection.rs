@@ -1,25 +1,21 @@
 //! A selection over the head and the data files: each matching series once, with its samples read in batches.
 
+mod read_batch;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::TimeRange;
 
 use super::PartitionReader;
-use crate::datafile::{RowReader, SampleColumn};
+use crate::datafile::{PageCache, RowReader};
 use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
-use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SelectRequest};
-use crate::read::{CancelCheck, run_blocking};
-use crate::select::assemble::Assembly;
-use crate::select::batch::{DecodedSeries, HeadSeries};
-use crate::select::file_samples::FileSamples;
+use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, ReadError, SelectRequest};
+use crate::select::batch::HeadSeries;
 use crate::select::files::{OpenedFiles, SelectedFile};
 use crate::select::rows::rows_of;
 use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
@@ -32,18 +28,14 @@ pub const BATCH_SERIES_MAX: usize = 4_096;
 /// The assumed maximum number of samples of a head series, and their assumed interval, for sizing batches.
 const HEAD_SAMPLES_MAX: usize = 480;
 const HEAD_INTERVAL_MS: i64 = 15_000;
-/// Maximum number of files fetched from concurrently. Their pages determine the memory that a batch needs.
-const FILES_AT_ONCE: usize = 16;
 /// Maximum number of files per selection whose last pages stay open between batches, at about 0.6 MB each. Every
 /// further file has to reopen a page for each batch.
 const OPEN_FILES_MAX: usize = 32;
+/// Maximum number of series in a selection that uses the cache of decompressed pages.
+const CACHED_SERIES_MAX: usize = 2_048;
 /// Maximum compressed size that a batch may fetch beyond one page per file, in bytes. Scattered series therefore give
 /// smaller batches.
 const BATCH_FETCH_BYTES_MAX: u64 = 16 << 20;
-/// Maximum compressed size of the read-ahead for later batches, in bytes, across all files.
-const AHEAD_BYTES_MAX: u64 = 8 << 20;
-/// Maximum number of series considered for read-ahead.
-const AHEAD_SERIES_MAX: usize = 2_048;
 
 /// A point-in-time selection, unaffected by later changes to the head or the manifest. Files that are retired in the
 /// meantime remain for the grace period. On the node that deletes them, they also remain as long as the selection
@@ -59,6 +51,8 @@ pub struct Selection {
     files: Arc<Vec<SelectedFile>>,
     /// One reader per file. One blocking task at a time holds the lock.
     readers: Arc<Mutex<Vec<RowReader>>>,
+    /// Set if the selection is small enough to use the cache of decompressed pages.
+    page_cache: Option<Arc<PageCache>>,
     /// The sources of each series, or `None` if all series are only in the head.
     series_sources: Option<SeriesSources>,
     next_series: usize,
@@ -107,6 +101,8 @@ impl Selection {
                 )
             })
             .collect();
+        let is_small = |of: &SeriesSources| of.ends.len() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
+        let page_cache = reader.cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
         let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((reader.clone(), request.clone())));
         Ok(Some(Self {
             bucket: reader.catalog().bucket().clone(),
@@ -116,6 +112,7 @@ impl Selection {
             head: head.map(Arc::new),
             files: Arc::new(files),
             readers: Arc::new(Mutex::new(readers)),
+            page_cache,
             series_sources,
             next_series: 0,
             resolution,
@@ -247,141 +244,6 @@ impl Selection {
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.load(Ordering::Relaxed)
     }
-
-    async fn read_batch(
-        &self,
-        series_sources: &SeriesSources,
-        series: std::ops::Range<usize>,
-    ) -> Result<DecodedSeries, ReadError> {
-        let plans = self.plan(series_sources, series.clone());
-        let (head, files, range, aggregate) = (self.head.clone(), Arc::clone(&self.files), self.range, self.aggregate);
-        let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
-        let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
-        if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
-            let (pages, readers) = (self.fetch(&plans).await?, Arc::clone(&self.readers));
-            let forms: Vec<_> = sources.iter().map(|sources| self.form(sources)).collect();
-            return run_blocking(move || {
-                let mut readers = readers.lock();
-                plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
-                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }
-                    .of_readers(&mut readers, &forms)
-            })
-            .await;
-        }
-        let (mut parts, mut plans) = (Vec::new(), plans.into_iter().peekable());
-        while plans.peek().is_some() {
-            parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
-        }
-        run_blocking(move || {
-            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }.of_parts(&parts)
-        })
-        .await
-    }
-
-    /// Returns, for each file, the rows that this batch needs and those that the next batches will need.
-    fn plan(&self, series_sources: &SeriesSources, series: std::ops::Range<usize>) -> Vec<FilePlan> {
-        let ahead = series.end..self.series_count().min(series.end + AHEAD_SERIES_MAX);
-        let mut plans: Vec<Option<FilePlan>> = self.files.iter().map(|_| None).collect();
-        for (member, series) in series.enumerate() {
-            let form = self.form(series_sources.of(series));
-            for source in series_sources.of(series).iter().filter(|source| source.origin != HEAD) {
-                let file = source.origin as usize;
-                let plan = plans[file].get_or_insert_with(|| FilePlan { file, rows: Vec::new(), ahead: Vec::new() });
-                plan.rows.push(WantedRow { row: source.row, member, form });
-            }
-        }
-        for series in ahead {
-            for source in series_sources.of(series) {
-                if let Some(Some(plan)) = plans.get_mut(source.origin as usize) {
-                    plan.ahead.push(source.row);
-                }
-            }
-        }
-        let mut plans: Vec<_> = plans.into_iter().flatten().collect();
-        plans.iter_mut().for_each(|plan| plan.rows.sort_unstable_by_key(|wanted| (wanted.row, wanted.member)));
-        plans
-    }
-
-    /// Returns how much of each histogram to read for a series. Buckets are needed if overlapping sources or deletions
-    /// can change the predecessor of a sample, because that invalidates its hint.
-    fn form(&self, sources: &[Source]) -> HistogramDetail {
-        let complete_from_ms = self.head.as_ref().map_or(TimestampMs::MAX, |head| head.complete_from_ms());
-        let mut newest_ms = None;
-        let in_order = sources.iter().all(|source| {
-            let Some(selected) = self.files.get(source.origin as usize) else {
-                return newest_ms.is_none_or(|newest_ms| newest_ms < complete_from_ms);
-            };
-            let times = selected.file.index().row_range(source.row);
-            let follows = newest_ms.is_none_or(|newest_ms| newest_ms < times.start_ms);
-            newest_ms = Some(times.end_ms);
-            follows && selected.hidden.is_empty()
-        });
-        if self.totals_only && in_order { HistogramDetail::Totals } else { HistogramDetail::Whole }
-    }
-
-    /// Fetches the missing pages of each plan.
-    async fn fetch(&self, plans: &[FilePlan]) -> Result<Vec<Vec<(SampleColumn, usize, Bytes)>>, ReadError> {
-        let ahead_bytes = AHEAD_BYTES_MAX / self.files.len() as u64;
-        let wanted: Vec<_> = {
-            let readers = self.readers.lock();
-            let missing = plans.iter().map(|plan| {
-                let rows: Vec<_> =
-                    plan.rows.iter().map(|wanted| wanted.row).chain(plan.ahead.iter().copied()).collect();
-                let reader = &readers[plan.file];
-                (Arc::clone(reader.file()), reader.missing(&rows, plan.rows.len(), ahead_bytes))
-            });
-            missing.collect()
-        };
-        let fetches =
-            wanted.into_iter().map(|(file, wanted)| async move { file.fetch_cached(&self.bucket, wanted).await });
-        let pages: Vec<_> = stream::iter(fetches).buffered(FILES_AT_ONCE).try_collect().await?;
-        let bytes: usize = pages.iter().flatten().map(|(_, _, bytes)| bytes.len()).sum();
-        self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        Ok(pages)
-    }
-
-    /// Fetches and decodes the rows of some files.
-    async fn read_files(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
-        let pages = self.fetch(&plans).await?;
-        let readers = Arc::clone(&self.readers);
-        let range = self.range;
-        run_blocking(move || {
-            let mut readers = readers.lock();
-            let mut parts = Vec::with_capacity(plans.len());
-            for (plan, pages) in plans.into_iter().zip(pages) {
-                let reader = &mut readers[plan.file];
-                reader.fetch_pages(pages);
-                let mut part = FileSamples::new(plan.file);
-                for WantedRow { row, member, form } in plan.rows {
-                    part.add(member, |samples| reader.read(row, HistogramRequest { range, form }, samples))?;
-                }
-                if plan.file >= OPEN_FILES_MAX {
-                    reader.close_pages();
-                }
-                parts.push(part);
-            }
-            Ok(parts)
-        })
-        .await
-    }
-}
-
-/// The rows that a batch needs from one file.
-#[derive(Debug)]
-struct FilePlan {
-    file: usize,
-    /// The rows of this batch, ascending.
-    rows: Vec<WantedRow>,
-    /// The rows of later batches, for read-ahead.
-    ahead: Vec<u32>,
-}
-
-#[derive(Debug)]
-struct WantedRow {
-    row: u32,
-    /// The position of the series in the batch.
-    member: usize,
-    form: HistogramDetail,
 }
 
 /// Estimates the number of samples of a head series in a range.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Once, RwLock};
+use parking_lot::{Mutex, Once, RwLock};
 use pharos_model::{Clock, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
@@ -150,6 +150,8 @@ pub struct Engine {
     session: Session,
     workers: Option<Workers>,
     remote_stores: Option<Arc<dyn RemoteStores>>,
+    /// Held while a plan runs on its caller's thread, so that queries occupy at most one of those threads.
+    inline_turn: Mutex<()>,
     /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
     threads: Option<Handle>,
     gate: Gate,
@@ -211,6 +213,7 @@ impl Engine {
             session,
             workers: None,
             remote_stores: None,
+            inline_turn: Mutex::default(),
             threads: None,
             gate: Gate::new(options.max_concurrency),
             active: ActiveQueries::default(),

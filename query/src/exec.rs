@@ -27,6 +27,7 @@ mod aggregate;
 mod count_values;
 mod histogram;
 mod info;
+pub(crate) mod inline;
 mod instant;
 mod join;
 mod map;

@@ -35,6 +35,11 @@ pub trait SeriesBatch: fmt::Debug + Send + Sync {
     /// Returns the samples of series `i` within the request's range, including staleness markers and any known start
     /// timestamps. Samples that are not decoded yet are decoded into `scratch`. This uses CPU but does no I/O.
     fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError>;
+    /// Returns whether series `i` is known to have only floats, and at most `samples_max` of them to decode.
+    fn is_short(&self, _i: usize, _samples_max: usize) -> bool {
+        false
+    }
+
     /// Returns the time ranges in which only downsampled samples of series `i` are left.
     fn past_raw(&self, _i: usize) -> &[PastRawSpan] {
         &[]

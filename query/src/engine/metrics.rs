@@ -19,6 +19,7 @@ pub struct Metrics {
     concurrent_max: IntGauge,
     samples: IntCounter,
     retries: IntCounter,
+    pub(super) inline_plans: IntCounter,
     pub(super) usage_evictions: IntCounter,
     durations: SummaryVec,
     pub(super) shared_scans: IntCounterVec,
@@ -71,6 +72,11 @@ impl Metrics {
                 "Queries that were run again because a worker was lost.",
             )
             .expect(VALID),
+            inline_plans: IntCounter::new(
+                "pharos_query_inline_plans_total",
+                "Query plans that were small enough to finish without moving to the query threads.",
+            )
+            .expect(VALID),
             usage_evictions: IntCounter::new(
                 "pharos_query_metric_usage_evictions_total",
                 "Pairs of metric and client evicted from metric usage tracking, which holds at most 20,000.",
@@ -116,12 +122,13 @@ impl Metrics {
         self.retries.inc();
     }
 
-    fn parts(&self) -> [&dyn Collector; 8] {
+    fn parts(&self) -> [&dyn Collector; 9] {
         [
             &self.queries,
             &self.concurrent_max,
             &self.samples,
             &self.retries,
+            &self.inline_plans,
             &self.usage_evictions,
             &self.durations,
             &self.shared_scans,

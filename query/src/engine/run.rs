@@ -12,7 +12,6 @@ use pharos_promql::{Expr, Span};
 
 use super::metrics::QueryPhase;
 use super::result::{self, ResultForm};
-use super::task::on_task;
 use super::{Engine, Expression, QueryOptions, QueryOrigin, RegisteredQuery, Times, positive_ms};
 use crate::batch::{RowBatch, RowBuffer};
 use crate::distributed::{PlacementSnapshot, inline_shared};
@@ -229,7 +228,7 @@ impl QueryRun<'_> {
             let value = made.map_err(|error| QueryError::from_datafusion(&error, query.limits.memory_bytes_max))?;
             Ok((value, query.clock().monotonic().saturating_sub(begun)))
         };
-        on_task(self.engine.threads.as_ref(), work).await
+        self.engine.execute(&**physical, work).await
     }
 
     /// Runs a plan to completion and returns its rows.
@@ -238,7 +237,7 @@ impl QueryRun<'_> {
         physical: &Arc<dyn ExecutionPlan>,
         context: &Arc<QueryContext>,
     ) -> Result<RowBuffer, QueryError> {
-        on_task(self.engine.threads.as_ref(), self.gathered(physical, context)).await
+        self.engine.execute(&**physical, self.gathered(physical, context)).await
     }
 
     fn gathered(

@@ -4,12 +4,54 @@
 //! at its next await point, which may never come. The work therefore runs on its own task, which notices cancellation
 //! ([`crate::exec::QueryContext::cancel_on_drop`]) wherever it checks the query's deadline.
 
+use std::pin::Pin;
+
+use datafusion::physical_plan::ExecutionPlan;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+use super::Engine;
 use crate::error::QueryError;
 use crate::exec::context::PHASE_EVALUATION;
+use crate::exec::inline;
+use crate::exec::operator_exec::OperatorExec;
+
+/// What a plan on the caller's thread takes of the 128 units after which tokio makes a task yield.
+const INLINE_BUDGET_UNITS: usize = 48;
+
+impl Engine {
+    /// Runs `work`, which executes `plan`. A small plan finishes on the caller's thread; see [`inline`].
+    pub(super) async fn execute<T: Send + 'static>(
+        &self,
+        plan: &dyn ExecutionPlan,
+        work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        let mut work = Box::pin(work);
+        let Some(done) = self.start_inline(plan, work.as_mut()) else {
+            return on_task(self.threads.as_ref(), work).await;
+        };
+        self.metrics.inline_plans.inc();
+        // A rule group runs many plans in a row, and must not keep the thread for all of them.
+        for _ in 0..INLINE_BUDGET_UNITS {
+            tokio::task::consume_budget().await;
+        }
+        done
+    }
+
+    fn start_inline<F: Future>(&self, plan: &dyn ExecutionPlan, work: Pin<&mut F>) -> Option<F::Output> {
+        let _turn = self.inline_turn.try_lock().filter(|_| may_start_inline(plan))?;
+        // Tasks that the plan spawns belong on the query threads.
+        let _entered = self.threads.as_ref().map(Handle::enter);
+        inline::start(work, &*self.clock)
+    }
+}
+
+fn may_start_inline(plan: &dyn ExecutionPlan) -> bool {
+    let operator = plan.downcast_ref::<OperatorExec>().map(OperatorExec::operator);
+    operator.is_some_and(|operator| inline::allows_operator(&operator.op, operator.grid.n))
+        && plan.children().into_iter().all(|input| may_start_inline(&**input))
+}
 
 /// Runs `work` on the `threads` runtime, or on the caller's runtime if there is none. Dropping the future aborts the
 /// task. A panic in the task is propagated to the caller.

@@ -1,3 +1,4 @@
+mod inline;
 mod lanes;
 mod leaving;
 mod memory;

@@ -12,6 +12,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use parking_lot::Mutex;
 use pharos_model::{Clock, Matcher, TenantId};
 
+use super::inline;
 use super::report::QueryReport;
 use super::shared_scans::SharedScans;
 use crate::annotation::Annotations;
@@ -169,6 +170,9 @@ impl QueryContext {
     /// Yields to other tasks and fails if the query has timed out or was canceled. Called once per batch.
     pub async fn checkpoint(&self) -> Result<()> {
         tokio::task::consume_budget().await;
+        if inline::is_time_up(&*self.clock) {
+            inline::leave().await;
+        }
         self.check_deadline()
     }
 

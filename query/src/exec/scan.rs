@@ -15,10 +15,10 @@ use futures::{StreamExt, TryStreamExt};
 
 use self::evaluate::Evaluator;
 pub use self::request::request_of;
-use super::RowStream;
 use super::operator_context::OperatorContext;
 use super::select::{Selected, selections, threads};
 use super::shared_scans::ScanKey;
+use super::{RowStream, inline};
 use crate::batch::RowBatch;
 use crate::plan::{Op, Param, Read};
 use crate::resolution::downsampling;
@@ -106,6 +106,9 @@ impl Scanner {
             if let Some((series, first)) = self.pending.take() {
                 let stopped = self.evaluator.evaluate(&*series, first..series.len())?;
                 self.pending = (stopped < series.len()).then_some((series, stopped));
+                if self.pending.is_some() && !self.evaluator.is_full() {
+                    inline::leave().await;
+                }
                 continue;
             }
             self.call.query.checkpoint().await?;
@@ -128,8 +131,8 @@ impl Scanner {
         }
     }
 
-    async fn begin(&mut self, selected: Selected) -> Result<()> {
-        if self.threads == 1 || !parallel::should_parallelize(&selected) {
+    async fn begin(&mut self, mut selected: Selected) -> Result<()> {
+        if self.threads == 1 || !parallel::should_parallelize(&mut selected).await {
             self.selected = Some(selected);
             return Ok(());
         }

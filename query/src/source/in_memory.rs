@@ -78,6 +78,11 @@ impl SeriesBatch for InMemoryBatch {
         shared_bytes(&self.series)
     }
 
+    fn is_short(&self, i: usize, samples_max: usize) -> bool {
+        let columns = &*self.series[i].1;
+        columns.histograms.is_empty() && columns.ts.len() <= samples_max
+    }
+
     fn samples<'a>(&'a self, i: usize, _scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError> {
         let columns = &*self.series[i].1;
         let in_range = |ts: &[i64]| {

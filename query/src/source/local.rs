@@ -177,6 +177,10 @@ impl SeriesBatch for select::SeriesBatch {
         self.memory_bytes()
     }
 
+    fn is_short(&self, i: usize, samples_max: usize) -> bool {
+        self.is_short(i, samples_max)
+    }
+
     fn past_raw(&self, i: usize) -> &[PastRawSpan] {
         self.past_raw(i)
     }

@@ -9,6 +9,7 @@ use pharos_model::FloatHistogram;
 use super::request::SampleWindow;
 use crate::batch::{BatchBuilder, RowBatch};
 use crate::error::fail;
+use crate::exec::inline;
 use crate::exec::instant::{self, InstantRead, InstantSeries, ReferenceTimes};
 use crate::exec::operator_context::OperatorContext;
 use crate::exec::operator_metrics::Counters;
@@ -73,11 +74,11 @@ impl Evaluator {
         self.builder.finish()
     }
 
-    /// Evaluates the series in `some` until the batch is full. Returns the index of the first series that was not
-    /// evaluated.
+    /// Evaluates the series in `some` until the batch is full, or until the plan has to leave the caller's thread.
+    /// Returns the index of the first series that was not evaluated.
     pub(super) fn evaluate(&mut self, series: &dyn SeriesBatch, some: Range<usize>) -> Result<usize> {
         for i in some.clone() {
-            if self.builder.is_full() {
+            if self.is_full() || !inline::allows_series(series, i, self.call.grid.n, &**self.call.query.clock()) {
                 return Ok(i);
             }
             self.call.query.check_cancelled()?;

@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 
 use super::evaluate::Evaluator;
 use crate::batch::{BATCH_BYTES, RowBatch};
-use crate::exec::RowStream;
 use crate::exec::context::QueryContext;
 use crate::exec::input::batches;
 use crate::exec::operator_context::OperatorContext;
 use crate::exec::select::Selected;
+use crate::exec::{RowStream, inline};
 use crate::plan::PlanEstimate;
 use crate::source::SeriesBatch;
 
@@ -32,8 +32,13 @@ const SAMPLES_MIN: u64 = 1 << 18;
 const SERIES_MIN: usize = 256;
 
 /// Returns whether a selection is large enough to be evaluated in parallel.
-pub(super) fn should_parallelize(selected: &Selected) -> bool {
-    selected.series_count() >= SERIES_MIN && selected.estimate().samples >= SAMPLES_MIN
+pub(super) async fn should_parallelize(selected: &mut Selected) -> bool {
+    if selected.series_count() < SERIES_MIN {
+        return false;
+    }
+    // The estimate reads the chunks of series whose lengths are not known yet.
+    inline::leave().await;
+    selected.estimate().samples >= SAMPLES_MIN
 }
 
 /// A range of series that is evaluated as one unit of parallel work. Several such ranges share one batch.

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use pharos_model::{Exemplar, FloatHistogram, TimestampMs};
 
+/// A batch of up to this size in memory is encoded and compressed in about half a millisecond.
+const SMALL_BYTES_MAX: usize = 256 << 10;
+
 /// A float sample.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct FloatSample {
@@ -74,6 +77,22 @@ pub(crate) struct Series<'a> {
 }
 
 impl Batch {
+    /// Takes the samples, and leaves room for as many again.
+    pub(crate) fn take(&mut self) -> Self {
+        let next = Self {
+            labels: Vec::with_capacity(self.labels.len() + self.labels.len() / 8),
+            ends: Vec::with_capacity(self.ends.len() + self.ends.len() / 8),
+            floats: Vec::with_capacity(self.floats.len()),
+            ..Self::default()
+        };
+        std::mem::replace(self, next)
+    }
+
+    pub(crate) fn is_small(&self) -> bool {
+        let bytes = self.labels.len() + size_of_val(self.floats.as_slice());
+        self.histograms.is_empty() && self.exemplars.is_empty() && bytes <= SMALL_BYTES_MAX
+    }
+
     /// Starts a new series, to which subsequent samples are added. A series that gets no samples is omitted.
     pub(crate) fn begin_series(&mut self, labels: &[u8]) {
         if !self.ends.is_empty() && !self.is_in_series() {

@@ -260,7 +260,7 @@ impl SeriesBuffer<'_> {
 
     fn for_one_more(&mut self) -> &mut Batch {
         if self.batch.counts().samples() >= self.batch_max {
-            self.full.push_back((self.shard, std::mem::take(self.batch)));
+            self.full.push_back((self.shard, self.batch.take()));
             self.batch.begin_series(self.labels);
         }
         self.batch

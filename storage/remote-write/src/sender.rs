@@ -187,8 +187,12 @@ impl Sender {
         }
     }
 
-    /// Encodes and compresses the body of a request. This is slow, so it runs on a blocking thread.
+    /// Encodes and compresses the body of a request. That runs on a blocking thread, unless it takes less than half a
+    /// millisecond. Version 2.0 always does, because it may have to collect metadata.
     async fn encode(&self, message: WriteMessage, batch: &mut Batch) -> Bytes {
+        if message == WriteMessage::V1 && batch.is_small() {
+            return compress(&encode(message, batch, &Default::default()));
+        }
         let (metadata, own) = (Arc::clone(&self.metadata), std::mem::take(batch));
         let encoded = tokio::task::spawn_blocking(move || {
             let metadata = if message == WriteMessage::V2 { metadata.for_batch(&own) } else { Arc::default() };

@@ -5,9 +5,8 @@
 //! Hashing is left to [`crate::series_hash`]. A handle may be stale. The store then reports that, and a later
 //! [`SeriesCache::insert`] replaces it.
 //!
-//! A batch is resolved shard by shard under a read lock, in a loop that does nothing but probe. This lets the memory
-//! accesses of consecutive probes overlap, which matters because at a million series each of them misses the CPU
-//! caches.
+//! A batch is resolved shard by shard under a read lock. Its slots are loaded together first, because at a million
+//! series each of them misses the CPU caches.
 //!
 //! Invariants:
 //!
@@ -74,6 +73,7 @@ impl SeriesCache {
         let mut from = 0;
         for (shard, to) in self.shards.iter().zip(order.ends) {
             let shard = shard.read();
+            shard.preload(order.positions[from..to].iter().map(|at| keys[*at as usize]));
             for at in &order.positions[from..to] {
                 handles[*at as usize] = shard.find(keys[*at as usize], generation);
             }
@@ -160,6 +160,14 @@ fn order_by_shard(keys: &[u128]) -> Order {
 }
 
 impl Shard {
+    /// Loads the slots at which the probes for `keys` start into the CPU cache. Unlike a probe, this loop has no branch
+    /// that depends on a slot, so the CPU waits for many of them at once.
+    fn preload(&self, keys: impl Iterator<Item = u128>) {
+        let low_at = |at: usize| self.slots.get(at).map_or(0, |slot| slot.low);
+        let firsts = keys.map(|key| first_slot(key as u64, self.slots.len()));
+        std::hint::black_box(firsts.fold(0, |all, at| all ^ low_at(at) ^ low_at(at + 2)));
+    }
+
     #[inline]
     fn find(&self, key: u128, generation: u8) -> Option<SeriesHandle> {
         if self.slots.is_empty() {

@@ -129,6 +129,10 @@ impl Scratch {
         if self.start_timestamps.is_empty() {
             return None;
         }
+        // If all earlier samples have one, no search is needed.
+        if let Some((_, start)) = self.start_timestamps.get(sample as usize).filter(|(at, _)| *at == sample) {
+            return Some(*start);
+        }
         let found = self.start_timestamps.binary_search_by_key(&sample, |(sample, _)| *sample).ok()?;
         Some(self.start_timestamps[found].1)
     }
@@ -223,6 +227,9 @@ impl Decoder {
                 && let Some(series) = walker.next_plain()
             {
                 meter.add(2 * ENTRY_BYTES)?;
+                if series.start_ts != 0 {
+                    scratch.start_timestamps.push((scratch.samples.len() as u32, series.start_ts));
+                }
                 scratch.samples.push(series.sample);
                 scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, false);
             }

@@ -10,6 +10,7 @@ const LABEL: u8 = 0x0a;
 const SAMPLE: u8 = 0x12;
 const VALUE: u8 = 0x09;
 const TIMESTAMP: u8 = 0x10;
+const START_TIMESTAMP: u8 = 0x18;
 /// This bit is set in every byte of a varint except the last.
 const MORE: u8 = 0x80;
 
@@ -19,6 +20,8 @@ pub(crate) struct PlainSeries<'a> {
     pub at: usize,
     pub labels: &'a [u8],
     pub sample: Sample,
+    /// 0 if there is none. Most series that are translated from OTLP have one.
+    pub start_ts: TimestampMs,
 }
 
 impl<'a> RequestReader<'a> {
@@ -37,27 +40,35 @@ impl<'a> RequestReader<'a> {
             labels_end += 2 + usize::from(length);
         }
         let (labels, sample) = message.split_at_checked(labels_end)?;
-        let sample = only_sample(sample)?;
+        let (sample, start_ts) = only_sample(sample)?;
         self.fields.advance(header + length);
-        Some(PlainSeries { at, labels, sample })
+        Some(PlainSeries { at, labels, sample, start_ts })
     }
 }
 
 /// Reads fields that consist of exactly one sample. A value of zero is usually omitted.
 #[inline]
-fn only_sample(fields: &[u8]) -> Option<Sample> {
-    let (value, ts) = match fields {
-        [SAMPLE, 16, VALUE, rest @ ..] => {
-            rest.split_first_chunk().map(|(value, ts)| (f64::from_le_bytes(*value), ts))?
+fn only_sample(fields: &[u8]) -> Option<(Sample, TimestampMs)> {
+    let (value, ts, start_ts) = match fields {
+        [SAMPLE, 16, VALUE, rest @ ..] => rest.split_first_chunk().map(|(value, ts)| (*value, ts, 0))?,
+        [SAMPLE, 7, ts @ ..] => ([0; 8], ts, 0),
+        [SAMPLE, 23, VALUE, rest @ ..] => {
+            let (value, times) = rest.split_first_chunk()?;
+            let (ts, start) = times.split_at_checked(7)?;
+            (*value, ts, time_field(START_TIMESTAMP, start)?)
         }
-        [SAMPLE, 7, ts @ ..] => (0.0, ts),
         _ => return None,
     };
-    // The timestamps from 1971 to 2109 take six bytes.
-    let &[TIMESTAMP, a, b, c, d, e, last @ ..MORE] = ts else { return None };
+    Some((Sample { ts: time_field(TIMESTAMP, ts)?, value: f64::from_le_bytes(value) }, start_ts))
+}
+
+/// Reads a field that holds a time from 1971 to 2109, which takes six bytes.
+#[inline]
+fn time_field(expected_tag: u8, field: &[u8]) -> Option<TimestampMs> {
+    let &[tag, a, b, c, d, e, last @ ..MORE] = field else { return None };
     let bits = |byte: u8, at: u32| TimestampMs::from(byte & !MORE) << (7 * at);
     let ts = bits(a, 0) | bits(b, 1) | bits(c, 2) | bits(d, 3) | bits(e, 4) | bits(last, 5);
-    (a & b & c & d & e & MORE != 0).then_some(Sample { ts, value })
+    (tag == expected_tag && a & b & c & d & e & MORE != 0).then_some(ts)
 }
 
 #[cfg(test)]
@@ -69,7 +80,7 @@ mod tests {
     use crate::receive::RequestField;
     use crate::wire::{put_bytes, put_varint};
 
-    fn request(labels: &[Vec<u8>], value: Option<u64>, ts: u64) -> Vec<u8> {
+    fn request(labels: &[Vec<u8>], value: Option<u64>, ts: u64, start_ts: Option<u64>) -> Vec<u8> {
         let (mut request, mut series, mut sample) = (Vec::new(), Vec::new(), Vec::new());
         labels.iter().for_each(|label| put_bytes(&mut series, 1, label));
         if let Some(bits) = value {
@@ -77,6 +88,7 @@ mod tests {
             sample.extend(bits.to_le_bytes());
         }
         put_varint(&mut sample, 2, ts);
+        start_ts.into_iter().for_each(|start_ts| put_varint(&mut sample, 3, start_ts));
         put_bytes(&mut series, 2, &sample);
         put_bytes(&mut request, 1, &series);
         request
@@ -93,15 +105,19 @@ mod tests {
         assert_eq!((plain.at, plain.labels), (series.at, series.labels));
         let samples: Vec<_> = series.samples.iter().map(|sample| (sample.ts, sample.value.to_bits())).collect();
         assert_eq!(samples, [(plain.sample.ts, plain.sample.value.to_bits())]);
-        assert_eq!((series.start_timestamps.len(), series.exemplars, series.histograms), (0, 0, 0));
+        assert_eq!(series.start_timestamps, Some(plain.start_ts).filter(|ts| *ts != 0).as_slice());
+        assert_eq!((series.exemplars, series.histograms), (0, 0));
         assert_eq!(fast.fields.position(), general.fields.position());
         true
     }
 
     #[test]
     fn any_changed_byte_or_cut_is_read_as_on_the_general_path() {
-        for (label_bytes, value) in [(3, None), (3, Some(7)), (127, Some(7))] {
-            let body = request(&[vec![b'a'; label_bytes], vec![SAMPLE, 7]], value, 1_700_000_000_000);
+        let started = Some(1_600_000_000_000);
+        for (label_bytes, value, start_ts) in
+            [(3, None, None), (3, Some(7), None), (127, Some(7), None), (3, Some(7), started)]
+        {
+            let body = request(&[vec![b'a'; label_bytes], vec![SAMPLE, 7]], value, 1_700_000_000_000, start_ts);
             assert!(is_plain(&body));
             for at in 0..body.len() {
                 assert!(!is_plain(&body[..at]));
@@ -122,7 +138,7 @@ mod tests {
             ts in prop_oneof![0..1_u64 << 36, 0..1_u64 << 43, any::<u64>()],
         ) {
             let expected = labels.iter().all(|label| label.len() < 128) && (1 << 35..1 << 42).contains(&ts);
-            prop_assert_eq!(is_plain(&request(&labels, value, ts)), expected);
+            prop_assert_eq!(is_plain(&request(&labels, value, ts, None)), expected);
         }
     }
 }

@@ -112,6 +112,10 @@ impl Group {
 
     /// Waits until the entry at `index` is applied here.
     pub async fn wait_applied(&self, index: u64, timeout: Duration) -> Result<(), ReadError> {
+        // A query waits for every partition, and nearly all of them need no timer.
+        if self.machine.applied().is_some_and(|applied| applied.index >= index) {
+            return Ok(());
+        }
         let mut applied = self.applied();
         let reached = applied.wait_for(|applied| applied.is_some_and(|applied| applied.index >= index));
         match tokio::time::timeout(timeout, reached).await {

@@ -34,10 +34,13 @@ struct Arguments {
     /// Number of hosts in the dashboards part, with 507 series each.
     #[arg(long, default_value_t = 200)]
     dashboard_hosts: usize,
+    /// Number of samples per series in the dashboards part, 15 s apart. The recording has 240.
+    #[arg(long, default_value_t = 240)]
+    dashboard_rounds: usize,
     /// Number of samples per write request in the dashboards part.
     #[arg(long, default_value_t = 2_000)]
     dashboard_request_samples: usize,
-    /// Makes the dashboards part query data files instead of the head.
+    /// Makes the dashboards part repeat its queries once the samples are in data files.
     #[arg(long)]
     dashboard_sealed: bool,
     /// Number of series in the selectors part.
@@ -143,6 +146,7 @@ async fn main() -> Result<()> {
             "dashboards" => {
                 let plan = dashboards::Plan {
                     hosts: arguments.dashboard_hosts,
+                    rounds: arguments.dashboard_rounds,
                     samples_per_request: arguments.dashboard_request_samples,
                     is_sealed: arguments.dashboard_sealed,
                     before: arguments.before.clone(),

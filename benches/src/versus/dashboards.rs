@@ -39,8 +39,10 @@ const HOUR_MS: i64 = 3_600_000;
 #[derive(Debug)]
 pub struct Plan {
     pub hosts: usize,
+    /// The maximum number of samples per series.
+    pub rounds: usize,
     pub samples_per_request: usize,
-    /// Whether the queries read data files instead of the head.
+    /// Whether the queries are repeated once the samples are in data files.
     pub is_sealed: bool,
     /// Another build of Pharos to compare with.
     pub before: Option<PathBuf>,
@@ -48,26 +50,38 @@ pub struct Plan {
 
 /// Runs the benchmark with the scrapes in `archive`, and prints its tables.
 pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, plan: &Plan, now_ms: i64) -> Result<()> {
-    let fleet = RecordedFleet::read(archive, plan.hosts)?;
+    let fleet = RecordedFleet::read(archive, plan.hosts, plan.rounds)?;
     let systems = System::start_all(kinds, root, plan.before.as_deref()).await?;
-    let names = systems.iter().map(|system| (system.name.clone(), system.kind() != Kind::Pharos));
-    let mut summary = Summary::new(names.collect());
+    let new_summary = || Summary::new(systems.iter().map(|it| (it.name.clone(), it.kind() != Kind::Pharos)).collect());
+    let title = format!(
+        "{} series, {} rounds, {} samples per request",
+        fleet.series(),
+        fleet.rounds(),
+        plan.samples_per_request
+    );
     let end_ms = if plan.is_sealed { (now_ms - SEALED_AGE_MS) / HOUR_MS * HOUR_MS } else { now_ms };
     let start_ms = end_ms - fleet.rounds() as i64 * INTERVAL_MS;
+    // No step falls on a sample, where versions of Prometheus disagree about the edge of a range.
+    let workload = Workload { hosts: plan.hosts, start_ms: start_ms + INTERVAL_MS / 2, steps: fleet.rounds() };
+    let mut summary = new_summary();
     write(&systems, &fleet, plan, start_ms, &mut summary).await?;
+    measure_all(&systems, &workload, summary).await?.print(&format!("dashboards in the head, {title}"));
     if plan.is_sealed {
         let current = fleet.round(0, now_ms, plan.samples_per_request)?;
         try_join_all(systems.iter().map(|system| system.write(&current, 0, WRITERS))).await?;
         try_join_all(systems.iter().map(|system| system.wait_until_sealed(end_ms))).await?;
+        measure_all(&systems, &workload, new_summary()).await?.print(&format!("dashboards in data files, {title}"));
     }
-    try_join_all(systems.iter().map(System::flush)).await?;
-    // No step falls on a sample, where versions of Prometheus disagree about the edge of a range.
-    let workload = Workload { hosts: plan.hosts, start_ms: start_ms + INTERVAL_MS / 2, steps: fleet.rounds() };
-    for group in Group::ALL {
-        measure(&systems, &workload, group, &mut summary).await?;
-    }
-    summary.print(&format!("dashboards: {} hosts, {} series", plan.hosts, fleet.series()));
     Ok(())
+}
+
+async fn measure_all(systems: &[System], workload: &Workload, mut summary: Summary) -> Result<Summary> {
+    try_join_all(systems.iter().map(System::flush)).await?;
+    try_join_all(systems.iter().map(System::wait_until_idle)).await?;
+    for group in Group::ALL {
+        measure(systems, workload, group, &mut summary).await?;
+    }
+    Ok(summary)
 }
 
 /// Sends each round to one system after the other. The CPU time includes their background work in between.
@@ -88,12 +102,17 @@ async fn write(
             *seconds += begun.elapsed().as_secs_f64();
         }
     }
+    try_join_all(systems.iter().map(System::flush)).await?;
     let samples = (fleet.series() * fleet.rounds()) as f64;
     let cpu = systems.iter().zip(&meters).map(|(system, meter)| Ok(system.cpu_since(meter)? * 1e6 / samples));
     summary.add("writing, CPU-us per sample", cpu.collect::<Result<_>>()?);
     summary.add("writing, s", seconds);
     let memory = systems.iter().map(|system| Ok(system.anonymous_bytes()? as f64 / fleet.series() as f64));
     summary.add("memory, bytes per series", memory.collect::<Result<_>>()?);
+    // This buffer grows with the rate of samples, which is about a hundred times that of real scrapes here.
+    let buffers =
+        try_join_all(systems.iter().map(|system| system.metric("pharos_storage_shipping_buffer_bytes"))).await?;
+    summary.add("of which the shipping buffer", buffers.iter().map(|bytes| bytes / fleet.series() as f64).collect());
     Ok(())
 }
 
@@ -144,7 +163,8 @@ async fn throughput(system: &System, workload: &Workload, group: Group) -> Resul
     Ok(f64::from(count) / begun.elapsed().as_secs_f64())
 }
 
-/// Checks that all systems return the same lists, and that Pharos returns the samples that Prometheus does.
+/// Checks that all systems return the same lists and series, and that Pharos returns the samples that Prometheus does.
+/// VictoriaMetrics defines `rate` differently and rounds values, so its samples are not compared.
 async fn check_results(systems: &[System], group: Group, query: &str, request: &Request) -> Result<()> {
     let mut results = Vec::new();
     for system in systems {
@@ -160,6 +180,9 @@ async fn check_results(systems: &[System], group: Group, query: &str, request: &
             let answer = |result: &Value| by_series(&result["result"]);
             compare(query, &[(Kind::Pharos, answer(result)), (Kind::Prometheus, answer(&results[at]))])
                 .with_context(|| system.name.clone())?;
+        } else {
+            let (own, first) = (by_series(&result["result"]), by_series(&results[0]["result"]));
+            ensure!(own.keys().eq(first.keys()), "{query}: {} returns other series", system.name);
         }
     }
     Ok(())

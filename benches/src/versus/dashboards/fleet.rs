@@ -22,10 +22,13 @@ pub(super) fn instance(host: usize) -> String {
 }
 
 impl RecordedFleet {
-    pub(super) fn read(archive: &Path, hosts: usize) -> Result<Self> {
+    pub(super) fn read(archive: &Path, hosts: usize, rounds_max: usize) -> Result<Self> {
         let scrapes = read_scrapes(archive)?;
-        let values: Vec<Vec<f64>> =
-            scrapes.iter().map(|text| samples_of(text).map(|(_, value)| value).collect()).collect();
+        let values: Vec<Vec<f64>> = scrapes
+            .iter()
+            .take(rounds_max.max(1))
+            .map(|text| samples_of(text).map(|(_, value)| value).collect())
+            .collect();
         let is_regular = !values.is_empty() && values.iter().all(|round| round.len() == values[0].len());
         ensure!(is_regular, "the scrapes in {} differ in their series", archive.display());
         let mut labels = Vec::new();

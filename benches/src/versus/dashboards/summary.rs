@@ -40,7 +40,8 @@ impl Summary {
         for (name, values) in rows {
             let of_systems = || self.systems.iter().zip(values).map(|((_, is_peer), value)| (*is_peer, *value));
             let cell = |(is_peer, value): (bool, f64)| {
-                let peers = of_systems().filter(|(other_is_peer, _)| *other_is_peer && !is_peer);
+                let peers =
+                    of_systems().filter(|(other_is_peer, of_peer)| *other_is_peer && !is_peer && *of_peer > 0.0);
                 let ratios: Vec<String> = peers.map(|(_, peer)| format!("{:.2}", value / peer)).collect();
                 if ratios.is_empty() { number(value) } else { format!("{} ({})", number(value), ratios.join(", ")) }
             };

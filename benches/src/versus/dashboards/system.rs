@@ -14,6 +14,9 @@ use crate::versus::process::{CpuMeter, Kind, Server};
 
 const SEAL_TIMEOUT: Duration = Duration::from_secs(600);
 const SEAL_POLL: Duration = Duration::from_secs(1);
+/// A system is idle if it uses less than this share of a core. One that stays busy is measured anyway.
+const IDLE_CPU_MAX: f64 = 0.15;
+const IDLE_POLLS_MAX: usize = 60;
 
 pub(super) struct System {
     pub name: String,
@@ -66,8 +69,25 @@ impl System {
         Ok(())
     }
 
+    /// Waits for merges and garbage collections to end, so that they are not counted as the cost of queries.
+    pub(super) async fn wait_until_idle(&self) -> Result<()> {
+        for _ in 0..IDLE_POLLS_MAX {
+            let meter = self.cpu_meter()?;
+            tokio::time::sleep(SEAL_POLL).await;
+            if self.cpu_since(&meter)? < IDLE_CPU_MAX * SEAL_POLL.as_secs_f64() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn ask(&self, request: &Request, turn: usize) -> Result<Bytes> {
         self.node(turn).fetch(&request.path, &request.parameters).await
+    }
+
+    /// Returns the sum of one of the nodes' own metrics.
+    pub(super) async fn metric(&self, name: &str) -> Result<f64> {
+        Ok(try_join_all(self.nodes.iter().map(|node| node.counter(name))).await?.iter().sum())
     }
 
     pub(super) fn cpu_meter(&self) -> Result<Vec<CpuMeter>> {

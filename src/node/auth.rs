@@ -9,6 +9,7 @@ mod token;
 use std::path::Path;
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
@@ -60,11 +61,20 @@ impl AuthState {
 /// Finds the identity of a request in this node's newest copy of the document.
 #[derive(Debug)]
 pub struct Authenticator {
-    documents: watch::Receiver<Arc<Documents>>,
+    /// Locked only after a document has changed, so that one request parses it for all.
+    documents: Mutex<watch::Receiver<Arc<Documents>>>,
     is_required: bool,
     operator: Option<(TokenHash, Arc<Identity>)>,
-    /// The version that was parsed last, which is 0 for a missing document.
-    parsed: Mutex<Option<(u64, AuthState)>>,
+    parsed: ArcSwapOption<Parsed>,
+}
+
+#[derive(Debug)]
+struct Parsed {
+    /// Has seen the documents that `state` comes from, and detects newer ones with one atomic read.
+    seen: watch::Receiver<Arc<Documents>>,
+    /// The version of the document, which is 0 if it is missing.
+    version: u64,
+    state: AuthState,
 }
 
 /// Reads the file of `--auth.operator-token-file`.
@@ -81,19 +91,28 @@ impl Authenticator {
         operator: Option<TokenHash>,
     ) -> Self {
         let operator = operator.map(|hash| (hash, Arc::new(Identity::operator("--auth.operator-token-file"))));
-        Self { documents, is_required, operator, parsed: Mutex::default() }
+        Self { documents: Mutex::new(documents), is_required, operator, parsed: ArcSwapOption::empty() }
     }
 
     /// Returns the state for the next request. It is not cached by a background task, which could lag behind.
     pub fn state(&self) -> AuthState {
-        let mut parsed = self.parsed.lock();
-        let documents = Arc::clone(&self.documents.borrow());
+        match &*self.parsed.load() {
+            Some(parsed) if matches!(parsed.seen.has_changed(), Ok(false)) => parsed.state.clone(),
+            _ => self.refresh(),
+        }
+    }
+
+    fn refresh(&self) -> AuthState {
+        let mut seen = self.documents.lock();
+        let documents = Arc::clone(&seen.borrow_and_update());
         let current = documents.get(AUTH_DOCUMENT).map(|document| document.current());
         let (version, text) = current.map_or((0, ""), |current| (current.version, current.content.as_str()));
-        match &*parsed {
-            Some((seen, state)) if *seen == version => state.clone(),
-            _ => parsed.insert((version, self.parse(version, text))).1.clone(),
-        }
+        let state = match &*self.parsed.load() {
+            Some(parsed) if parsed.version == version => parsed.state.clone(),
+            _ => self.parse(version, text),
+        };
+        self.parsed.store(Some(Arc::new(Parsed { seen: seen.clone(), version, state: state.clone() })));
+        state
     }
 
     fn parse(&self, version: u64, text: &str) -> AuthState {

@@ -15,6 +15,7 @@ use http::HeaderValue;
 use http::request::Parts;
 use pharos_model::TenantId;
 
+use self::credentials::VerifiedToken;
 use super::HttpState;
 use super::error::ApiError;
 use super::refusals::Refused;
@@ -27,7 +28,8 @@ use crate::node::auth::{AuthState, Identity, Refusal, Requirement};
 struct Caller(Arc<Identity>);
 
 pub async fn authorize(State(state): State<HttpState>, mut request: Request, next: Next) -> Response {
-    let auth = state.app.auth.state();
+    let verified = request.extensions().get::<VerifiedToken>();
+    let auth = verified.map_or_else(|| state.app.auth.state(), |token| token.state.clone());
     if !matches!(auth, AuthState::Open)
         && let Err(refusal) = admit(&state, &auth, &mut request)
     {
@@ -56,8 +58,11 @@ fn admit(HttpState { app, refusals, .. }: &HttpState, auth: &AuthState, request:
         refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
         if is_enforced { Err(refusal) } else { Ok(()) }
     };
-    let credentials = credentials::credentials(request.headers(), request.extensions());
-    let identity = match app.auth.identify(auth, &credentials, now_ms) {
+    let identified = match request.extensions().get::<VerifiedToken>() {
+        Some(token) => Ok(Arc::clone(&token.identity)),
+        None => app.auth.identify(auth, &credentials::credentials(request.headers(), request.extensions()), now_ms),
+    };
+    let identity = match identified {
         Ok(identity) => identity,
         Err(refusal) => return refuse("", refusal),
     };

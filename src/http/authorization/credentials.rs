@@ -6,11 +6,19 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::{Extensions, HeaderMap, header};
 
-use crate::node::auth::{Credentials, TokenHash};
+use crate::node::auth::{AuthState, Credentials, Identity, TokenHash};
 
 /// A request extension that names the user of `--web.config.file` whose password was verified.
 #[derive(Clone, Debug)]
 pub struct VerifiedUser(pub String);
+
+/// A request extension for a token that was accepted in place of a password.
+#[derive(Clone, Debug)]
+pub struct VerifiedToken {
+    /// The enforced state that accepted the token. It also authorizes the request, because a newer one might be open.
+    pub state: AuthState,
+    pub identity: Arc<Identity>,
+}
 
 /// A request extension with the subject alternative names of a client certificate that was verified.
 #[derive(Clone, Debug)]

@@ -30,7 +30,7 @@ use super::passwords::{CHECKS_WAITING_MAX, Passwords};
 use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
-use crate::http::authorization::credentials::{VerifiedNames, VerifiedUser, basic_credentials, token};
+use crate::http::authorization::credentials::{VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, token};
 use crate::http::error::with_retry_after;
 use crate::http::startup_service::StartupService;
 use crate::node::auth::{Authenticator, Credentials, Refusal, TokenHash};
@@ -73,7 +73,12 @@ pub struct Access {
 struct Admitted {
     /// The headers to add to the response.
     headers: HeaderMap,
-    user: Option<VerifiedUser>,
+    login: Option<Login>,
+}
+
+enum Login {
+    User(VerifiedUser),
+    Token(VerifiedToken),
 }
 
 struct TlsServer {
@@ -204,19 +209,19 @@ impl Access {
             return Err(with_retry_after(plain(StatusCode::TOO_MANY_REQUESTS), Some(RETRY_AFTER)));
         }
         if config.users.is_empty() || self.is_open(path) || is_preflight(method, headers) {
-            return Ok(Admitted { headers: config.headers.clone(), user: None });
+            return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
-        let (user, is_right) = match (token(headers), basic_credentials(headers)) {
-            (Some(hash), _) => (None, Ok(self.is_valid_token(hash).map_err(IntoResponse::into_response)?)),
+        let login = match (token(headers), basic_credentials(headers)) {
+            (Some(token), _) => Ok(self.verify_token(token).map_err(IntoResponse::into_response)?.map(Login::Token)),
             (None, Some((user, password))) => {
                 let is_right = self.passwords.is_right(&config.users, &user, &password).await;
-                (Some(VerifiedUser(user)), is_right)
+                is_right.map(|is_right| is_right.then_some(Login::User(VerifiedUser(user))))
             }
-            (None, None) => (None, Ok(false)),
+            (None, None) => Ok(None),
         };
-        let mut response = match is_right {
-            Ok(true) => return Ok(Admitted { headers: config.headers.clone(), user }),
-            Ok(false) => {
+        let mut response = match login {
+            Ok(login @ Some(_)) => return Ok(Admitted { headers: config.headers.clone(), login }),
+            Ok(None) => {
                 refused("password");
                 let mut response = plain(StatusCode::UNAUTHORIZED);
                 response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic"));
@@ -233,16 +238,16 @@ impl Access {
     }
 
     /// Fails if the node cannot tell, so that a sender retries instead of dropping its samples.
-    fn is_valid_token(&self, hash: TokenHash) -> Result<bool, Refusal> {
+    fn verify_token(&self, hash: TokenHash) -> Result<Option<VerifiedToken>, Refusal> {
         let auth = self.auth.get().ok_or(Refusal::NoPolicy)?;
         let state = auth.state();
         // Without enforcement, nothing would confine the token to its grants.
         if !state.is_enforced() {
-            return Ok(false);
+            return Ok(None);
         }
         match auth.identify(&state, &Credentials::Token(hash), self.clock.now_ms()) {
             Err(Refusal::NoPolicy) => Err(Refusal::NoPolicy),
-            identified => Ok(identified.is_ok()),
+            identified => Ok(identified.ok().map(|identity| VerifiedToken { state, identity })),
         }
     }
 
@@ -308,9 +313,11 @@ where
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
             match access.admit(&parts.method, parts.uri.path(), &parts.headers).await {
-                Ok(Admitted { headers, user }) => {
-                    if let Some(user) = user {
-                        parts.extensions.insert(user);
+                Ok(Admitted { headers, login }) => {
+                    match login {
+                        Some(Login::User(user)) => drop(parts.extensions.insert(user)),
+                        Some(Login::Token(token)) => drop(parts.extensions.insert(token)),
+                        None => {}
                     }
                     let mut response = gate.call(Request::from_parts(parts, body)).await?;
                     add(&mut response, headers);

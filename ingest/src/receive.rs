@@ -21,6 +21,7 @@ pub(crate) mod rejections;
 pub(crate) mod request;
 mod response;
 mod senders;
+mod submitted;
 
 pub(crate) use decode::INLINE_BODY_BYTES_MAX;
 pub use decode::{Decode, DecodeOptions};
@@ -35,3 +36,4 @@ pub(crate) use pipeline::RequestPermit;
 pub use pipeline::{Receiver, ReceiverConfig};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
 pub use response::{NeedsTooMuchMemory, WriteError, WriteSummary};
+pub use submitted::SubmittedSamples;

@@ -114,7 +114,12 @@ impl ApiError {
 
 impl From<LimitError> for ApiError {
     fn from(error: LimitError) -> Self {
-        let kind = if error.retry_after.is_some() { ErrorType::TooManyRequests } else { ErrorType::BadData };
+        let kind = match error.retry_after {
+            // Retries during an outage are not the sender's fault, and a 429 would make it drop its samples.
+            Some(_) if error.is_unconfirmed => ErrorType::Unavailable,
+            Some(_) => ErrorType::TooManyRequests,
+            None => ErrorType::BadData,
+        };
         Self { retry_after: error.retry_after, ..Self::new(kind, error.to_string()) }
     }
 }

@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use super::tenant_header::tenant_of;
+use super::write::RateCharge;
 use crate::http::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";
@@ -58,17 +59,19 @@ async fn store(
     app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
+    let charge = RateCharge::new(app.node.limits(), &tenant, admission.submitted());
     let written = admission.with_memory(body.memory()).write(&tenant, body.bytes.clone()).await;
-    app.node.limits().count_samples(&tenant, stored_samples(&written));
+    charge.finish(stored_samples(&written));
     written.map(|_| format).map_err(Rejection::Export)
 }
 
-/// Returns the number of samples that an export has stored. If some points were not translated, it counts the others.
-fn stored_samples(written: &Result<WriteSummary, ExportError>) -> usize {
+/// Returns the number of samples that an export has stored, or `None` if it failed as a whole. If some points were not
+/// translated, it counts the others.
+fn stored_samples(written: &Result<WriteSummary, ExportError>) -> Option<usize> {
     match written {
-        Ok(stored) | Err(ExportError::Write(WriteError::PartlyRejected { stored, .. })) => stored.samples,
-        Err(ExportError::Untranslated { refused, points, .. }) => points.saturating_sub(*refused),
-        Err(_) => 0,
+        Ok(stored) | Err(ExportError::Write(WriteError::PartlyRejected { stored, .. })) => Some(stored.samples),
+        Err(ExportError::Untranslated { refused, points, .. }) => Some(points.saturating_sub(*refused)),
+        Err(_) => None,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The remote-write receiver, at `/api/v1/write` and `/api/v1/push`.
 
+mod rate_charge;
+
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -9,6 +11,7 @@ use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
 use pharos_model::TenantId;
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
+pub(super) use self::rate_charge::RateCharge;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use super::tenant_header::tenant_of;
@@ -24,7 +27,7 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
             .into_response();
     }
     let (version, written) = write(&state, &headers, body).await;
-    let stored = stored(&written);
+    let stored = stored(&written).unwrap_or_default();
     let mut response = match written {
         Ok(_) => StatusCode::NO_CONTENT.into_response(),
         Err(rejection) => rejection.into_response(),
@@ -35,10 +38,11 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
     response
 }
 
-fn stored(written: &Result<WriteSummary, WriteRejection>) -> WriteSummary {
+/// Returns what a request has stored, or `None` if it failed as a whole.
+fn stored(written: &Result<WriteSummary, WriteRejection>) -> Option<WriteSummary> {
     match written {
-        Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => *summary,
-        Err(_) => WriteSummary::default(),
+        Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => Some(*summary),
+        Err(_) => None,
     }
 }
 
@@ -68,8 +72,9 @@ async fn write(
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
     match admit(&state.app, headers) {
         Ok((tenant, admission)) => {
+            let charge = RateCharge::new(state.app.node.limits(), &tenant, admission.submitted());
             let (version, written) = (admission.version(), receive(state, &tenant, admission, body).await);
-            state.app.node.limits().count_samples(&tenant, stored(&written).samples);
+            charge.finish(stored(&written).map(|stored| stored.samples));
             (Some(version), written)
         }
         Err(rejection) => (None, Err(rejection)),

@@ -43,6 +43,8 @@ pub struct LimitError {
     detail: String,
     /// `None` if a retry would fail too.
     pub retry_after: Option<Duration>,
+    /// Whether the limit is exceeded only because of requests that failed or were canceled.
+    pub is_unconfirmed: bool,
 }
 
 /// The limits in effect, other than the series limits, which the write router applies.
@@ -84,17 +86,22 @@ impl TenantLimits {
     pub fn admit_write(&self, tenant: &TenantId) -> Result<(), LimitError> {
         let admitted = self.with_buckets(tenant, |buckets, rates, now| buckets.admit(tenant, rates, now));
         admitted.unwrap_or(Ok(())).map_err(|exceeded| {
-            let Exceeded { key, rate, used } = exceeded;
+            let Exceeded { key, rate, used, is_unconfirmed } = exceeded;
             let (per_second, burst) = (rate.per_second, rate.burst);
             let detail =
                 format!("it allows {per_second} per second and a burst of {burst}, of which {used:.0} are used");
-            self.refuse(tenant, key, detail, Some(exceeded.wait()))
+            LimitError { is_unconfirmed, ..self.refuse(tenant, key, detail, Some(exceeded.wait())) }
         })
     }
 
     /// Counts the samples that a write request has stored.
     pub fn count_samples(&self, tenant: &TenantId, samples: usize) {
         self.with_buckets(tenant, |buckets, rates, now| buckets.add_samples(tenant, rates, samples as u64, now));
+    }
+
+    /// Counts the samples that a failed or canceled write request may have stored.
+    pub fn count_unconfirmed(&self, tenant: &TenantId, samples: usize) {
+        self.with_buckets(tenant, |buckets, rates, now| buckets.add_unconfirmed(tenant, rates, samples as u64, now));
     }
 
     /// Checks an expression, and the time from the first to the last step of its query.
@@ -157,7 +164,7 @@ impl TenantLimits {
         retry_after: Option<Duration>,
     ) -> LimitError {
         self.refused.with_label_values(&[key]).inc();
-        LimitError { tenant: tenant.clone(), key, detail, retry_after }
+        LimitError { tenant: tenant.clone(), key, detail, retry_after, is_unconfirmed: false }
     }
 }
 

@@ -42,3 +42,4 @@ mod rule_files;
 mod rule_tests;
 mod rules;
 mod store;
+mod tenant_shares;

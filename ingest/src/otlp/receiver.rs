@@ -13,7 +13,8 @@ use super::translation::Translation;
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
-    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, WriteError, WriteSummary,
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, SubmittedSamples, WriteError,
+    WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
@@ -120,6 +121,10 @@ impl Admission {
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;
         self
+    }
+
+    pub fn submitted(&self) -> SubmittedSamples {
+        self.permit.submitted.clone()
     }
 
     pub fn format(&self) -> Format {

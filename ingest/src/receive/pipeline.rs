@@ -18,7 +18,7 @@ use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{Decode, MetadataStore, Metrics, RequestMemory, WriteError, WriteSummary};
+use super::{Decode, MetadataStore, Metrics, RequestMemory, SubmittedSamples, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -133,7 +133,12 @@ impl Receiver {
         let permit = permit.map_err(|_| WriteError::Busy { max: self.in_flight_max });
         let permit = permit.inspect_err(|error| self.count_refused(error))?;
         self.metrics.in_flight.inc();
-        Ok(RequestPermit { receiver: self.clone(), memory: RequestMemory::default(), _permit: permit })
+        Ok(RequestPermit {
+            receiver: self.clone(),
+            memory: RequestMemory::default(),
+            submitted: SubmittedSamples::default(),
+            _permit: permit,
+        })
     }
 
     /// Counts a request that was rejected as a whole.
@@ -153,6 +158,7 @@ impl Receiver {
         tenant: &TenantId,
         mut request: D,
         mut memory: RequestMemory,
+        submitted: &SubmittedSamples,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
         let (mut total, mut shared) = (Total::default(), None);
@@ -164,6 +170,7 @@ impl Receiver {
                 Ok(mut decoded) => {
                     let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
                     decoded.batch.request = Some(Arc::clone(shared));
+                    submitted.add(decoded.samples - decoded.rejections.samples);
                     total.add(self.store(tenant, decoded, scratch).await)?;
                 }
                 Err(error) => {
@@ -339,6 +346,7 @@ impl fmt::Debug for Receiver {
 pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
     pub(crate) memory: RequestMemory,
+    pub(crate) submitted: SubmittedSamples,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -354,7 +362,7 @@ impl RequestPermit {
         tenant: &TenantId,
         request: D,
     ) -> Result<(D, Total), WriteError> {
-        let written = self.receiver.write(tenant, request, self.memory.clone()).await;
+        let written = self.receiver.write(tenant, request, self.memory.clone(), &self.submitted).await;
         written.inspect_err(|error| self.receiver.count_refused(error))
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
-use crate::receive::{Receiver, RequestMemory, RequestPermit, WriteError, WriteSummary};
+use crate::receive::{Receiver, RequestMemory, RequestPermit, SubmittedSamples, WriteError, WriteSummary};
 
 /// A write request that has been admitted.
 #[derive(Debug)]
@@ -26,6 +26,10 @@ impl Admission {
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;
         self
+    }
+
+    pub fn submitted(&self) -> SubmittedSamples {
+        self.permit.submitted.clone()
     }
 
     pub fn version(&self) -> Version {

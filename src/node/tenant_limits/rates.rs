@@ -38,6 +38,8 @@ pub struct Rates {
 pub(crate) struct Usage {
     pub requests: u64,
     pub samples: u64,
+    /// The samples of failed or canceled requests, which may have been stored.
+    pub unconfirmed: u64,
 }
 
 /// What a node has accepted since its last report, by tenant.
@@ -49,6 +51,8 @@ pub(super) struct Exceeded {
     pub key: &'static str,
     pub rate: Rate,
     pub used: f64,
+    /// Whether the bucket would have room without the unconfirmed samples.
+    pub is_unconfirmed: bool,
 }
 
 impl Exceeded {
@@ -62,6 +66,8 @@ impl Exceeded {
 struct Bucket {
     requests: f64,
     samples: f64,
+    /// Like `samples`, but including the unconfirmed ones.
+    submitted: f64,
     /// The monotonic time up to which the bucket has leaked.
     at: Duration,
     unreported: Usage,
@@ -72,12 +78,14 @@ impl Bucket {
         let seconds = now.saturating_sub(self.at).as_secs_f64();
         let leak = |used: f64, rate: Option<Rate>| rate.map_or(0.0, |rate| (used - rate.per_second * seconds).max(0.0));
         (self.requests, self.samples) = (leak(self.requests, rates.requests), leak(self.samples, rates.samples));
+        self.submitted = leak(self.submitted, rates.samples);
         self.at = self.at.max(now);
     }
 
     fn add(&mut self, usage: Usage) {
         self.requests += usage.requests as f64;
         self.samples += usage.samples as f64;
+        self.submitted += usage.samples as f64 + usage.unconfirmed as f64;
     }
 }
 
@@ -89,11 +97,14 @@ impl Buckets {
     /// Counts a request, unless one of the tenant's buckets is full.
     pub(super) fn admit(&mut self, tenant: &TenantId, rates: Rates, now: Duration) -> Result<(), Exceeded> {
         let Some(bucket) = self.current(tenant, rates, now) else { return Ok(()) };
-        let limits =
-            [("request_rate", rates.requests, bucket.requests), ("ingestion_rate", rates.samples, bucket.samples)];
-        for (key, rate, used) in limits {
+        let limits = [
+            ("request_rate", rates.requests, bucket.requests, false),
+            ("ingestion_rate", rates.samples, bucket.samples, false),
+            ("ingestion_rate", rates.samples, bucket.submitted, true),
+        ];
+        for (key, rate, used, is_unconfirmed) in limits {
             if let Some(rate) = rate.filter(|rate| used + 1.0 > rate.burst) {
-                return Err(Exceeded { key, rate, used });
+                return Err(Exceeded { key, rate, used, is_unconfirmed });
             }
         }
         bucket.requests += 1.0;
@@ -104,8 +115,16 @@ impl Buckets {
     /// Counts samples that this node has stored.
     pub(super) fn add_samples(&mut self, tenant: &TenantId, rates: Rates, samples: u64, now: Duration) {
         if let Some(bucket) = self.current(tenant, rates, now) {
-            bucket.add(Usage { requests: 0, samples });
+            bucket.add(Usage { samples, ..Usage::default() });
             bucket.unreported.samples += samples;
+        }
+    }
+
+    /// Counts samples that this node may have stored.
+    pub(super) fn add_unconfirmed(&mut self, tenant: &TenantId, rates: Rates, unconfirmed: u64, now: Duration) {
+        if let Some(bucket) = self.current(tenant, rates, now) {
+            bucket.add(Usage { unconfirmed, ..Usage::default() });
+            bucket.unreported.unconfirmed += unconfirmed;
         }
     }
 
@@ -124,7 +143,7 @@ impl Buckets {
                 report.insert(tenant.to_string(), std::mem::take(&mut bucket.unreported));
             }
             bucket.leak(rates_of(tenant), now);
-            bucket.requests > 0.0 || bucket.samples > 0.0
+            bucket.requests > 0.0 || bucket.submitted > 0.0
         });
         report
     }
@@ -194,7 +213,7 @@ mod tests {
         assert!(buckets.admit(&tenant, rates, 9 * second).is_err());
         assert_eq!(buckets.admit(&tenant, rates, 11 * second), Ok(()));
         let report = serde_json::to_string(&buckets.take_report(|_| rates, 100 * second)).unwrap();
-        assert_eq!(report, r#"{"anonymous":{"requests":3,"samples":0}}"#);
+        assert_eq!(report, r#"{"anonymous":{"requests":3,"samples":0,"unconfirmed":0}}"#);
         assert!(buckets.0.is_empty());
     }
 }

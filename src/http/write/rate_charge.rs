@@ -1,0 +1,34 @@
+//! Counts the samples of a write request against its tenant's `ingestion_rate`, however the request ends.
+
+use pharos_ingest::receive::SubmittedSamples;
+use pharos_model::TenantId;
+
+use crate::node::TenantLimits;
+
+/// Counts when it is dropped, because the handler of a client that disconnects never finishes.
+pub(in crate::http) struct RateCharge<'a> {
+    limits: &'a TenantLimits,
+    tenant: &'a TenantId,
+    submitted: SubmittedSamples,
+    stored: Option<usize>,
+}
+
+impl<'a> RateCharge<'a> {
+    pub fn new(limits: &'a TenantLimits, tenant: &'a TenantId, submitted: SubmittedSamples) -> Self {
+        Self { limits, tenant, submitted, stored: None }
+    }
+
+    /// Counts the stored samples. If their number is unknown, all submitted samples count as unconfirmed.
+    pub fn finish(mut self, stored: Option<usize>) {
+        self.stored = stored;
+    }
+}
+
+impl Drop for RateCharge<'_> {
+    fn drop(&mut self) {
+        match self.stored {
+            Some(stored) => self.limits.count_samples(self.tenant, stored),
+            None => self.limits.count_unconfirmed(self.tenant, self.submitted.get()),
+        }
+    }
+}

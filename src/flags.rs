@@ -87,6 +87,7 @@ pub struct ServerFlags {
     pub query_resolution: Resolution,
     pub query_timeout: Duration,
     pub query_concurrency_max: usize,
+    pub query_queued_per_tenant_max: Option<usize>,
     pub query_samples_max: u64,
     pub query_memory_bytes_max: usize,
     /// `None` if the limit is derived from the machine's memory.
@@ -231,6 +232,7 @@ impl ServerFlags {
             query_resolution: read.resolution("query.resolution")?,
             query_timeout: read.duration("query.timeout")?,
             query_concurrency_max: read.number("query.max-concurrency", 1)?,
+            query_queued_per_tenant_max: Some(read.number("query.max-queued-per-tenant", 0)?).filter(|max| *max > 0),
             query_samples_max: read.number("query.max-samples", 1)? as u64,
             query_memory_bytes_max: read.memory("query.max-memory")?,
             query_total_memory_bytes: read.memory_unless_empty("query.max-total-memory")?,

@@ -29,7 +29,7 @@ use self::active::{ActiveQueries, Listed};
 pub use self::active::{ActiveQuery, SlowQuery};
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
-use self::gate::Gate;
+use self::gate::{Class, Gate, Permit};
 pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 use self::metrics::{QueryPhase, RunningQuery};
@@ -57,6 +57,8 @@ pub struct EngineOptions {
     pub timeout: Duration,
     /// Maximum number of concurrent queries. Further queries wait. Default 20.
     pub max_concurrency: usize,
+    /// Maximum number of a tenant's waiting queries, other than those of rules. Unlimited by default.
+    pub max_queued_per_tenant: Option<usize>,
     /// Maximum number of samples that one query may hold in memory. Default 50 million.
     pub max_samples: u64,
     /// Maximum number of bytes that the operators of one query may buffer. Default 1 GiB.
@@ -89,6 +91,7 @@ impl Default for EngineOptions {
         Self {
             timeout: Duration::from_secs(120),
             max_concurrency: 20,
+            max_queued_per_tenant: None,
             max_samples: 50_000_000,
             memory_limit: 1 << 30,
             memory: MemoryBudget::unlimited(),
@@ -215,7 +218,7 @@ impl Engine {
             remote_stores: None,
             inline_turn: Mutex::default(),
             threads: None,
-            gate: Gate::new(options.max_concurrency),
+            gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, &metrics),
             active: ActiveQueries::default(),
             usage: MetricUsage::default(),
             log: RwLock::default(),
@@ -363,7 +366,7 @@ impl Engine {
     /// Waits for a concurrency slot and evaluates the query.
     async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
         let begun = run.begun;
-        let turn = self.turn(begun).await?;
+        let turn = self.turn(begun, run.tenant, run.options).await?;
         let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {
@@ -400,9 +403,15 @@ impl Engine {
     }
 
     /// Waits for a concurrency slot.
-    async fn turn<'a>(&'a self, begun: &'a RegisteredQuery) -> Result<QueryPermit<'a>, QueryError> {
+    async fn turn<'a>(
+        &'a self,
+        begun: &'a RegisteredQuery,
+        tenant: &'a TenantId,
+        options: &QueryOptions,
+    ) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
-        let permit = tokio::time::timeout_at(begun.ends, self.gate.enter()).await.map_err(over_time(PHASE_QUEUE))?;
+        let entered = self.gate.enter(tenant, Class::of(options.origin.as_deref()));
+        let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(asked);
         self.metrics.took(QueryPhase::QueueTime, queued);
         begun.listed.set_runs(true);
@@ -430,7 +439,7 @@ struct RegisteredQuery {
 struct QueryPermit<'a> {
     queued: Duration,
     listed: &'a Listed,
-    _permit: tokio::sync::SemaphorePermit<'a>,
+    _permit: Permit<'a>,
 }
 
 impl Drop for QueryPermit<'_> {

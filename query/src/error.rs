@@ -20,6 +20,8 @@ pub enum QueryError {
     Timeout { phase: &'static str },
     #[error("query was canceled in {phase}")]
     Canceled { phase: &'static str },
+    #[error("this tenant already has {limit} queries waiting on this node (--query.max-queued-per-tenant)")]
+    QueueFull { limit: usize },
     #[error("query processing would load too many samples into memory in {phase}")]
     TooManySamples { phase: &'static str },
     #[error("the query needs more than its memory limit of {limit_bytes} bytes (--query.max-memory)")]

@@ -372,7 +372,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "Resolution for API queries that do not specify one. raw reads only raw data files. auto reads downsampled files where the result is the same. step reads the files that fit the query's step and ranges, with approximate results. 5m and 1h read files up to that resolution.",
     ),
     text("query.timeout", "DURATION", "2m", "Maximum time that a query may take before it is aborted."),
-    text("query.max-concurrency", "N", "20", "Maximum number of queries executed concurrently."),
+    text(
+        "query.max-concurrency",
+        "N",
+        "20",
+        "Maximum number of queries executed concurrently. Up to a quarter more may run, so that rules and requests do not block each other.",
+    ),
+    text(
+        "query.max-queued-per-tenant",
+        "N",
+        "0",
+        "Maximum number of queries of one tenant that wait on a node. Further ones get 429. Rules are exempt. 0 means no limit.",
+    ),
     text(
         "query.max-store-bytes",
         "BYTES",

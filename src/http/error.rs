@@ -147,6 +147,7 @@ impl From<QueryError> for ApiError {
             QueryError::Parse(_) => return Self::invalid_parameter("query", error),
             QueryError::Timeout { .. } => ErrorType::Timeout,
             QueryError::Canceled { .. } => ErrorType::Canceled,
+            QueryError::QueueFull { .. } => ErrorType::TooManyRequests,
             QueryError::Read(error) => return error.clone().into(),
             QueryError::Unplaced(_) | QueryError::Worker { .. } | QueryError::Memory(MemoryError::Busy { .. }) => {
                 return Self::temporary(error.to_string());

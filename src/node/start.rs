@@ -267,6 +267,7 @@ fn engine(
     let options = EngineOptions {
         timeout: flags.query_timeout,
         max_concurrency: flags.query_concurrency_max,
+        max_queued_per_tenant: flags.query_queued_per_tenant_max,
         max_samples: flags.query_samples_max,
         memory_limit: flags.query_memory_bytes_max,
         results_cache_bytes: flags.query_results_cache_bytes,

@@ -79,7 +79,7 @@ impl Engine {
             ExplainTimes::Range(range) => Times::range(range),
         };
         let (begun, options) = self.begin(tenant, request.text, times, options);
-        let _turn = begun.listed.unless_canceled(self.turn(&begun)).await?;
+        let _turn = begun.listed.unless_canceled(self.turn(&begun, tenant, &options)).await?;
         let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
         let expression = Expression::text(request.text);
         let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };

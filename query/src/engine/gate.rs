@@ -1,19 +1,125 @@
-//! The limit on concurrent queries. Queries above the limit wait in FIFO order.
+//! The limit on concurrent queries, which tenants share fairly.
+//!
+//! Rules and requests wait in separate queues, and a free permit goes to a rule first. Each of the two classes may
+//! always run a quarter of the limit, even while the other holds all permits. No permit therefore stands idle, and
+//! neither class can lock out the other.
+//!
+//! Invariants: at most the limit plus that quarter run at once, and a class has waiters only while it has no room.
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use parking_lot::Mutex;
+use pharos_model::TenantId;
+use prometheus::IntCounter;
+
+use self::queue::{FairQueue, Ticket};
+use super::{Metrics, QueryOrigin};
+use crate::error::QueryError;
+
+/// The limit divided by this number is guaranteed to each class.
+const GUARANTEE_DIVISOR: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    Rule,
+    Request,
+}
+
+impl Class {
+    pub(super) fn of(origin: Option<&QueryOrigin>) -> Self {
+        if matches!(origin, Some(QueryOrigin::RuleGroup { .. })) { Self::Rule } else { Self::Request }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Gate {
-    permits: Semaphore,
+    state: Mutex<State>,
+    /// Maximum number of waiting requests of one tenant. Waiting rules are bounded by the number of their groups.
+    queued_max: Option<usize>,
+    refused: IntCounter,
+}
+
+#[derive(Debug)]
+struct State {
+    permits: usize,
+    rules: FairQueue,
+    requests: FairQueue,
+}
+
+/// A place in the queue that becomes a permit. Dropping it gives up whichever it is.
+#[derive(Debug)]
+pub(super) struct Permit<'a> {
+    gate: &'a Gate,
+    tenant: &'a TenantId,
+    class: Class,
+    ticket: Option<Ticket>,
 }
 
 impl Gate {
-    pub(super) fn new(permits: usize) -> Self {
-        Self { permits: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)) }
+    pub(super) fn new(permits: usize, queued_max: Option<usize>, metrics: &Metrics) -> Self {
+        let queue = |class| FairQueue::new(metrics.queued.with_label_values(&[class]));
+        let state = State { permits: permits.max(1), rules: queue("rule"), requests: queue("request") };
+        Self { state: Mutex::new(state), queued_max, refused: metrics.queue_refusals.clone() }
     }
 
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
-    pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
-        self.permits.acquire().await.expect("the gate is never closed")
+    pub(super) async fn enter<'a>(&'a self, tenant: &'a TenantId, class: Class) -> Result<Permit<'a>, QueryError> {
+        let (ticket, started) = {
+            let mut state = self.state.lock();
+            if state.is_below_limit() || state.is_below_guarantee(class) {
+                state.queue(class).start(tenant);
+                return Ok(Permit { gate: self, tenant, class, ticket: None });
+            }
+            if let (Class::Request, Some(limit)) = (class, self.queued_max)
+                && state.requests.waiting(tenant) >= limit
+            {
+                self.refused.inc();
+                return Err(QueryError::QueueFull { limit });
+            }
+            state.queue(class).push(tenant)
+        };
+        let permit = Permit { gate: self, tenant, class, ticket: Some(ticket) };
+        started.await.expect("a waiter stays in the queue until it starts or its permit is dropped");
+        Ok(permit)
+    }
+}
+
+impl State {
+    fn queue(&mut self, class: Class) -> &mut FairQueue {
+        match class {
+            Class::Rule => &mut self.rules,
+            Class::Request => &mut self.requests,
+        }
+    }
+
+    fn is_below_limit(&self) -> bool {
+        self.rules.running() + self.requests.running() < self.permits
+    }
+
+    fn is_below_guarantee(&mut self, class: Class) -> bool {
+        self.queue(class).running() < self.permits.div_ceil(GUARANTEE_DIVISOR)
+    }
+
+    /// Passes on the permit that a query of this class has released.
+    fn pass_on(&mut self, class: Class) {
+        if self.is_below_guarantee(class) {
+            self.queue(class).start_next();
+        }
+        if self.is_below_limit() && !self.rules.start_next() {
+            self.requests.start_next();
+        }
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut state = self.gate.state.lock();
+        let queue = state.queue(self.class);
+        if !self.ticket.is_some_and(|ticket| queue.cancel(self.tenant, ticket)) {
+            queue.finish(self.tenant);
+            state.pass_on(self.class);
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pharos_model::summary::SummaryVec;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use crate::results_cache;
 
@@ -17,6 +17,8 @@ const QUANTILES: &[f64] = &[0.5, 0.9, 0.99];
 pub struct Metrics {
     queries: IntGauge,
     concurrent_max: IntGauge,
+    pub(super) queued: IntGaugeVec,
+    pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
     retries: IntCounter,
     pub(super) inline_plans: IntCounter,
@@ -62,6 +64,16 @@ impl Metrics {
         let metrics = Self {
             queries: gauge("prometheus_engine_queries", "The current number of queries being executed or waiting."),
             concurrent_max: gauge("prometheus_engine_queries_concurrent_max", "The max number of concurrent queries."),
+            queued: IntGaugeVec::new(
+                Opts::new("pharos_query_queue_length", "Queries of rules and of requests that wait for a permit."),
+                &["class"],
+            )
+            .expect(VALID),
+            queue_refusals: IntCounter::new(
+                "pharos_query_queue_refusals_total",
+                "Queries that were refused because of --query.max-queued-per-tenant.",
+            )
+            .expect(VALID),
             samples: IntCounter::new(
                 "prometheus_engine_query_samples_total",
                 "The total number of samples loaded by all queries.",
@@ -122,10 +134,12 @@ impl Metrics {
         self.retries.inc();
     }
 
-    fn parts(&self) -> [&dyn Collector; 9] {
+    fn parts(&self) -> [&dyn Collector; 11] {
         [
             &self.queries,
             &self.concurrent_max,
+            &self.queued,
+            &self.queue_refusals,
             &self.samples,
             &self.retries,
             &self.inline_plans,

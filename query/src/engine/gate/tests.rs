@@ -1,0 +1,75 @@
+use futures::FutureExt as _;
+use futures::future::maybe_done;
+
+use super::*;
+
+/// Lets queries arrive, and ends them in the order in which they start. Returns the running queries at each step. A
+/// letter is a query of that tenant, and a capital letter is a rule.
+fn steps(permits: usize, arrivals: &str) -> String {
+    let gate = Gate::new(permits, None, &Metrics::new(permits));
+    let tenants: Vec<_> = arrivals.chars().map(|name| TenantId::new(&name.to_string()).unwrap()).collect();
+    let enter = |(name, tenant): (char, _)| {
+        let class = if name.is_uppercase() { Class::Rule } else { Class::Request };
+        (name, Box::pin(maybe_done(gate.enter(tenant, class))))
+    };
+    let mut waiting: Vec<_> = arrivals.chars().zip(&tenants).map(enter).collect();
+    let (mut running, mut steps) = (Vec::new(), Vec::new());
+    loop {
+        running.extend(waiting.extract_if(.., |(_, query)| query.now_or_never().is_some()));
+        steps.push(running.iter().map(|(name, _)| *name).collect::<String>());
+        if waiting.is_empty() {
+            return steps.join(" ");
+        }
+        drop(running.remove(0));
+    }
+}
+
+#[test]
+fn the_tenant_with_the_fewest_running_queries_goes_next() {
+    assert_eq!(steps(4, "aaaaaabb"), "aaaa aaab aabb abba bbaa");
+}
+
+#[test]
+fn tenants_with_equally_many_take_turns() {
+    assert_eq!(steps(1, "aaaabbc"), "a a b c a b a");
+}
+
+#[test]
+fn rules_start_while_requests_hold_all_permits_and_get_free_permits_first() {
+    assert_eq!(steps(1, "aR"), "aR");
+    assert_eq!(steps(4, "aaaaaRR"), "aaaaR aaaR aaRR aRRa");
+}
+
+#[test]
+fn rules_do_not_lock_out_requests() {
+    assert_eq!(steps(2, "RRRRaa"), "RRa Ra aR Ra aR");
+}
+
+#[test]
+fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
+    let (metrics, tenant) = (Metrics::new(1), TenantId::anonymous());
+    let gate = Gate::new(1, None, &metrics);
+    let queued = || metrics.queued.with_label_values(&["request"]).get();
+    let running = gate.enter(&tenant, Class::Request).now_or_never().unwrap().unwrap();
+    let mut waiting = [(); 3].map(|()| Box::pin(gate.enter(&tenant, Class::Request)));
+    assert!(waiting.iter_mut().all(|query| query.now_or_never().is_none()));
+    let [early, late, mut last] = waiting;
+    drop(early);
+    assert_eq!(queued(), 2);
+    drop(running);
+    assert!(last.as_mut().now_or_never().is_none());
+    drop(late);
+    assert!(last.now_or_never().is_some());
+    assert_eq!((queued(), gate.state.lock().requests.running()), (0, 0));
+}
+
+#[test]
+fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
+    let (gate, [a, b]) = (Gate::new(1, Some(1), &Metrics::new(1)), ["a", "b"].map(|it| TenantId::new(it).unwrap()));
+    let mut present = [Class::Request, Class::Request, Class::Rule, Class::Rule].map(|it| Box::pin(gate.enter(&a, it)));
+    let _permits = present.each_mut().map(|query| query.now_or_never());
+    assert!(matches!(gate.enter(&a, Class::Request).now_or_never(), Some(Err(QueryError::QueueFull { limit: 1 }))));
+    assert!(gate.enter(&a, Class::Rule).now_or_never().is_none());
+    assert!(gate.enter(&b, Class::Request).now_or_never().is_none());
+    assert_eq!(gate.refused.get(), 1);
+}

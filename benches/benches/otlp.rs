@@ -36,8 +36,9 @@ fn main() {
         let settings = Arc::new(Settings::new(OtlpConfig::default(), Duration::from_secs(300)));
         let write = || {
             let headers = ExportHeaders { content_type: Some("application/x-protobuf"), content_encoding: None };
-            let admission = Admission::new(&receiver, headers, Arc::clone(&settings)).expect("one request at a time");
-            runtime.block_on(admission.write(&tenant, request.clone())).expect("a request that we encoded")
+            let admission =
+                Admission::new(&receiver, &tenant, headers, Arc::clone(&settings)).expect("one request at a time");
+            runtime.block_on(admission.write(request.clone())).expect("a request that we encoded")
         };
         assert_eq!(write().samples as u64, samples);
         group.bench_function(name, |bencher| bencher.iter(|| black_box(write())));

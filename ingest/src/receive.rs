@@ -11,6 +11,7 @@
 mod decode;
 mod decoder;
 mod histogram;
+mod in_flight;
 pub(crate) mod labels;
 mod limits;
 mod memory;

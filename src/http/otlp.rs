@@ -55,12 +55,12 @@ async fn store(
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Rejection::Export)?;
+    let admission = Admission::new(&app.receiver, &tenant, about, app.otlp_settings()).map_err(Rejection::Export)?;
     app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
     let charge = RateCharge::new(app.node.limits(), &tenant, admission.submitted());
-    let written = admission.with_memory(body.memory()).write(&tenant, body.bytes.clone()).await;
+    let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
     charge.finish(stored_samples(&written));
     written.map(|_| format).map_err(Rejection::Export)
 }

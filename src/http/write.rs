@@ -73,7 +73,7 @@ async fn write(
     match admit(&state.app, headers) {
         Ok((tenant, admission)) => {
             let charge = RateCharge::new(state.app.node.limits(), &tenant, admission.submitted());
-            let (version, written) = (admission.version(), receive(state, &tenant, admission, body).await);
+            let (version, written) = (admission.version(), receive(state, admission, body).await);
             charge.finish(stored(&written).map(|stored| stored.samples));
             (Some(version), written)
         }
@@ -94,19 +94,18 @@ fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteR
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, about).map_err(WriteRejection::Write)?;
+    let admission = Admission::new(&app.receiver, &tenant, about).map_err(WriteRejection::Write)?;
     app.node.limits().admit_write(&tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
     Ok((tenant, admission))
 }
 
 async fn receive(
     HttpState { app, bodies, .. }: &HttpState,
-    tenant: &TenantId,
     admission: Admission,
     body: Body,
 ) -> Result<WriteSummary, WriteRejection> {
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
-    admission.with_memory(body.memory()).write(tenant, body.bytes.clone()).await.map_err(WriteRejection::Write)
+    admission.with_memory(body.memory()).write(body.bytes.clone()).await.map_err(WriteRejection::Write)
 }
 
 impl IntoResponse for WriteRejection {

@@ -1,6 +1,9 @@
 //! Tests that a tenant gets its share of a node, and no more.
 
-use crate::harness::{NO_SCRAPES, Node, eventually, now_ms, send};
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, now_ms, send, write_request};
 
 #[test]
 fn samples_of_a_failed_request_count_against_the_rate_but_cause_no_429() {
@@ -19,4 +22,22 @@ fn samples_of_a_failed_request_count_against_the_rate_but_cause_no_429() {
 
     let (status, body) = node.write(&[(&[("__name__", "refused")], &[(now_ms(), 1.0)])]);
     assert!(status == 503 && body.contains("a burst of 2, of which 3 are used"), "{status} {body}");
+}
+
+#[test]
+fn stalled_uploads_of_one_tenant_do_not_block_the_writes_of_another() {
+    let node = Node::start(NO_SCRAPES, &[]);
+    let head = "POST /api/v1/write HTTP/1.1\r\nhost: node\r\nx-scope-orgid: noisy\r\ncontent-length: 1\r\n\r\n";
+    let stalled = [(); 256].map(|()| {
+        let mut stream = TcpStream::connect(&node.address).unwrap();
+        stream.write_all(head.as_bytes()).unwrap();
+        stream
+    });
+    eventually("all permits are taken", || node.get("/metrics").1.contains("write_in_flight_requests 256\n"));
+    let body = write_request(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]);
+    let write =
+        |tenant| node.post("/api/v1/write", &[&WRITE_HEADERS[..], &[("x-scope-orgid", tenant)]].concat(), &body).0;
+    assert_eq!((write("noisy"), write("quiet")), (503, 204));
+    drop(stalled);
+    eventually("the permits are released", || write("noisy") == 204);
 }

@@ -110,11 +110,12 @@ impl Admission {
     /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
     pub fn new(
         receiver: &Arc<Receiver>,
+        tenant: &TenantId,
         headers: ExportHeaders<'_>,
         settings: Arc<Settings>,
     ) -> Result<Self, ExportError> {
         let (format, encoding) = headers.check()?;
-        Ok(Self { permit: receiver.permit()?, format, encoding, settings })
+        Ok(Self { permit: receiver.permit(tenant)?, format, encoding, settings })
     }
 
     /// Charges the decompressed and decoded request to `memory`.
@@ -132,8 +133,8 @@ impl Admission {
     }
 
     /// Stores the request's points, with the same guarantees as [`crate::remote_write::Admission::write`].
-    #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(%tenant, bytes = body.len()))]
-    pub async fn write(self, tenant: &TenantId, body: Bytes) -> Result<WriteSummary, ExportError> {
+    #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
+    pub async fn write(self, body: Bytes) -> Result<WriteSummary, ExportError> {
         let receiver = self.permit.receiver();
         let message = self.message(body).await.inspect_err(|error| {
             if let ExportError::Write(error) = error {
@@ -142,7 +143,7 @@ impl Admission {
         })?;
         let is_long = message.len() > INLINE_MESSAGE_BYTES_MAX;
         let translation = Translation::new(message, self.settings.clone(), PART_BYTES);
-        let (export, total) = self.permit.write(tenant, Export { translation, is_long, has_more: false }).await?;
+        let (export, total) = self.permit.write(Export { translation, is_long, has_more: false }).await?;
         let (points, refused) = export.translation.counts();
         match refused.first.clone() {
             Some(first) => {

@@ -108,8 +108,9 @@ impl Bench {
 
     async fn send(&self, headers: (&str, &str), body: impl Into<Vec<u8>>) -> Result<WriteSummary, ExportError> {
         let headers = ExportHeaders { content_type: Some(headers.0), content_encoding: Some(headers.1) };
-        let admission = Admission::new(&self.receiver, headers, Arc::new(self.settings.clone()))?;
-        admission.write(&TenantId::anonymous(), Bytes::from(body.into())).await
+        let admission =
+            Admission::new(&self.receiver, &TenantId::anonymous(), headers, Arc::new(self.settings.clone()))?;
+        admission.write(Bytes::from(body.into())).await
     }
 
     async fn json(&self, body: &str) -> Result<WriteSummary, ExportError> {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
 use pharos_model::{Clock, TenantId, TimestampMs};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
+use super::in_flight::InFlight;
 use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
@@ -41,7 +42,7 @@ pub struct ReceiverConfig {
     pub limits: RequestLimits,
     /// Memory limit of the cache from raw label bytes to series handles. Each series takes about 35 bytes.
     pub cache_bytes_max: usize,
-    /// Maximum number of concurrent requests. Further requests are rejected with a retryable error.
+    /// The number of concurrent requests from which tenants above their share are rejected with a retryable error.
     pub requests_in_flight_max: usize,
     /// Samples further in the future than this are rejected.
     pub ahead_max: Duration,
@@ -74,7 +75,7 @@ pub struct Receiver {
     metadata: Arc<MetadataStore>,
     clock: Arc<dyn Clock>,
     metrics: Metrics,
-    in_flight: Arc<Semaphore>,
+    in_flight: Mutex<InFlight>,
     in_flight_max: usize,
     decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
@@ -103,7 +104,7 @@ impl Receiver {
             metadata,
             clock,
             metrics,
-            in_flight: Arc::new(Semaphore::new(config.requests_in_flight_max)),
+            in_flight: Mutex::new(InFlight::new(config.requests_in_flight_max)),
             in_flight_max: config.requests_in_flight_max,
             decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
@@ -128,16 +129,18 @@ impl Receiver {
     }
 
     /// Admits a request, unless too many are in flight.
-    pub(crate) fn permit(self: &Arc<Self>) -> Result<RequestPermit, WriteError> {
-        let permit = self.in_flight.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| WriteError::Busy { max: self.in_flight_max });
-        let permit = permit.inspect_err(|error| self.count_refused(error))?;
+    pub(crate) fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
+        if !self.in_flight.lock().admit(tenant) {
+            let error = WriteError::Busy { max: self.in_flight_max };
+            self.count_refused(&error);
+            return Err(error);
+        }
         self.metrics.in_flight.inc();
         Ok(RequestPermit {
             receiver: self.clone(),
             memory: RequestMemory::default(),
             submitted: SubmittedSamples::default(),
-            _permit: permit,
+            tenant: tenant.clone(),
         })
     }
 
@@ -347,7 +350,7 @@ pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
     pub(crate) memory: RequestMemory,
     pub(crate) submitted: SubmittedSamples,
-    _permit: OwnedSemaphorePermit,
+    pub(crate) tenant: TenantId,
 }
 
 impl RequestPermit {
@@ -357,18 +360,15 @@ impl RequestPermit {
 
     /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
     /// whole request and is counted in the metrics.
-    pub(crate) async fn write<D: Decode + Send + 'static>(
-        &self,
-        tenant: &TenantId,
-        request: D,
-    ) -> Result<(D, Total), WriteError> {
-        let written = self.receiver.write(tenant, request, self.memory.clone(), &self.submitted).await;
+    pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
+        let written = self.receiver.write(&self.tenant, request, self.memory.clone(), &self.submitted).await;
         written.inspect_err(|error| self.receiver.count_refused(error))
     }
 }
 
 impl Drop for RequestPermit {
     fn drop(&mut self) {
+        self.receiver.in_flight.lock().release(&self.tenant);
         self.receiver.metrics.in_flight.dec();
     }
 }

@@ -17,9 +17,9 @@ pub struct Admission {
 
 impl Admission {
     /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
-    pub fn new(receiver: &Arc<Receiver>, headers: RequestHeaders<'_>) -> Result<Self, WriteError> {
+    pub fn new(receiver: &Arc<Receiver>, tenant: &TenantId, headers: RequestHeaders<'_>) -> Result<Self, WriteError> {
         let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
-        Ok(Self { permit: receiver.permit()?, version })
+        Ok(Self { permit: receiver.permit(tenant)?, version })
     }
 
     /// Charges the decompressed and decoded request to `memory`.
@@ -40,9 +40,9 @@ impl Admission {
     ///
     /// After a retryable error, some samples may have been stored, and resending them is safe. If the future is
     /// dropped, the append may or may not happen.
-    #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(%tenant, bytes = body.len()))]
-    pub async fn write(self, tenant: &TenantId, body: Bytes) -> Result<WriteSummary, WriteError> {
-        let (_, total) = self.permit.write(tenant, RequestBody { version: self.version, compressed: body }).await?;
+    #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
+    pub async fn write(self, body: Bytes) -> Result<WriteSummary, WriteError> {
+        let (_, total) = self.permit.write(RequestBody { version: self.version, compressed: body }).await?;
         total.answer()
     }
 }

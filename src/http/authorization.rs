@@ -30,21 +30,27 @@ struct Caller(Arc<Identity>);
 pub async fn authorize(State(state): State<HttpState>, mut request: Request, next: Next) -> Response {
     let verified = request.extensions().get::<VerifiedToken>();
     let auth = verified.map_or_else(|| state.app.auth.state(), |token| token.state.clone());
-    if !matches!(auth, AuthState::Open)
-        && let Err(refusal) = admit(&state, &auth, &mut request)
-    {
-        return refusal.into_response();
+    if !matches!(auth, AuthState::Open) {
+        let (mut parts, body) = request.into_parts();
+        if let Err(refusal) = admit(&state, &auth, &mut parts).await {
+            return refusal.into_response();
+        }
+        request = Request::from_parts(parts, body);
     }
     next.run(request).await
 }
 
 /// Checks a request, and attaches its identity and tenant. In the mode `report`, it passes unchanged in any case.
-fn admit(HttpState { app, refusals, .. }: &HttpState, auth: &AuthState, request: &mut Request) -> Result<(), Refusal> {
-    let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+async fn admit(
+    HttpState { app, refusals, .. }: &HttpState,
+    auth: &AuthState,
+    request: &mut Parts,
+) -> Result<(), Refusal> {
+    let matched = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let route = matched.map(|route| route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route));
     let requirement = match (route, auth) {
         (Some("/metrics"), AuthState::Policy(policy)) if policy.has_public_metrics => Requirement::Nothing,
-        (Some(route), _) => routes::requirement(request.method(), route),
+        (Some(route), _) => routes::requirement(&request.method, route),
         // The response is a 404 or a redirect.
         (None, _) => Requirement::Identity,
     };
@@ -53,14 +59,14 @@ fn admit(HttpState { app, refusals, .. }: &HttpState, auth: &AuthState, request:
     }
     let (now_ms, is_enforced) = (app.clock.now_ms(), auth.is_enforced());
     let refuse = |identity: &str, refusal: Refusal| {
-        let client = request.extensions().get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
+        let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
         let route = route.unwrap_or_default();
         refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
         if is_enforced { Err(refusal) } else { Ok(()) }
     };
-    let identified = match request.extensions().get::<VerifiedToken>() {
+    let identified = match request.extensions.get::<VerifiedToken>() {
         Some(token) => Ok(Arc::clone(&token.identity)),
-        None => app.auth.identify(auth, &credentials::credentials(request.headers(), request.extensions()), now_ms),
+        None => app.auth.identify(auth, &credentials::credentials(&request.headers, &request.extensions), now_ms).await,
     };
     let identity = match identified {
         Ok(identity) => identity,
@@ -73,16 +79,16 @@ fn admit(HttpState { app, refusals, .. }: &HttpState, auth: &AuthState, request:
     if is_enforced {
         if let Some(tenant) = tenant {
             let value = HeaderValue::from_str(tenant.as_str()).expect("a tenant id is printable ASCII");
-            request.headers_mut().insert(TENANT_HEADER, value);
+            request.headers.insert(TENANT_HEADER, value);
         }
-        request.extensions_mut().insert(Caller(identity));
+        request.extensions.insert(Caller(identity));
     }
     Ok(())
 }
 
-fn asked_tenant(request: &Request) -> Result<Option<TenantId>, Refusal> {
-    let is_asked = request.headers().get_all(TENANT_HEADER).iter().any(|value| !value.is_empty());
-    is_asked.then(|| tenant_of(request.headers())).transpose().map_err(|error| Refusal::InvalidTenant(error.message))
+fn asked_tenant(request: &Parts) -> Result<Option<TenantId>, Refusal> {
+    let is_asked = request.headers.get_all(TENANT_HEADER).iter().any(|value| !value.is_empty());
+    is_asked.then(|| tenant_of(&request.headers)).transpose().map_err(|error| Refusal::InvalidTenant(error.message))
 }
 
 /// An extractor for the tenants whose queries a request may see and cancel.

@@ -12,7 +12,7 @@ use tracing::warn;
 use crate::http::error::{ApiError, ErrorType};
 use crate::node::auth::Refusal;
 
-const REASONS: [&str; 4] = ["credentials", "role", "tenant", "no_policy"];
+const REASONS: [&str; 5] = ["credentials", "role", "tenant", "no_policy", "no_signing_key"];
 /// Each kind of refusal is logged once in this time, so that a sender that retries does not flood the log.
 const LOG_INTERVAL_MS: i64 = 60_000;
 /// Maximum number of refusals that are logged in one interval.
@@ -68,12 +68,13 @@ impl Refusals {
 }
 
 fn reason(refusal: &Refusal) -> &'static str {
-    let [credentials, role, tenant, no_policy] = REASONS;
+    let [credentials, role, tenant, no_policy, no_signing_key] = REASONS;
     match refusal {
-        Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired => credentials,
+        Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired | Refusal::InvalidJwt(_) => credentials,
         Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous => role,
         Refusal::AmbiguousTenant(_) | Refusal::InvalidTenant(_) => tenant,
         Refusal::NoPolicy => no_policy,
+        Refusal::NoSigningKey => no_signing_key,
     }
 }
 
@@ -81,7 +82,7 @@ impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let text = self.to_string();
         match self {
-            Self::NoCredentials | Self::UnknownCredentials | Self::Expired => {
+            Self::NoCredentials | Self::UnknownCredentials | Self::Expired | Self::InvalidJwt(_) => {
                 let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];
                 (challenge, ApiError::new(ErrorType::Unauthorized, text)).into_response()
             }
@@ -90,7 +91,7 @@ impl IntoResponse for Refusal {
             }
             Self::AmbiguousTenant(_) | Self::InvalidTenant(_) => ApiError::bad_data(text).into_response(),
             // Senders drop their samples after a 4xx status, and the fault is not theirs.
-            Self::NoPolicy => ApiError::temporary(text).into_response(),
+            Self::NoPolicy | Self::NoSigningKey => ApiError::temporary(text).into_response(),
         }
     }
 }

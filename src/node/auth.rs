@@ -3,6 +3,7 @@
 //! Invariant: a node whose copy of the document is invalid accepts only the token of `--auth.operator-token-file`.
 
 mod identity;
+mod oidc;
 mod policy;
 mod token;
 
@@ -13,11 +14,15 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
+use pharos_http_client::ClientContext;
 use pharos_model::TimestampMs;
+use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::{error, info};
 
 pub use identity::{Identity, Refusal, Requirement, Role};
+use oidc::KeyFetcher;
+pub use oidc::is_jwt;
 pub use policy::{Mode, Policy};
 pub use token::{TokenHash, new_token};
 
@@ -30,6 +35,8 @@ const AUTH_SINCE: u32 = 7;
 pub enum Credentials<'a> {
     None,
     Token(TokenHash),
+    /// A JSON Web Token that has not been verified.
+    Jwt(&'a str),
     /// A user of `--web.config.file` whose password has been verified.
     User(&'a str),
     /// The subject alternative names of a client certificate that has been verified.
@@ -66,6 +73,7 @@ pub struct Authenticator {
     is_required: bool,
     operator: Option<(TokenHash, Arc<Identity>)>,
     parsed: ArcSwapOption<Parsed>,
+    key_fetcher: KeyFetcher,
 }
 
 #[derive(Debug)]
@@ -89,9 +97,18 @@ impl Authenticator {
         documents: watch::Receiver<Arc<Documents>>,
         is_required: bool,
         operator: Option<TokenHash>,
-    ) -> Self {
+        client: ClientContext,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
         let operator = operator.map(|hash| (hash, Arc::new(Identity::operator("--auth.operator-token-file"))));
-        Self { documents: Mutex::new(documents), is_required, operator, parsed: ArcSwapOption::empty() }
+        let key_fetcher = KeyFetcher::new(client, registry)?;
+        Ok(Self {
+            documents: Mutex::new(documents),
+            is_required,
+            operator,
+            parsed: ArcSwapOption::empty(),
+            key_fetcher,
+        })
     }
 
     /// Returns the state for the next request. It is not cached by a background task, which could lag behind.
@@ -117,7 +134,10 @@ impl Authenticator {
 
     fn parse(&self, version: u64, text: &str) -> AuthState {
         match Policy::read(text) {
-            Ok(Some(policy)) => {
+            Ok(Some(mut policy)) => {
+                if let Some(Parsed { state: AuthState::Policy(previous), .. }) = self.parsed.load().as_deref() {
+                    policy.oidc.inherit_keys(&previous.oidc);
+                }
                 info!(version, mode = ?policy.mode, "using the cluster's document auth.yml");
                 AuthState::Policy(Arc::new(policy))
             }
@@ -130,7 +150,8 @@ impl Authenticator {
         }
     }
 
-    pub fn identify(
+    /// Returns the identity that has these credentials. It waits only if the signing key of a JWT must be fetched.
+    pub async fn identify(
         &self,
         state: &AuthState,
         credentials: &Credentials<'_>,
@@ -145,6 +166,10 @@ impl Authenticator {
         let identity = match credentials {
             Credentials::None => return Err(Refusal::NoCredentials),
             Credentials::Token(hash) => policy.by_token.get(hash),
+            Credentials::Jwt(token) => {
+                // The box keeps the future of all other requests small.
+                return Box::pin(policy.oidc.identify(token, &self.key_fetcher, now_ms)).await.map(Arc::new);
+            }
             Credentials::User(user) => policy.by_user.get(*user),
             Credentials::Certificate(names) => names.iter().find_map(|name| policy.by_certificate.get(name)),
             Credentials::Unrecognized => None,
@@ -159,11 +184,11 @@ impl Authenticator {
         if protocol < AUTH_SINCE {
             return Err("nodes of an older release would not enforce it: upgrade all nodes first".to_owned());
         }
+        // An operator from OIDC does not count, because nothing shows that the provider issues such a token.
         let has_operator = policy.identities().any(|it| it.is_operator() && !it.has_expired(now_ms));
         if policy.mode == Mode::Enforce && !has_operator && self.operator.is_none() {
-            return Err(
-                "nobody could change it again: grant the role operator, or set --auth.operator-token-file".into()
-            );
+            let advice = "grant the role operator to one of its identities, or set --auth.operator-token-file";
+            return Err(format!("nobody could change it again: {advice}"));
         }
         Ok(())
     }
@@ -171,36 +196,40 @@ impl Authenticator {
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::clock::ManualClock;
+
     use super::*;
+    use crate::node::client_context;
 
     const OPERATOR: &str =
         "identities: [{name: a, user: u, expires: '1970-01-01T00:00:01Z', grants: [{roles: [operator]}]}]";
 
     fn authenticator(operator: Option<TokenHash>) -> Authenticator {
-        Authenticator::new(watch::Sender::default().subscribe(), false, operator)
+        let client = client_context(Arc::new(ManualClock::default()));
+        Authenticator::new(watch::Sender::default().subscribe(), false, operator, client, &Registry::new()).unwrap()
     }
 
     fn token(byte: u8) -> TokenHash {
         TokenHash::of(new_token([byte; 32]).as_bytes()).unwrap()
     }
 
-    #[test]
-    fn an_invalid_document_admits_only_the_operator_token() {
+    #[tokio::test]
+    async fn an_invalid_document_admits_only_the_operator_token() {
         let auth = authenticator(Some(token(1)));
         let state = auth.parse(1, "mode: lenient");
         assert!(state.is_enforced());
-        assert!(auth.identify(&state, &Credentials::Token(token(1)), 0).unwrap().is_operator());
+        assert!(auth.identify(&state, &Credentials::Token(token(1)), 0).await.unwrap().is_operator());
         for credentials in [Credentials::Token(token(2)), Credentials::User("u"), Credentials::None] {
-            assert_eq!(auth.identify(&state, &credentials, 0).unwrap_err(), Refusal::NoPolicy);
+            assert_eq!(auth.identify(&state, &credentials, 0).await.unwrap_err(), Refusal::NoPolicy);
         }
     }
 
-    #[test]
-    fn an_identity_ends_at_its_expiry() {
+    #[tokio::test]
+    async fn an_identity_ends_at_its_expiry() {
         let auth = authenticator(None);
         let state = auth.parse(1, OPERATOR);
-        assert_eq!(auth.identify(&state, &Credentials::User("u"), 999).unwrap().name, "a");
-        assert_eq!(auth.identify(&state, &Credentials::User("u"), 1000).unwrap_err(), Refusal::Expired);
+        assert_eq!(auth.identify(&state, &Credentials::User("u"), 999).await.unwrap().name, "a");
+        assert_eq!(auth.identify(&state, &Credentials::User("u"), 1000).await.unwrap_err(), Refusal::Expired);
     }
 
     #[test]

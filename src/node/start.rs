@@ -209,7 +209,13 @@ pub async fn open(
     config::publish(&config, &node);
     Ok(Arc::new(App {
         parser_options: parser_options(|name| flags.feature(name)),
-        auth: Arc::new(Authenticator::new(node.meta().documents(), flags.auth_required, files.operator_token)),
+        auth: Arc::new(Authenticator::new(
+            node.meta().documents(),
+            flags.auth_required,
+            files.operator_token,
+            scraping::client_context(clock.clone()),
+            &registry,
+        )?),
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),
         flags,
         clock,

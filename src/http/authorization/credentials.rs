@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::{Extensions, HeaderMap, header};
 
-use crate::node::auth::{AuthState, Credentials, Identity, TokenHash};
+use crate::node::auth::{AuthState, Credentials, Identity, TokenHash, is_jwt};
 
 /// A request extension that names the user of `--web.config.file` whose password was verified.
 #[derive(Clone, Debug)]
@@ -25,10 +25,10 @@ pub struct VerifiedToken {
 pub struct VerifiedNames(pub Arc<[String]>);
 
 /// Returns the credentials of a request. A header takes precedence, because a proxy shares its certificate among clients.
-pub(super) fn credentials<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Credentials<'a> {
+pub(super) fn credentials<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Credentials<'a> {
     match (extensions.get::<VerifiedUser>(), token(headers)) {
         (Some(VerifiedUser(user)), _) => Credentials::User(user),
-        (None, Some(hash)) => Credentials::Token(hash),
+        (None, Some(token)) => token,
         (None, None) if headers.contains_key(header::AUTHORIZATION) => Credentials::Unrecognized,
         (None, None) => {
             extensions.get().map_or(Credentials::None, |VerifiedNames(names)| Credentials::Certificate(names))
@@ -36,11 +36,12 @@ pub(super) fn credentials<'a>(headers: &HeaderMap, extensions: &'a Extensions) -
     }
 }
 
-/// Returns the hash of a bearer token, or of a token that is sent as the password of any user.
-pub fn token(headers: &HeaderMap) -> Option<TokenHash> {
-    match of_scheme(headers, "bearer") {
-        Some(token) => TokenHash::of(token.trim().as_bytes()),
-        None => TokenHash::of(&basic_credentials(headers)?.1),
+/// Returns a bearer token, or a token that is sent as the password of any user. A password is never taken for a JWT.
+pub fn token(headers: &HeaderMap) -> Option<Credentials<'_>> {
+    match of_scheme(headers, "bearer").map(str::trim) {
+        Some(token) if is_jwt(token) => Some(Credentials::Jwt(token)),
+        Some(token) => TokenHash::of(token.as_bytes()).map(Credentials::Token),
+        None => TokenHash::of(&basic_credentials(headers)?.1).map(Credentials::Token),
     }
 }
 

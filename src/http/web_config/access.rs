@@ -33,7 +33,7 @@ use super::{WebConfig, WebConfigError, handshake, read};
 use crate::http::authorization::credentials::{VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, token};
 use crate::http::error::with_retry_after;
 use crate::http::startup_service::StartupService;
-use crate::node::auth::{Authenticator, Credentials, Refusal, TokenHash};
+use crate::node::auth::{Authenticator, Credentials, Refusal};
 
 /// The `Retry-After` when too many password checks are queued or the rate limit is exceeded.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -212,7 +212,9 @@ impl Access {
             return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
         let login = match (token(headers), basic_credentials(headers)) {
-            (Some(token), _) => Ok(self.verify_token(token).map_err(IntoResponse::into_response)?.map(Login::Token)),
+            (Some(token), _) => {
+                Ok(self.verify_token(&token).await.map_err(IntoResponse::into_response)?.map(Login::Token))
+            }
             (None, Some((user, password))) => {
                 let is_right = self.passwords.is_right(&config.users, &user, &password).await;
                 is_right.map(|is_right| is_right.then_some(Login::User(VerifiedUser(user))))
@@ -238,15 +240,15 @@ impl Access {
     }
 
     /// Fails if the node cannot tell, so that a sender retries instead of dropping its samples.
-    fn verify_token(&self, hash: TokenHash) -> Result<Option<VerifiedToken>, Refusal> {
+    async fn verify_token(&self, token: &Credentials<'_>) -> Result<Option<VerifiedToken>, Refusal> {
         let auth = self.auth.get().ok_or(Refusal::NoPolicy)?;
         let state = auth.state();
         // Without enforcement, nothing would confine the token to its grants.
         if !state.is_enforced() {
             return Ok(None);
         }
-        match auth.identify(&state, &Credentials::Token(hash), self.clock.now_ms()) {
-            Err(Refusal::NoPolicy) => Err(Refusal::NoPolicy),
+        match auth.identify(&state, token, self.clock.now_ms()).await {
+            Err(refusal @ (Refusal::NoPolicy | Refusal::NoSigningKey)) => Err(refusal),
             identified => Ok(identified.ok().map(|identity| VerifiedToken { state, identity })),
         }
     }

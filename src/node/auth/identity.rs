@@ -51,6 +51,8 @@ pub enum Refusal {
     UnknownCredentials,
     #[error("the credentials of this identity have expired")]
     Expired,
+    #[error("the JWT is refused because {0}")]
+    InvalidJwt(&'static str),
     #[error("this request needs the role {role} in the tenant {tenant}")]
     NoGrant { role: Role, tenant: TenantId },
     #[error("this request needs the role {0}")]
@@ -63,6 +65,8 @@ pub enum Refusal {
     InvalidTenant(String),
     #[error("this node cannot check credentials, because it is starting or has no valid auth.yml")]
     NoPolicy,
+    #[error("this node does not have the signing key of the JWT, and cannot fetch it now")]
+    NoSigningKey,
 }
 
 /// One role in one tenant, or in all tenants if `tenant` is `None`.

@@ -9,6 +9,7 @@ use pharos_model::TenantId;
 use serde::Deserialize;
 
 use super::identity::{Grant, Identity, Role};
+use super::oidc::{ProviderEntry, Providers};
 use super::token::TokenHash;
 
 /// Stands for every tenant in a grant.
@@ -33,6 +34,7 @@ pub struct Policy {
     pub(super) by_token: HashMap<TokenHash, Arc<Identity>>,
     pub(super) by_user: HashMap<String, Arc<Identity>>,
     pub(super) by_certificate: HashMap<String, Arc<Identity>>,
+    pub(super) oidc: Providers,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -41,6 +43,7 @@ struct Document {
     mode: Mode,
     public_metrics: bool,
     identities: Vec<IdentityEntry>,
+    oidc: Vec<ProviderEntry>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -77,6 +80,7 @@ impl Policy {
             }
             policy.add(entry).map_err(|reason| format!("identity {:?}: {reason}", entry.name))?;
         }
+        document.oidc.into_iter().try_for_each(|entry| policy.oidc.add(entry))?;
         Ok(Some(policy))
     }
 

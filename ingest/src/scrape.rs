@@ -9,6 +9,7 @@
 //!
 //! - A target whose labels and configuration did not change keeps its loop, its phase and its series across reloads and
 //!   discovery updates.
+//! - A loop writes to one tenant. A target whose tenant changes is a new target.
 //! - A loop has at most one scrape in flight.
 //! - When a target is removed, its series get staleness markers. They get none when the process shuts down or the
 //!   target moves to another node, because scraping will continue.
@@ -40,7 +41,6 @@ use std::time::Duration;
 use pharos_append::Sink;
 use pharos_config::label_limits::LabelLimitError;
 use pharos_http_client::{ClientContext, RequestError};
-use pharos_model::TenantId;
 use pharos_model::histogram::packed::PackError;
 use tokio::runtime::Handle;
 
@@ -72,8 +72,6 @@ pub const SYNC_PAUSE_DEFAULT: Duration = Duration::from_secs(5);
 pub struct ScrapeOptions {
     pub context: ClientContext,
     pub sink: Arc<dyn Sink>,
-    /// The tenant that all targets belong to.
-    pub tenant: TenantId,
     /// Decides which targets this node scrapes. The others are tracked but not scraped.
     pub ownership: Arc<dyn Ownership>,
     /// Shifts the phase of all targets, so that two clusters do not scrape a target at the same moment. Targets keep

@@ -13,6 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use http::request::Parts;
+use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::TenantId;
 
 use self::credentials::VerifiedToken;
@@ -117,5 +118,22 @@ impl FromRequestParts<HttpState> for Reach {
             return Ok(Self::AllTenants);
         }
         tenant_of(&parts.headers).map(Self::Only)
+    }
+}
+
+/// An extractor for the tenant whose scrape targets a request sees.
+#[derive(Debug)]
+pub struct TargetTenant(pub TenantId);
+
+impl FromRequestParts<HttpState> for TargetTenant {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
+        let has_tenants = || state.app.node.scrape_status().is_some_and(ScrapeStatus::has_tenants);
+        if parts.extensions.get::<Caller>().is_some() || has_tenants() {
+            return tenant_of(&parts.headers).map(Self);
+        }
+        // Without a policy and without `__tenant_id__`, all clients share the targets, whatever their header says.
+        Ok(Self(TenantId::anonymous()))
     }
 }

@@ -145,6 +145,10 @@ impl PeerApi {
         Ok(active_queries::respond(engine, request))
     }
 
+    pub(crate) fn scrapes(&self) -> Option<&LocalScrapes> {
+        self.scrapes.get()
+    }
+
     /// Handles a request about the targets that this node scrapes.
     pub(crate) fn targets(&self, question: TargetQuestion) -> TargetAnswer {
         match self.scrapes.get() {

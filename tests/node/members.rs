@@ -15,6 +15,7 @@ mod remote_read;
 mod remote_write;
 mod restore;
 mod rules;
+mod scrape_tenants;
 mod shipping;
 mod silences;
 mod tenant_limits;

@@ -10,17 +10,17 @@
 
 use std::fmt;
 
-use pharos_model::LabelSet;
+use pharos_model::{LabelSet, TenantId};
 use tokio::sync::watch;
 
 /// Decides which targets a node scrapes. It is implemented by [`OwnsAll`], and by a cluster node, which owns the
 /// targets of the partitions that it leads.
 pub trait Ownership: fmt::Debug + Send + Sync {
-    /// Returns whether this node scrapes the target with these labels.
+    /// Returns whether this node scrapes the tenant's target with these labels.
     ///
     /// This is called for every target on each sync and each ownership change, so it must be fast and must not block.
-    /// The result may depend only on the labels and on state whose changes [`Self::changes`] announces.
-    fn owns(&self, labels: &LabelSet) -> bool;
+    /// The result may depend only on the arguments and on state whose changes [`Self::changes`] announces.
+    fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool;
 
     /// Returns a receiver that is notified whenever the results of `owns` may have changed, after the change has taken
     /// effect.
@@ -35,7 +35,7 @@ pub trait Ownership: fmt::Debug + Send + Sync {
 pub struct OwnsAll;
 
 impl Ownership for OwnsAll {
-    fn owns(&self, _: &LabelSet) -> bool {
+    fn owns(&self, _: &TenantId, _: &LabelSet) -> bool {
         true
     }
 

@@ -2,12 +2,11 @@
 
 mod loop_handle;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_http_client::{ClientError, HttpClient};
-use pharos_model::LabelSet;
 use tokio::task::JoinSet;
 use tracing::error;
 
@@ -104,7 +103,7 @@ impl ScrapePool {
 
     /// Returns whether this node scrapes the target.
     fn scrapes(&self, target: &Target) -> bool {
-        target.is_local || self.options.ownership.owns(&target.labels)
+        target.is_local || self.options.ownership.owns(&target.tenant, &target.labels)
     }
 
     /// Removes the loops that have exited. A loop that was not told to exit has panicked, and the next sync starts a
@@ -159,7 +158,7 @@ impl ScrapePool {
     }
 
     /// Assigns a loop to each target that this node owns. In order of preference, this is its current loop, the loop of
-    /// a removed target with the same labels, or a new loop.
+    /// a removed target with the same tenant and labels, or a new loop.
     ///
     /// Loops whose target belongs to another node stop without staleness markers. All remaining loops end their series.
     fn assign(&mut self, targets: Vec<Arc<Target>>, running: &mut JoinSet<()>) {
@@ -179,12 +178,12 @@ impl ScrapePool {
                 self.hand_over(lost);
             }
         }
-        let mut by_labels: HashMap<LabelSet, Vec<LoopHandle>> = HashMap::new();
+        let mut by_series: HashMap<_, Vec<LoopHandle>> = HashMap::new();
         for left_over in by_identity.into_values() {
-            by_labels.entry(left_over.spec.target.labels.clone()).or_default().push(left_over);
+            by_series.entry(left_over.spec.target.series_key()).or_default().push(left_over);
         }
         for target in homeless {
-            let left = match by_labels.get_mut(&target.labels).and_then(Vec::pop) {
+            let left = match by_series.get_mut(&target.series_key()).and_then(Vec::pop) {
                 Some(free) => self.continue_loop(free, target),
                 None => Some(target),
             };
@@ -193,11 +192,11 @@ impl ScrapePool {
             }
         }
         for target in &elsewhere {
-            if let Some(lost) = by_labels.get_mut(&target.labels).and_then(Vec::pop) {
+            if let Some(lost) = by_series.get_mut(&target.series_key()).and_then(Vec::pop) {
                 self.hand_over(lost);
             }
         }
-        for left in by_labels.into_values().flatten() {
+        for left in by_series.into_values().flatten() {
             left.end();
             self.loops.push(left);
         }
@@ -259,8 +258,19 @@ impl ScrapePool {
         active.sort_by(|TargetStatus { target: a, .. }, TargetStatus { target: b, .. }| {
             (&a.url_text, &a.labels).cmp(&(&b.url_text, &b.labels))
         });
-        let (config, dropped) = (self.config.clone(), self.dropped.clone());
-        PoolStatus { config, active, elsewhere: self.elsewhere.len(), dropped, dropped_count: self.dropped_count }
+        let mut tenants: BTreeMap<_, usize> = BTreeMap::new();
+        for target in active.iter().map(|status| &status.target).chain(&self.elsewhere) {
+            *tenants.entry(target.tenant.clone()).or_default() += 1;
+        }
+        let (config, dropped) = (self.config.clone(), self.dropped.as_slice().into());
+        PoolStatus {
+            config,
+            tenants,
+            active,
+            elsewhere: self.elsewhere.len(),
+            dropped,
+            dropped_count: self.dropped_count,
+        }
     }
 
     /// Removes the loops that have exited and updates the metadata gauges.

@@ -114,7 +114,7 @@ impl ScrapeLoop {
     ) -> Self {
         let appender = Appender {
             sink: options.sink.clone(),
-            tenant: options.tenant.clone(),
+            tenant: spec.target.tenant.clone(),
             metrics: options.metrics.clone(),
             cache: LineCache::new(options.hasher.clone()),
             report: TargetSeries::new(&spec.target.labels),

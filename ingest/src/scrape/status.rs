@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_config::ScrapeConfig;
-use pharos_model::{Metadata, TimestampMs};
+use pharos_model::{Metadata, TenantId, TimestampMs, tenant};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -84,14 +84,33 @@ impl TargetStatus {
 #[derive(Clone, Debug)]
 pub struct PoolStatus {
     pub config: Arc<ScrapeConfig>,
+    /// The number of targets of each tenant that has any, whichever node scrapes them.
+    pub tenants: BTreeMap<TenantId, usize>,
     /// The targets that this node scrapes, sorted by URL and then by labels.
     pub active: Vec<TargetStatus>,
     /// The number of targets that other nodes scrape.
     pub elsewhere: usize,
     /// The dropped targets, up to the `keep_dropped_targets` limit.
-    pub dropped: Vec<DroppedTarget>,
+    pub dropped: Arc<[DroppedTarget]>,
     /// The total number of dropped targets.
     pub dropped_count: usize,
+}
+
+impl PoolStatus {
+    /// Returns the part of the job that a tenant sees. `anonymous` sees every job and the dropped targets, which have
+    /// no tenant.
+    fn of_tenant(&self, tenant: &TenantId) -> Option<Self> {
+        let (dropped, dropped_count) = match tenant.as_str() {
+            tenant::ANONYMOUS => (Arc::clone(&self.dropped), self.dropped_count),
+            _ if self.tenants.contains_key(tenant) => (Arc::default(), 0),
+            _ => return None,
+        };
+        let active: Vec<_> = self.active.iter().filter(|status| status.target.tenant == *tenant).cloned().collect();
+        let count = self.tenants.get(tenant).copied();
+        let tenants = count.map(|count| (tenant.clone(), count)).into_iter().collect();
+        let elsewhere = count.unwrap_or(0) - active.len();
+        Some(Self { config: Arc::clone(&self.config), tenants, active, elsewhere, dropped, dropped_count })
+    }
 }
 
 /// The status of all scrape pools, by job name.
@@ -105,6 +124,16 @@ impl ScrapeStatus {
     /// Returns the pools as of the latest sync.
     pub fn pools(&self) -> Arc<Pools> {
         self.0.borrow().clone()
+    }
+
+    /// Returns the pools as a tenant sees them.
+    pub fn pools_of(&self, tenant: &TenantId) -> Pools {
+        self.pools().iter().filter_map(|(name, pool)| Some((Arc::clone(name), pool.of_tenant(tenant)?))).collect()
+    }
+
+    /// Returns whether any target belongs to a tenant other than `anonymous`.
+    pub fn has_tenants(&self) -> bool {
+        self.pools().values().flat_map(|pool| pool.tenants.keys()).any(|it| it.as_str() != tenant::ANONYMOUS)
     }
 
     /// Waits for the next sync. Returns `false` if scraping has stopped.

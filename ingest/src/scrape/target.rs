@@ -10,7 +10,7 @@ use pharos_config::error::Invalid;
 use pharos_config::relabel;
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_model::labels::quote;
-use pharos_model::{LabelSet, LabelSetBuilder, TimestampMs, duration};
+use pharos_model::{LabelSet, LabelSetBuilder, TenantId, TimestampMs, duration, tenant};
 use reqwest::Url;
 
 use crate::exposition::HistogramConversion;
@@ -25,6 +25,8 @@ pub const UNIX_SOCKET_LABEL: &str = "__unix_socket__";
 pub const NATIVE_HISTOGRAMS_LABEL: &str = "__scrape_native_histograms__";
 pub const CLASSIC_HISTOGRAMS_LABEL: &str = "__always_scrape_classic_histograms__";
 pub const CLASSIC_TO_NHCB_LABEL: &str = "__convert_classic_histograms_to_nhcb__";
+/// The label that selects the tenant of a target.
+pub const TENANT_LABEL: &str = "__tenant_id__";
 pub const PARAM_LABEL_PREFIX: &str = "__param_";
 pub const JOB_LABEL: &str = "job";
 pub const INSTANCE_LABEL: &str = "instance";
@@ -34,6 +36,7 @@ const RESERVED_LABEL_PREFIX: &str = "__";
 /// One endpoint and the labels that its series get.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
+    pub tenant: TenantId,
     /// The discovered labels with the job's defaults, before relabelling.
     pub discovered: LabelSet,
     /// The labels that are added to the target's series.
@@ -102,6 +105,7 @@ fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Resul
     }
     let (url, url_text) = target_url(&kept.all, config)?;
     Ok(RelabelOutcome::Target(Box::new(Target {
+        tenant: kept.tenant,
         discovered,
         labels,
         url,
@@ -120,6 +124,7 @@ fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Resul
 pub(super) struct RelabelledTarget {
     /// All labels except the `__meta_` labels, which only relabelling sees.
     pub(super) all: LabelSet,
+    tenant: TenantId,
     interval_text: String,
     timeout_text: String,
     interval: Duration,
@@ -147,12 +152,14 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
     }
     let histograms = histogram_forms(&labels, config)?;
     let socket = labels.get(UNIX_SOCKET_LABEL).map(PathBuf::from);
+    let tenant = labels.get(TENANT_LABEL).map_or_else(|| Ok(TenantId::anonymous()), TenantId::new);
+    let tenant = tenant.map_err(|error| Invalid::new(format!("invalid {TENANT_LABEL}: {error}")))?;
     labels.retain(|label| !label.name.starts_with(META_LABEL_PREFIX));
     if labels.get(INSTANCE_LABEL).is_none() {
         labels.set(INSTANCE_LABEL, &address_without_password(&address));
     }
     let all = labels.build();
-    Ok(Some(RelabelledTarget { all, interval_text, timeout_text, interval, timeout, histograms, socket }))
+    Ok(Some(RelabelledTarget { all, tenant, interval_text, timeout_text, interval, timeout, histograms, socket }))
 }
 
 /// Returns the job's histogram settings, each with the label that can override it.
@@ -228,7 +235,7 @@ pub struct ExternalAddress {
 }
 
 impl Target {
-    /// Returns a hash that identifies the target. Targets with the same labels, URL and socket are the same target.
+    /// Returns a hash that identifies the target. Targets with the same tenant, labels, URL and socket are the same.
     pub fn identity(&self) -> u64 {
         let mut bytes = self.labels.as_bytes().to_vec();
         bytes.push(0);
@@ -237,7 +244,17 @@ impl Target {
             bytes.push(0);
             bytes.extend_from_slice(socket.as_os_str().as_encoded_bytes());
         }
+        // The hash sets the phase, on which nodes of older releases must agree for the targets of `anonymous`.
+        if self.tenant.as_str() != tenant::ANONYMOUS {
+            bytes.extend_from_slice(&[0, 0]);
+            bytes.extend_from_slice(self.tenant.as_str().as_bytes());
+        }
         twox_hash::XxHash64::oneshot(0, &bytes)
+    }
+
+    /// Returns what identifies the target's series, which a target with another URL can continue.
+    pub(super) fn series_key(&self) -> (TenantId, LabelSet) {
+        (self.tenant.clone(), self.labels.clone())
     }
 
     /// Returns the time until the next scrape. The phase within the interval depends only on the target and the seed,

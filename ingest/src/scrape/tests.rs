@@ -262,7 +262,6 @@ impl World {
                 user_agent: HeaderValue::from_static("Pharos/test"),
             },
             sink: sink.clone(),
-            tenant: TenantId::anonymous(),
             ownership,
             offset_seed: 0,
             bodies_bytes_max: BODIES_BYTES_MAX,

@@ -8,7 +8,7 @@ use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
 use http::HeaderMap;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
-use pharos_model::{Metadata, duration};
+use pharos_model::{Metadata, TenantId, duration};
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
@@ -16,13 +16,18 @@ use super::super::params::Params;
 use super::super::patterns::parse_params;
 use super::query::label_map;
 use super::{success, warned};
+use crate::http::authorization::TargetTenant;
 use crate::http::tenant_header::tenant_of;
 use crate::node::{App, look_up};
 
 /// Go's zero time, reported for an event that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-pub async fn targets(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+pub async fn targets(
+    State(app): State<Arc<App>>,
+    TargetTenant(tenant): TargetTenant,
+    params: Params,
+) -> Result<Response, ApiError> {
     let state = params.get("state").map(str::to_lowercase).unwrap_or_default();
     let (active, dropped) = match state.as_str() {
         "" | "any" => (true, true),
@@ -31,7 +36,7 @@ pub async fn targets(State(app): State<Arc<App>>, params: Params) -> Result<Resp
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.targets(&choice).await) }).await?;
+    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.targets(&tenant, &choice).await) }).await?;
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
@@ -71,13 +76,21 @@ fn shown(pool: &str, target: &TargetSnapshot) -> Value {
     })
 }
 
-pub async fn scrape_pools(State(app): State<Arc<App>>) -> Response {
+pub async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenant): TargetTenant) -> Response {
     let config = app.config();
-    let names: BTreeSet<&str> = config.loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
+    let mut names: BTreeSet<&str> = config.loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
+    if tenant != TenantId::anonymous() {
+        let own = app.node.scrape_status().map(|status| status.pools_of(&tenant)).unwrap_or_default();
+        names.retain(|name| own.contains_key(*name));
+    }
     success(&json!({"scrapePools": names}))
 }
 
-pub async fn target_metadata(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+pub async fn target_metadata(
+    State(app): State<Arc<App>>,
+    TargetTenant(tenant): TargetTenant,
+    params: Params,
+) -> Result<Response, ApiError> {
     let limit = params.count("limit")?.unwrap_or(usize::MAX);
     let (matchers, _patterns) = parse_params(&app, &params, |app, params| match params.get("match_target") {
         Some(selector) => pharos_promql::parse_metric_selector(selector, &app.parser_options)
@@ -87,7 +100,7 @@ pub async fn target_metadata(State(app): State<Arc<App>>, params: Params) -> Res
     .await?;
     let metric = params.get("metric");
     let (gathered, _) =
-        look_up(&app, |_| async { Ok(app.node.target_metadata(&matchers, metric, limit).await) }).await?;
+        look_up(&app, |_| async { Ok(app.node.target_metadata(&tenant, &matchers, metric, limit).await) }).await?;
     Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 

@@ -42,7 +42,7 @@ fn of_api(route: &str) -> Requirement {
         "admin/tsdb/delete_series" | "admin/tsdb/clean_tombstones" => Tenant(Admin),
         "status/active_queries" | "status/slow_queries" => TenantOrOperator(Read),
         "status/active_queries/cancel" => TenantOrOperator(Admin),
-        "targets" | "targets/metadata" | "scrape_pools" => Anonymous(Read),
+        "targets" | "targets/metadata" | "scrape_pools" => Tenant(Read),
         "rules" | "alerts" | "alertmanagers" | "status/notifications" => Anonymous(Read),
         _ => Operator,
     }

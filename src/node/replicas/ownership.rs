@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
-use pharos_model::{LabelSet, PartitionId, Supervisor, TenantId, partition};
+use pharos_model::{LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -16,20 +16,40 @@ use tokio_util::task::AbortOnDropHandle;
 /// Interval for checking that the other replicas of a partition are still reachable. Leadership changes are seen
 /// immediately.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The first protocol version in which all nodes know `__tenant_id__`, and so agree on the owner of such a target.
+pub(crate) const SCRAPE_TENANTS_SINCE: u32 = 7;
 
-/// This node's share of a tenant's targets and rule groups. It is kept up to date until it is dropped.
+/// This node's share of the targets and of a tenant's rule groups. It is kept up to date until it is dropped.
 #[derive(Debug)]
 pub struct OwnedPartitions {
     tenant: TenantId,
     partitions: u16,
-    led: Arc<ArcSwap<BTreeSet<PartitionId>>>,
+    led: Arc<ArcSwap<Led>>,
     changes: watch::Receiver<u64>,
     _watching: AbortOnDropHandle<()>,
 }
 
+/// The state that ownership depends on.
+#[derive(Debug, PartialEq, Eq)]
+struct Led {
+    partitions: BTreeSet<PartitionId>,
+    protocol: u32,
+}
+
+impl Led {
+    fn of(cluster: &cluster::RaftNode) -> Self {
+        Self { partitions: cluster.led_partitions(), protocol: cluster.protocol() }
+    }
+
+    fn scrapes(&self, tenant: &TenantId, partition: PartitionId) -> bool {
+        let is_supported = self.protocol >= SCRAPE_TENANTS_SINCE || tenant.as_str() == tenant::ANONYMOUS;
+        is_supported && self.partitions.contains(&partition)
+    }
+}
+
 impl OwnedPartitions {
     pub fn watch(cluster: &Arc<cluster::RaftNode>, tenant: TenantId, supervisor: &Supervisor) -> Self {
-        let led = Arc::new(ArcSwap::from_pointee(cluster.led_partitions()));
+        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster)));
         let (sender, changes) = watch::channel(0);
         let (leader, kept) = (Arc::clone(cluster), Arc::clone(&led));
         let watching = supervisor
@@ -40,14 +60,14 @@ impl OwnedPartitions {
     }
 }
 
-async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<BTreeSet<PartitionId>>>, changes: watch::Sender<u64>) {
+async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<Led>>, changes: watch::Sender<u64>) {
     let mut statuses = cluster.statuses();
     loop {
         // The status channel closes when the node has shut down.
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
             return;
         }
-        let now = cluster.led_partitions();
+        let now = Led::of(&cluster);
         if now != **led.load() {
             led.store(Arc::new(now));
             changes.send_modify(|change| *change += 1);
@@ -56,8 +76,8 @@ async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<BTreeSet<Partiti
 }
 
 impl Ownership for OwnedPartitions {
-    fn owns(&self, labels: &LabelSet) -> bool {
-        self.led.load().contains(&partition::of_series(&self.tenant, labels, self.partitions))
+    fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
+        self.led.load().scrapes(tenant, partition::of_series(tenant, labels, self.partitions))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -67,10 +87,24 @@ impl Ownership for OwnedPartitions {
 
 impl Leadership for OwnedPartitions {
     fn is_leader(&self, file_key: &str, group: &str) -> bool {
-        self.led.load().contains(&partition::of_rule_group(&self.tenant, file_key, group, self.partitions))
+        self.led.load().partitions.contains(&partition::of_rule_group(&self.tenant, file_key, group, self.partitions))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_targets_of_tenants_wait_for_the_end_of_an_upgrade() {
+        let scraped = |protocol| {
+            let led = Led { partitions: [PartitionId(0)].into(), protocol };
+            ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
+        };
+        assert_eq!((scraped(SCRAPE_TENANTS_SINCE - 1), scraped(SCRAPE_TENANTS_SINCE)), ([true, false], [true, true]));
     }
 }

@@ -14,7 +14,7 @@ use pharos_ingest::scrape::{
     Ownership, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
 };
 use pharos_ingest::series_hash::SeriesHasher;
-use pharos_model::{Clock, TenantId};
+use pharos_model::Clock;
 use prometheus::Registry;
 
 use crate::build_info;
@@ -84,7 +84,6 @@ impl Scraping {
         let options = ScrapeOptions {
             context: client,
             sink,
-            tenant: TenantId::anonymous(),
             ownership: context.ownership,
             offset_seed: context.seed,
             hasher: SeriesHasher::new(context.secret),

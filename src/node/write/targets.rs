@@ -18,6 +18,7 @@ use crate::node::Node;
 use crate::node::peers::broadcast::ClusterAnswer;
 use crate::node::peers::client::method;
 use crate::node::peers::partition_locator::worker_of;
+use crate::node::replicas::ownership::SCRAPE_TENANTS_SINCE;
 
 /// The sources of this node's own target status.
 #[derive(Debug)]
@@ -40,10 +41,15 @@ pub enum TargetQuestion {
         family: Option<String>,
         families_max: usize,
     },
-    /// The metadata of all targets, and of a tenant's metrics received by remote write.
+    /// The metadata of a tenant's targets, and of its metrics received by remote write.
     Families {
         tenant: String,
         family: Option<String>,
+    },
+    /// `Targets` or `Metadata` for a tenant other than `anonymous`.
+    OfTenant {
+        tenant: String,
+        question: Box<TargetQuestion>,
     },
 }
 
@@ -58,9 +64,17 @@ pub enum TargetAnswer {
 
 impl LocalScrapes {
     pub fn answer(&self, question: TargetQuestion) -> TargetAnswer {
+        self.answer_for(&TenantId::anonymous(), question)
+    }
+
+    fn answer_for(&self, tenant: &TenantId, question: TargetQuestion) -> TargetAnswer {
         match question {
+            TargetQuestion::OfTenant { tenant, question } => match TenantId::new(&tenant) {
+                Ok(tenant) => self.answer_for(&tenant, *question),
+                Err(error) => TargetAnswer::Failed(error.to_string()),
+            },
             TargetQuestion::Targets(choice) => {
-                TargetAnswer::Targets(target_report::of_pools(&self.status.pools(), &choice, &self.external))
+                TargetAnswer::Targets(target_report::of_pools(&self.status.pools_of(tenant), &choice, &self.external))
             }
             TargetQuestion::Metadata { matchers, family, families_max } => {
                 let matchers: Vec<Matcher> = match matchers.iter().map(MatcherText::compile).collect() {
@@ -68,8 +82,12 @@ impl LocalScrapes {
                     Err(error) => return TargetAnswer::Failed(error.to_string()),
                 };
                 let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
-                let gathered =
-                    target_report::metadata_of(&self.status.pools(), is_asked, family.as_deref(), families_max);
+                let gathered = target_report::metadata_of(
+                    &self.status.pools_of(tenant),
+                    is_asked,
+                    family.as_deref(),
+                    families_max,
+                );
                 TargetAnswer::Metadata(gathered)
             }
             TargetQuestion::Families { tenant, family } => match TenantId::new(&tenant) {
@@ -79,11 +97,9 @@ impl LocalScrapes {
         }
     }
 
-    /// Returns the metadata of this node's targets, and of a tenant's metrics received by remote write.
+    /// Returns the metadata of a tenant's targets on this node, and of its metrics received by remote write.
     pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
-        let is_scraped = *tenant == TenantId::anonymous();
-        let mut families =
-            if is_scraped { target_report::families(&self.status.pools(), family) } else { BTreeSet::new() };
+        let mut families = target_report::families(&self.status.pools_of(tenant), family);
         let written = self.metadata.list(tenant).into_iter();
         let written = written.filter(|(name, _)| family.is_none_or(|family| family == &**name));
         families.extend(
@@ -102,9 +118,14 @@ impl Node {
         self.peer_api.set_scrapes(scrapes);
     }
 
-    /// Returns the targets of all nodes.
-    pub async fn targets(&self, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
-        let gathered = self.ask_all(&TargetQuestion::Targets(choice.clone())).await;
+    /// Returns the status of this node's scraping, once it has started.
+    pub fn scrape_status(&self) -> Option<&ScrapeStatus> {
+        self.peer_api.scrapes().map(|scrapes| &scrapes.status)
+    }
+
+    /// Returns a tenant's targets on all nodes.
+    pub async fn targets(&self, tenant: &TenantId, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
+        let gathered = self.ask_for(tenant, TargetQuestion::Targets(choice.clone())).await;
         let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
             TargetAnswer::Targets(pools) => Some(pools),
             _ => None,
@@ -116,13 +137,14 @@ impl Node {
     /// families.
     pub async fn target_metadata(
         &self,
+        tenant: &TenantId,
         matchers: &[Matcher],
         family: Option<&str>,
         families_max: usize,
     ) -> ClusterAnswer<Vec<TargetMetadata>> {
         let matchers = matchers.iter().map(MatcherText::from).collect();
         let question = TargetQuestion::Metadata { matchers, family: family.map(str::to_owned), families_max };
-        let gathered = self.ask_all(&question).await;
+        let gathered = self.ask_for(tenant, question).await;
         let answers = gathered.merged.into_iter().filter_map(|answer| match answer {
             TargetAnswer::Metadata(metadata) => Some(metadata),
             _ => None,
@@ -130,7 +152,7 @@ impl Node {
         ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
     }
 
-    /// Returns the metadata of all targets, and of a tenant's metrics received by remote write.
+    /// Returns the metadata of a tenant's targets, and of its metrics received by remote write.
     pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
         let question =
             TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
@@ -140,6 +162,18 @@ impl Node {
             _ => None,
         });
         ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
+    }
+
+    /// Asks every node about a tenant's targets.
+    async fn ask_for(&self, tenant: &TenantId, question: TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+        if *tenant == TenantId::anonymous() {
+            return self.ask_all(&question).await;
+        }
+        if self.cluster.protocol() < SCRAPE_TENANTS_SINCE {
+            let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
+            return ClusterAnswer { merged: Vec::new(), warnings: vec![warning.to_owned()] };
+        }
+        self.ask_all(&TargetQuestion::OfTenant { tenant: tenant.to_string(), question: Box::new(question) }).await
     }
 
     /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move

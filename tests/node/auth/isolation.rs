@@ -19,11 +19,12 @@ const ANY_IDENTITY: &str = "GET /(|graph|version|alertmanager-discovery|query|ex
     silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|walreplay))";
 const READ: &str = "GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
+    targets|targets/metadata|scrape_pools|\
     metadata|user_limits|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
 const WRITE: &str = "POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = ".* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\
-    GET /api/v1/(targets|targets/metadata|scrape_pools|rules|alerts|alertmanagers|status/notifications)";
+    GET /api/v1/(rules|alerts|alertmanagers|status/notifications)";
 const WRITE_ANONYMOUS: &str = "POST /api/v2/alerts|.* /pushgateway/metrics/.*";
 const ADMIN_ANONYMOUS: &str = "(POST|DELETE) /api/v2/silence.*|PUT /pushgateway/api/v1/admin/wipe";
 const ALSO_OPERATOR: &str = ".* /api/v1/status/(active_queries.*|slow_queries)";

@@ -17,7 +17,7 @@ struct Share {
 }
 
 impl Ownership for Share {
-    fn owns(&self, labels: &LabelSet) -> bool {
+    fn owns(&self, _: &TenantId, labels: &LabelSet) -> bool {
         self.asked.fetch_add(1, Ordering::SeqCst);
         (*self.owns.lock())(labels)
     }

@@ -159,3 +159,12 @@ fn local_targets_are_shown_under_the_nodes_name() {
         assert_eq!(target("", address, "").global_url(&external), url, "{address}");
     }
 }
+
+#[test]
+fn the_tenant_comes_from_a_label_after_relabelling() {
+    let keys = "relabel_configs: [{source_labels: [__meta_team], target_label: __tenant_id__}]";
+    let [plain, of_a] = ["", "__meta_team=a"].map(|labels| target(keys, "h:1", labels));
+    assert_eq!((plain.tenant.as_str(), of_a.tenant.as_str(), &of_a.labels), ("anonymous", "a", &plain.labels));
+    assert_ne!(plain.identity(), of_a.identity());
+    assert!(make(keys, "h:1", "__meta_team=a/b").unwrap_err().contains("invalid __tenant_id__: tenant id `a/b`"));
+}

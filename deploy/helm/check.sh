@@ -45,6 +45,19 @@ done
 expect statefulset.yaml 'nodeTaintsPolicy: Honor'
 expect secrets.yaml 'receiver: pager' "${extras[@]}"
 expect statefulset.yaml 'secret: {name: mine}' --set alertmanagerExistingSecret=mine
+auth=(--set auth.existingSecret=operator --set auth.required=true --set podAnnotations.team=a)
+check "${auth[@]}"
+for text in '--http.config.file=/etc/pharos-auth/client.yml]' 'name: "operator"' 'credentials_file: token' 'mountPath: /etc/pharos-auth'; do
+	expect statefulset.yaml "$text" "${auth[@]}"
+	expect rollback.yaml "$text" "${auth[@]}"
+done
+for text in '--auth.required' '--auth.operator-token-file' 'team: a'; do
+	expect statefulset.yaml "$text" "${auth[@]}"
+done
+if helm template try pharos --set objectStore.url=s3://bucket/prefix --set auth.required=true 2>/dev/null >/dev/null; then
+	echo "the chart requires auth.yml without a token to push it" >&2
+	exit 1
+fi
 if helm template try pharos 2>/dev/null >/dev/null; then
 	echo "the chart takes values without an object store" >&2
 	exit 1

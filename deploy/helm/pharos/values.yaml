@@ -79,6 +79,14 @@ tls:
   existingSecret: ""
 clusterDomain: cluster.local
 
+# Settings for a cluster that enforces auth.yml.
+auth:
+  # A Secret whose key `token` holds a token from `pharos auth token`. The nodes accept it as an operator's, and the
+  # chart's hooks send it.
+  existingSecret: ""
+  # If true, a node without auth.yml refuses requests instead of serving everyone. It needs `existingSecret`.
+  required: false
+
 persistence:
   size: 50Gi
   storageClass: ""

@@ -15,6 +15,9 @@ spec:
       labels:
         app.kubernetes.io/name: pharos-check-size
         app.kubernetes.io/instance: {{ $.Release.Name }}
+      {{- if ($.Values.auth).existingSecret }}
+      annotations: {{- include "pharos.authAnnotation" $ | nindent 8 }}
+      {{- end }}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
@@ -22,9 +25,15 @@ spec:
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext: {{- include "pharos.podSecurity" $ | nindent 8 }}
+      {{- if ($.Values.auth).existingSecret }}
+      volumes: {{- include "pharos.authVolume" $ | nindent 8 }}
+      {{- end }}
       containers:
         - name: check-size
           image: {{ include "pharos.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           securityContext: {{- include "pharos.containerSecurity" $ | nindent 12 }}
-          args: [cluster, can-shrink, "{{ .Values.replicas }}", --timeout=2m, "--url=http://{{ $name }}:9090"]
+          {{- if ($.Values.auth).existingSecret }}
+          volumeMounts: {{- include "pharos.authMount" $ | nindent 12 }}
+          {{- end }}
+          args: [cluster, can-shrink, "{{ .Values.replicas }}", --timeout=2m, "--url=http://{{ $name }}:9090"{{ include "pharos.authArgument" $ }}]

@@ -20,6 +20,9 @@ spec:
       labels:
         app.kubernetes.io/name: pharos-{{ $does }}
         app.kubernetes.io/instance: {{ $.Release.Name }}
+      {{- if ($.Values.auth).existingSecret }}
+      annotations: {{- include "pharos.authAnnotation" $ | nindent 8 }}
+      {{- end }}
     spec:
       restartPolicy: OnFailure
       automountServiceAccountToken: false
@@ -27,13 +30,19 @@ spec:
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext: {{- include "pharos.podSecurity" $ | nindent 8 }}
+      {{- if ($.Values.auth).existingSecret }}
+      volumes: {{- include "pharos.authVolume" $ | nindent 8 }}
+      {{- end }}
       containers:
         {{- range $at := untilStep (int $.Values.replicas) $before 1 }}
         - name: {{ $does }}-{{ $at }}
           image: {{ include "pharos.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           securityContext: {{- include "pharos.containerSecurity" $ | nindent 12 }}
-          args: [cluster, {{ $does }}, "{{ $name }}-{{ $at }}.{{ $domain }}:9095", "--url=http://{{ $name }}-0.{{ $domain }}:9090"]
+          {{- if ($.Values.auth).existingSecret }}
+          volumeMounts: {{- include "pharos.authMount" $ | nindent 12 }}
+          {{- end }}
+          args: [cluster, {{ $does }}, "{{ $name }}-{{ $at }}.{{ $domain }}:9095", "--url=http://{{ $name }}-0.{{ $domain }}:9090"{{ include "pharos.authArgument" $ }}]
         {{- end }}
 {{- end }}
 {{- end }}

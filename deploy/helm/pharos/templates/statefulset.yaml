@@ -24,7 +24,11 @@ spec:
       {{- /* The chart's labels win, because the selector depends on them. */}}
       {{- $labels := merge (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
       labels: {{- toYaml $labels | nindent 8 }}
-      {{- with .Values.podAnnotations }}
+      {{- $annotations := .Values.podAnnotations | default dict }}
+      {{- if ($.Values.auth).existingSecret }}
+      {{- $annotations = merge (include "pharos.authAnnotation" . | fromYaml) $annotations }}
+      {{- end }}
+      {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
@@ -88,6 +92,13 @@ spec:
             - --cluster.tls-key-file=/etc/pharos-tls/tls.key
             - --cluster.tls-ca-file=/etc/pharos-tls/ca.crt
             - --cluster.gossip-secret-file=/etc/pharos-tls/gossip-secret
+            {{- if ($.Values.auth).existingSecret }}
+            - --auth.operator-token-file=/etc/pharos-auth/token
+            {{- end }}
+            {{- if (.Values.auth).required }}
+            {{- $_ := required "auth.required needs auth.existingSecret, or nobody could push auth.yml" .Values.auth.existingSecret }}
+            - --auth.required
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
@@ -127,7 +138,7 @@ spec:
             preStop:
               # Kubernetes does not wait for other pods to be ready here, so the node waits until it can be spared.
               exec:
-                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s]
+                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s{{ include "pharos.authArgument" $ }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pharos}
@@ -136,6 +147,9 @@ spec:
             - {name: tmp, mountPath: /tmp}
             {{- if (.Values.monitors).enabled }}
             - {name: monitors, mountPath: /etc/pharos-monitors, readOnly: true}
+            {{- end }}
+            {{- if ($.Values.auth).existingSecret }}
+            {{- include "pharos.authMount" $ | nindent 12 }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -176,6 +190,9 @@ spec:
         {{- if (.Values.monitors).enabled }}
         - name: monitors
           emptyDir: {}
+        {{- end }}
+        {{- if ($.Values.auth).existingSecret }}
+        {{- include "pharos.authVolume" $ | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

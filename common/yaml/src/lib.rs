@@ -10,6 +10,7 @@
 mod aliases;
 pub mod decode;
 mod deserialize;
+mod expansion;
 mod lenient_input;
 mod mapping;
 mod scalar;
@@ -18,6 +19,7 @@ pub mod unseen;
 
 pub use aliases::Work;
 pub use deserialize::{SECTION, deserialize};
+pub use expansion::check_expansion;
 pub use scalar::{Scalar, Value};
 pub use tree::{Content, Edge, Node, first_document};
 

@@ -77,7 +77,7 @@ fn read_first<'t>(reader: &mut Reader<'t, impl BorrowedInput<'t>>) -> Result<(Op
     }
 }
 
-struct Reader<'t, I: BorrowedInput<'t>> {
+pub(crate) struct Reader<'t, I: BorrowedInput<'t>> {
     text: &'t str,
     events: Parser<'t, I>,
     anchors: HashMap<usize, Rc<Node<'t>>>,
@@ -86,7 +86,7 @@ struct Reader<'t, I: BorrowedInput<'t>> {
 }
 
 impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
-    fn new(text: &'t str, input: I) -> Self {
+    pub(crate) fn new(text: &'t str, input: I) -> Self {
         let options = granit_parser::options! {
             emit_comments: false,
             // This matches the library that Prometheus uses.
@@ -96,7 +96,7 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
         Self { text, events, anchors: HashMap::new(), nodes: 0, has_unseparated_comment: false }
     }
 
-    fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
+    pub(crate) fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
         let Some(next) = self.events.next() else { return Ok((Event::StreamEnd, (0, 0))) };
         let position = |marker: &granit_parser::Marker| (marker.line(), marker.col() + 1);
         match next {

@@ -32,6 +32,8 @@ pub enum ClientError {
     Credentials,
     #[error("oauth2: cannot fetch token: {0}")]
     Token(String),
+    #[error("proxies and server_name cannot be used behind the firewall for receivers")]
+    BypassesFirewall,
     #[error("error creating HTTP client")]
     Build,
 }
@@ -76,10 +78,13 @@ fn too_many_redirects() -> String {
 
 /// A transport error of a request that got no response.
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
 pub(super) enum SendError {
+    #[error(transparent)]
     Reqwest(#[from] reqwest::Error),
+    #[error(transparent)]
     Route(#[from] legacy::Error),
+    #[error("cannot connect")]
+    Blocked(#[source] io::Error),
 }
 
 impl SendError {
@@ -87,6 +92,7 @@ impl SendError {
         match self {
             Self::Reqwest(error) => error.is_connect(),
             Self::Route(error) => error.is_connect(),
+            Self::Blocked(_) => true,
         }
     }
 }

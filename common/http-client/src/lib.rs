@@ -6,6 +6,7 @@
 
 pub mod cloud;
 pub mod credential_program;
+pub mod firewall;
 pub mod proxy;
 
 mod assertion;
@@ -40,6 +41,7 @@ pub use proxy::EnvironmentProxies;
 
 use auth::Credentials;
 use error::SendError;
+use firewall::Firewall;
 use oauth2::TokenSource;
 pub use redirect::REDIRECTS_MAX;
 use redirect::RedirectChain;
@@ -85,18 +87,28 @@ struct Inner {
 impl HttpClient {
     /// Builds a client. Fails if a certificate cannot be read or a proxy cannot be used.
     pub fn new(config: HttpClientConfig, context: ClientContext) -> Result<Self, ClientError> {
-        let transport = Transport::new(&config, &context);
+        Self::with_firewall(config, context, None)
+    }
+
+    /// Builds a client whose connections all pass `firewall`, including those for redirects and OAuth 2.0 tokens.
+    pub fn with_firewall(
+        config: HttpClientConfig,
+        context: ClientContext,
+        firewall: Option<&Firewall>,
+    ) -> Result<Self, ClientError> {
+        let transport = Transport::new(&config, &context, firewall);
         transport.check()?;
         let credentials = Credentials::of(&config);
-        let tokens = config.oauth2.clone().map(|oauth2| TokenSource::new(oauth2, &context)).transpose()?;
+        let tokens = config.oauth2.clone().map(|oauth2| TokenSource::new(oauth2, &context, firewall)).transpose()?;
         let tokens = tokens.map(Arc::new);
         Ok(Self(Arc::new(Inner { config, context, credentials, tokens, transport })))
     }
 
     /// Returns a client with the same settings that connects to a Unix domain socket, regardless of the URL.
     pub fn over_socket(&self, socket: &Path) -> Self {
-        let Inner { config, context, credentials, tokens, .. } = &*self.0;
-        let transport = Transport { socket: Some(socket.into()), ..Transport::new(config, context) };
+        let Inner { config, context, credentials, tokens, transport } = &*self.0;
+        let transport =
+            Transport { socket: Some(socket.into()), ..Transport::new(config, context, transport.firewall.as_ref()) };
         Self(Arc::new(Inner {
             config: config.clone(),
             context: context.clone(),
@@ -185,6 +197,7 @@ struct Transport {
     proxy: ProxyConfig,
     proxies: EnvironmentProxies,
     enable_http2: bool,
+    firewall: Option<Firewall>,
     /// The current pools, with the fingerprint of the certificates that they were built with.
     current: Mutex<Option<(u128, Connections)>>,
 }
@@ -195,12 +208,16 @@ struct Connections {
     client: Client,
     /// The first route that takes a request sends it.
     routes: Arc<[Route]>,
+    firewall: Option<Firewall>,
 }
 
 impl Connections {
     /// Sends a request that was built with [`Self::client`].
     async fn send(&self, request: RequestBuilder) -> Result<Response, SendError> {
         let request = request.build()?;
+        if let Some(firewall) = &self.firewall {
+            firewall.check_literal(request.url()).map_err(SendError::Blocked)?;
+        }
         match self.routes.iter().find(|route| route.takes(&request)) {
             Some(route) => route.send(request).await,
             None => Ok(self.client.execute(request).await?),
@@ -209,10 +226,18 @@ impl Connections {
 }
 
 impl Transport {
-    fn new(config: &HttpClientConfig, context: &ClientContext) -> Self {
+    fn new(config: &HttpClientConfig, context: &ClientContext, firewall: Option<&Firewall>) -> Self {
         let tls = TlsMaterial::new(config.tls_config.clone(), context.fs.clone());
         let (proxy, proxies) = (config.proxy.clone(), context.proxies.clone());
-        Self { tls, socket: None, proxy, proxies, enable_http2: config.enable_http2, current: Mutex::new(None) }
+        Self {
+            tls,
+            socket: None,
+            proxy,
+            proxies,
+            enable_http2: config.enable_http2,
+            firewall: firewall.cloned(),
+            current: Mutex::new(None),
+        }
     }
 
     /// Checks that a client can be built.
@@ -265,6 +290,13 @@ impl Transport {
             }
             None => proxy::rules(&self.proxy, &self.proxies),
         };
+        if let Some(firewall) = &self.firewall {
+            // These settings make connections that do not use the resolver.
+            if !rules.is_empty() || tls.server_name.is_some() || self.socket.is_some() {
+                return Err(ClientError::BypassesFirewall);
+            }
+            builder = builder.dns_resolver(Arc::new(firewall.clone()));
+        }
         let mut routes = Vec::new();
         for rule in rules {
             if rule.is_socks5() {
@@ -280,7 +312,7 @@ impl Transport {
             routes.push(Route::direct(&tls));
         }
         let client = builder.build().map_err(|_| ClientError::Build)?;
-        Ok(Connections { client, routes: routes.into() })
+        Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone() })
     }
 }
 

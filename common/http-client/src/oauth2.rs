@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 
 use super::assertion::{self, Issue};
 use super::auth::{SecretSource, basic, typed};
+use super::firewall::Firewall;
 use super::{ClientContext, ClientError, Connections, Transport};
 
 /// How long before its expiry a token is refreshed.
@@ -56,7 +57,11 @@ struct Answer {
 }
 
 impl TokenSource {
-    pub(super) fn new(config: OAuth2, context: &ClientContext) -> Result<Self, ClientError> {
+    pub(super) fn new(
+        config: OAuth2,
+        context: &ClientContext,
+        firewall: Option<&Firewall>,
+    ) -> Result<Self, ClientError> {
         let url = config.token_url.clone().ok_or_else(|| ClientError::Token("token_url is missing".into()))?;
         let (inline, file) = if config.grant_type == JWT_BEARER {
             (&config.client_certificate_key, &config.client_certificate_key_file)
@@ -69,7 +74,7 @@ impl TokenSource {
             proxy: config.proxy.clone(),
             ..HttpClientConfig::default()
         };
-        let transport = Transport::new(&transport_config, context);
+        let transport = Transport::new(&transport_config, context, firewall);
         transport.check()?;
         let context = context.clone();
         Ok(Self { config, url, secret, context, transport, cached: Mutex::new(None) })

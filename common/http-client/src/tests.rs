@@ -1,6 +1,7 @@
 //! Tests against loopback servers: which hosts receive credentials, which certificates are accepted, and what errors
 //! say.
 
+mod behind_firewall;
 mod server_name;
 
 use std::collections::BTreeMap;

@@ -30,6 +30,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 use crate::alerts::merge::PostedAlert;
+use crate::alerts::store::Limits;
 use crate::config::Config;
 use crate::deliver::NodeId;
 use crate::deliver::notification_log::LogKey;
@@ -38,7 +39,7 @@ use crate::dispatch::{
 };
 use crate::import::nflog::NflogEntry;
 use crate::mute::silence::Silences;
-use crate::send::Sender;
+pub use crate::send::Senders;
 use crate::send::metrics::Metrics;
 
 pub use counts::Counts;
@@ -76,9 +77,6 @@ pub trait Peers: fmt::Debug + Send + Sync {
     /// Makes a peer call [`Alertmanager::save`]. On success, all that it has received is on its disk.
     async fn save(&self, on: NodeId) -> Result<(), String>;
 }
-
-/// The senders of each receiver, in the order of its integrations.
-pub type Senders = BTreeMap<String, Vec<Arc<dyn Sender>>>;
 
 /// A handle to this node's Alertmanager. Clones share the same state.
 #[derive(Clone, Debug)]
@@ -172,6 +170,10 @@ impl Alertmanager {
     pub fn warnings_for(&self, config: &Config) -> Vec<String> {
         let next = ActiveConfig::new(config.clone(), 0);
         self.inspect(|view| view.dispatcher.warnings_for(&next))
+    }
+
+    pub fn set_alert_limits(&self, limits: Limits) {
+        self.0.dispatcher.lock().set_alert_limits(limits);
     }
 
     pub fn change_silences(&self, change: impl FnOnce(&mut Silences)) {

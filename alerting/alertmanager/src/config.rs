@@ -31,6 +31,7 @@ use file::RawConfig;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode};
 use print::{ToYamlValue, YamlValue};
 
+pub(crate) use files::FREE_FORM_KEYS;
 pub use global::Global;
 pub use host_port::HostPort;
 pub use inhibit::InhibitRule;

@@ -178,6 +178,10 @@ impl Dispatcher {
         &self.alerts
     }
 
+    pub fn set_alert_limits(&mut self, limits: Limits) {
+        self.alerts.set_limits(limits);
+    }
+
     pub fn silences(&self) -> &Silences {
         &self.silences
     }

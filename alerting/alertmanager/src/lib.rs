@@ -24,6 +24,7 @@ pub mod mute;
 pub mod route;
 pub mod send;
 pub mod template;
+pub mod untrusted;
 
 mod rfc3339;
 mod yaml_value;

@@ -16,7 +16,7 @@ mod request;
 mod service;
 mod smtp;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod truncate;
 
 mod discord;
@@ -44,7 +44,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 pub use crate::message::Message;
-pub use kinds::sender;
+pub use kinds::{Senders, sender, senders};
 
 /// The dependencies that all senders share.
 #[derive(Clone, Debug)]
@@ -54,6 +54,8 @@ pub struct SenderOptions {
     pub metrics: metrics::Metrics,
     /// The sources of AWS credentials.
     pub clouds: pharos_http_client::cloud::Clouds,
+    /// Set for an untrusted configuration, whose senders also look up no cloud credentials.
+    pub firewall: Option<pharos_http_client::firewall::Firewall>,
 }
 
 /// The result of one attempt.

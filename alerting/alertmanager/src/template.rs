@@ -91,6 +91,10 @@ impl Templates {
         Ok(Self { library })
     }
 
+    pub(crate) fn untrusted(self) -> Self {
+        Self { library: self.library.untrusted() }
+    }
+
     pub fn texts<'a>(self: &Arc<Self>, message: &'a Message) -> Texts<'a> {
         let route_labels = self.route_labels(message);
         for (label, error) in route_labels.iter().filter_map(|(label, printed)| Some((label, printed.as_ref().err()?)))

@@ -7,10 +7,15 @@ use crate::{Environment, QueryResults, Stop, functions, run};
 
 /// The limits for rendering one text. An email about ten thousand alerts fits within them.
 const LIMITS: Limits = Limits { steps: 5_000_000, printed_bytes: 64 << 20 };
+/// The limits for a text of an untrusted configuration.
+const UNTRUSTED_LIMITS: Limits = Limits { steps: 200_000, printed_bytes: 1 << 20 };
 
 /// A set of named templates. A later definition replaces an earlier one of the same name. Clones share the templates.
 #[derive(Clone, Debug, Default)]
-pub struct TemplateSet(Library);
+pub struct TemplateSet {
+    library: Library,
+    is_untrusted: bool,
+}
 
 /// Everything that rendering depends on besides the template and its data.
 #[derive(Clone, Copy)]
@@ -31,15 +36,20 @@ impl std::fmt::Debug for RenderOptions<'_> {
 }
 
 impl TemplateSet {
+    /// Lowers the limits on the work and the output of rendering.
+    pub fn untrusted(self) -> Self {
+        Self { is_untrusted: true, ..self }
+    }
+
     /// Adds the definitions in `text`. A syntax error names `file_name` and the line.
     pub fn add(&mut self, file_name: &str, text: &str) -> Result<(), String> {
         let source = Source { name: file_name.to_owned(), text: text.to_owned() };
-        self.0.read(source, functions::of_notifications).map(drop)
+        self.library.read(source, functions::of_notifications).map(drop)
     }
 
     /// Renders `template`, which may call the templates of this set.
     pub fn render(&self, template: &str, data: &Value, options: RenderOptions<'_>) -> Result<String, Stop> {
-        let mut library = self.0.clone();
+        let mut library = self.library.clone();
         let source = Source { name: String::new(), text: template.to_owned() };
         let template = library.read(source, functions::of_notifications).map_err(Stop::Failed)?;
         run::run(Job {
@@ -53,7 +63,7 @@ impl TemplateSet {
             },
             route_label: options.route_label,
             nesting: options.nesting,
-            limits: LIMITS,
+            limits: if self.is_untrusted { UNTRUSTED_LIMITS } else { LIMITS },
             is_html: options.is_html,
         })
     }

@@ -107,6 +107,7 @@ impl OwnAlertmanager {
             http: client_context(node.clock().clone()),
             metrics: send::metrics::Metrics::register(registry)?,
             clouds: clouds(),
+            firewall: None,
         };
         let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), flags.alertmanager.silences);
         Ok(Self {

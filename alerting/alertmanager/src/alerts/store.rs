@@ -310,6 +310,10 @@ impl Store {
         });
     }
 
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
     fn check_limit(&mut self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
         let (name, limit) = (alert.labels.get_or_empty(ALERT_NAME), self.limits.per_alertname);
         let posted = || self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);

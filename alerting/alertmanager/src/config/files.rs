@@ -9,7 +9,8 @@ use super::Config;
 use super::print::{ToYamlValue, YamlValue};
 
 /// Keys whose nested keys are chosen by the user, so that a `_file` suffix there has no meaning.
-const FREE: [&str; 8] = ["payload", "details", "fields", "headers", "attributes", "custom_fields", "props", "labels"];
+pub(crate) const FREE_FORM_KEYS: [&str; 8] =
+    ["payload", "details", "fields", "headers", "attributes", "custom_fields", "props", "labels"];
 
 impl Config {
     /// Returns a warning for each referenced file that cannot currently be read.
@@ -36,7 +37,7 @@ fn find(key: &str, value: &YamlValue, found: &mut Vec<(String, String)>) {
     match value {
         YamlValue::Map(keys) => {
             keys.iter()
-                .filter(|(key, _)| !FREE.contains(&key.as_str()))
+                .filter(|(key, _)| !FREE_FORM_KEYS.contains(&key.as_str()))
                 .for_each(|(key, value)| find(key, value, found));
         }
         YamlValue::List(items) => items.iter().for_each(|item| find(key, item, found)),

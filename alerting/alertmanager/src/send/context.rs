@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pharos_fs::ConfigFiles;
+use pharos_http_client::firewall::Firewall;
 use pharos_model::Clock;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tracing::warn;
@@ -19,6 +20,7 @@ pub(super) struct SenderContext {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
     pub(super) files: Arc<dyn ConfigFiles>,
+    pub(super) firewall: Option<Firewall>,
     templates: Arc<Templates>,
 }
 
@@ -26,7 +28,7 @@ impl SenderContext {
     pub(super) fn new(kind: &'static str, templates: &Arc<Templates>, options: &SenderOptions) -> Self {
         let SenderOptions { http, metrics, .. } = options;
         let (clock, files, metrics) = (http.clock.clone(), http.fs.clone(), metrics.clone());
-        Self { kind, clock, metrics, files, templates: templates.clone() }
+        Self { kind, clock, metrics, files, firewall: options.firewall.clone(), templates: templates.clone() }
     }
 
     pub(super) fn renderer<'a>(&'a self, message: &'a Message) -> Renderer<'a> {

@@ -115,6 +115,7 @@ impl Mail {
         Ok(Server {
             host: config.smarthost.host.clone(),
             port: self.port,
+            firewall: self.context.firewall.clone(),
             security: security(config, self.port),
             tls: Arc::new(tls),
             tls_name,

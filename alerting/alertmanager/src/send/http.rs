@@ -27,8 +27,9 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 pub(super) fn client(config: Option<&HttpClientConfig>, options: &SenderOptions) -> Result<HttpClient, String> {
-    let options = pharos_http_client::ClientContext { user_agent: USER_AGENT, ..options.http.clone() };
-    HttpClient::new(config.cloned().unwrap_or_default(), options).map_err(|error| error.to_string())
+    let context = pharos_http_client::ClientContext { user_agent: USER_AGENT, ..options.http.clone() };
+    HttpClient::with_firewall(config.cloned().unwrap_or_default(), context, options.firewall.as_ref())
+        .map_err(|error| error.to_string())
 }
 
 /// Sends the requests of a service over HTTP.

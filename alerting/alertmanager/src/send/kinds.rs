@@ -1,13 +1,28 @@
 //! Construction of the sender for each kind of integration.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::attempt::MeteredSender;
 use super::context::SenderContext;
 use super::service::Service;
 use super::{Sender, SenderOptions, email, http, sns, wechat};
-use crate::config::{GoDuration, Integration};
+use crate::config::{Config, GoDuration, Integration};
 use crate::template::Templates;
+
+/// The senders of each receiver, in the order of its integrations.
+pub type Senders = BTreeMap<String, Vec<Arc<dyn Sender>>>;
+
+/// Creates the senders of all receivers.
+pub fn senders(config: &Config, templates: &Arc<Templates>, options: &SenderOptions) -> Result<Senders, String> {
+    let mut senders = Senders::new();
+    for receiver in &config.receivers {
+        let of_receiver: Result<_, _> = receiver.integrations.iter().map(|it| sender(it, templates, options)).collect();
+        let of_receiver = of_receiver.map_err(|reason| format!("receiver {}: {reason}", receiver.name))?;
+        senders.insert(receiver.name.clone(), of_receiver);
+    }
+    Ok(senders)
+}
 
 /// Creates the sender for an integration. Fails if a certificate cannot be read or a proxy is unusable. Secret files
 /// are read later, on each attempt.

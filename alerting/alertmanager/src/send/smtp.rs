@@ -11,6 +11,7 @@ pub(super) mod testing;
 use std::io;
 use std::sync::Arc;
 
+use pharos_http_client::firewall::Firewall;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -28,6 +29,7 @@ use session::Session;
 pub(super) struct Server {
     pub(super) host: String,
     pub(super) port: u16,
+    pub(super) firewall: Option<Firewall>,
     pub(super) security: Security,
     pub(super) tls: Arc<ClientConfig>,
     /// The name that the TLS handshake asks for (SNI). If it is empty, the host is used.
@@ -100,7 +102,7 @@ impl SmtpError {
 /// Sends an email to the recipients that the server accepts. When the future completes or is dropped, `in_doubt` is
 /// true if it is unknown whether the server accepted the email.
 pub(super) async fn send(server: &Server, envelope: &Envelope, in_doubt: &mut bool) -> Result<Delivered, SmtpError> {
-    let stream = TcpStream::connect((&*server.host, server.port)).await.map_err(SmtpError::Connect)?;
+    let stream = connect(server).await.map_err(SmtpError::Connect)?;
     match server.security {
         Security::Implicit => {
             let session = Session::open(secure(server, stream).await?).await?;
@@ -116,6 +118,13 @@ pub(super) async fn send(server: &Server, envelope: &Envelope, in_doubt: &mut bo
             let session = Session::open(stream).await?;
             converse(session, server, auth::is_local(&server.host), envelope, in_doubt).await
         }
+    }
+}
+
+async fn connect(server: &Server) -> io::Result<TcpStream> {
+    match &server.firewall {
+        Some(firewall) => TcpStream::connect(&*firewall.addresses(&server.host, server.port).await?).await,
+        None => TcpStream::connect((&*server.host, server.port)).await,
     }
 }
 

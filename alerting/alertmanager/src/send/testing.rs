@@ -31,13 +31,13 @@ use crate::template::Templates;
 
 /// The dependencies of senders in tests.
 #[derive(Debug)]
-pub(super) struct TestContext {
-    pub(super) files: Arc<InMemory>,
+pub(crate) struct TestContext {
+    pub(crate) files: Arc<InMemory>,
     pub(super) registry: Registry,
-    pub(super) options: SenderOptions,
+    pub(crate) options: SenderOptions,
 }
 
-pub(super) fn test_context() -> TestContext {
+pub(crate) fn test_context() -> TestContext {
     let files = Arc::new(InMemory::default());
     let http = pharos_http_client::ClientContext {
         fs: files.clone(),
@@ -47,7 +47,11 @@ pub(super) fn test_context() -> TestContext {
     };
     let registry = Registry::new();
     let metrics = Metrics::register(&registry).unwrap();
-    TestContext { files, registry, options: SenderOptions { http, metrics, clouds: Default::default() } }
+    TestContext {
+        files,
+        registry,
+        options: SenderOptions { http, metrics, clouds: Default::default(), firewall: None },
+    }
 }
 
 /// Parses a receiver's only integration, written as in `alertmanager.yml`: `slack_configs: [{...}]`.
@@ -58,7 +62,7 @@ pub(super) fn integration(receiver: &str) -> Integration {
 }
 
 /// Builds a message with two alerts, `Down{job=a}` and `Down{job=b}`. The first `firing` of them are firing.
-pub(super) fn message(firing: usize) -> Message {
+pub(crate) fn message(firing: usize) -> Message {
     let alert = |job: &str, end| {
         let labels = LabelSet::from_pairs([("alertname", "Down"), ("job", job)]);
         let annotations = (&BTreeMap::from([("summary", format!("{job} is down"))])).into();

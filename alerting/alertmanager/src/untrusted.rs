@@ -1,0 +1,73 @@
+//! Loads the configuration that a tenant has uploaded.
+//!
+//! Safety does not rest on the list of forbidden keys, which gives clear errors. The senders get an empty file system,
+//! no proxies and no cloud credentials, and they connect through a firewall.
+
+mod restrictions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use pharos_fs::InMemory;
+use pharos_http_client::ClientContext;
+use pharos_http_client::firewall::Firewall;
+use pharos_yaml::check_expansion;
+use pharos_yaml::decode::{Dialect, UnknownKeys, decode, section};
+
+use crate::config::{Config, Value};
+use crate::matcher::Grammar;
+use crate::send::{SenderOptions, Senders, senders};
+use crate::template::Templates;
+
+/// Maximum size of an upload, and of the configuration in it, once YAML aliases are replaced.
+const EXPANDED_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of template files, and of patterns that select them.
+const TEMPLATES_MAX: usize = 100;
+
+section! {
+    /// The format of Mimir's configuration API.
+    struct Upload as "alertmanager.UserConfig" {
+        "template_files" template_files: BTreeMap<String, String>,
+        "alertmanager_config" alertmanager_config: String,
+    }
+}
+
+#[derive(Debug)]
+pub struct Loaded {
+    pub config: Config,
+    pub templates: Arc<Templates>,
+    pub senders: Senders,
+}
+
+/// Parses and validates an upload. Of the node's options, the senders get only the clock and the metrics.
+pub fn load(upload: &str, grammar: Grammar, node: &SenderOptions, firewall: Firewall) -> Result<Loaded, String> {
+    check_expansion(upload, EXPANDED_BYTES_MAX)?;
+    let (Upload { template_files, alertmanager_config: text }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
+    check_expansion(&text, EXPANDED_BYTES_MAX)?;
+    let (unresolved, _) = decode::<Value>(&text, Dialect::V2, UnknownKeys::Rejected)?;
+    restrictions::check(&unresolved)?;
+    let config = Config::parse(&text, Path::new(""), grammar).map_err(|error| error.to_string())?;
+    restrictions::check_sns(&config)?;
+    let templates = Arc::new(templates(template_files, &config.templates)?);
+    let options = SenderOptions {
+        http: ClientContext { fs: Arc::new(InMemory::default()), proxies: Default::default(), ..node.http.clone() },
+        metrics: node.metrics.clone(),
+        clouds: Default::default(),
+        firewall: Some(firewall),
+    };
+    Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates })
+}
+
+/// Parses all uploaded files, whether or not a pattern names them.
+fn templates(files: BTreeMap<String, String>, patterns: &[String]) -> Result<Templates, String> {
+    if files.len().max(patterns.len()) > TEMPLATES_MAX {
+        return Err(format!("there are more than {TEMPLATES_MAX} template files"));
+    }
+    if let Some(path) = files.keys().chain(patterns).find(|name| name.contains('/')) {
+        return Err(format!("template {path:?} is a path: use the plain name of an entry of template_files"));
+    }
+    Ok(Templates::new(&Vec::from_iter(files))?.untrusted())
+}

@@ -24,9 +24,16 @@ pub struct Checked {
 /// Parses and validates a rule file. On failure it returns all errors, which do not include the file name.
 pub fn read_groups(text: &str, unknown: UnknownKeys, parser: &ParserOptions) -> Result<Checked, Vec<String>> {
     let (File { groups }, has_more_documents) = decode(text, Dialect::V3, unknown).map_err(|error| vec![error])?;
+    Ok(Checked { groups: check_groups(groups, parser)?, has_more_documents })
+}
+
+pub(crate) fn check_groups(
+    groups: Vec<Located<file::Group>>,
+    parser: &ParserOptions,
+) -> Result<Vec<Group>, Vec<String>> {
     let mut checker = Checker { parser, errors: Vec::new() };
     let groups = checker.groups(groups);
-    if checker.errors.is_empty() { Ok(Checked { groups, has_more_documents }) } else { Err(checker.errors) }
+    if checker.errors.is_empty() { Ok(groups) } else { Err(checker.errors) }
 }
 
 /// Returns the names and labels that several rules share. Such rules overwrite each other's series.

@@ -10,6 +10,7 @@
 
 pub mod check;
 pub mod group;
+pub mod single_group;
 
 mod file;
 
@@ -54,6 +55,8 @@ pub enum RuleError {
     Log(String),
     #[error("an alert with its labels and annotations has {bytes} bytes, the limit is {limit}")]
     AlertTooLarge { bytes: usize, limit: usize },
+    #[error("the labels and annotations of the rule's alerts exceed the limit of {limit} bytes")]
+    AlertsTooLarge { limit: usize },
     #[error("it panicked: {0}")]
     Panicked(String),
     #[error("vector contains metrics with the same labelset after applying rule labels")]

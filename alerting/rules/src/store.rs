@@ -44,6 +44,11 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns the maximum size of the labels and annotations that one evaluation of a rule may expand.
+    fn expanded_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// Marks series as stale at `ts`. A series that has newer samples is not affected.
     fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move { self.write(markers(series, ts)).await.map(drop) })

@@ -21,13 +21,15 @@ pub(super) struct TemplateExpander<'a> {
     context: &'a EvaluationContext<'a>,
     at: TimestampMs,
     query_results: QueryResults,
+    /// The size of the texts that have been expanded so far.
+    expanded_bytes: usize,
     /// The first template error.
     pub(super) template_error: Option<String>,
 }
 
 impl<'a> TemplateExpander<'a> {
     pub(super) fn new(context: &'a EvaluationContext<'a>, at: TimestampMs) -> Self {
-        Self { context, at, query_results: QueryResults::default(), template_error: None }
+        Self { context, at, query_results: QueryResults::default(), expanded_bytes: 0, template_error: None }
     }
 
     /// Builds the alerts for a rule's query result.
@@ -40,10 +42,10 @@ impl<'a> TemplateExpander<'a> {
         let mut active_alerts = BTreeMap::new();
         for element in result {
             let template_data = TemplateData::new(&element, external_labels, external_url);
-            let labels = self.expand_all(&rule.labels, &template_data).await;
+            let labels = self.expand_all(&rule.labels, &template_data).await?;
             let labels = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             let identity = alert::identity(rule, &element.labels, labels);
-            let annotations = self.expand_all(&rule.annotations, &template_data).await;
+            let annotations = self.expand_all(&rule.annotations, &template_data).await?;
             let texts = annotations.iter().map(|(name, text)| name.len() + text.len());
             let bytes = identity.as_bytes().len() + texts.sum::<usize>();
             if bytes > ALERT_BYTES_MAX {
@@ -60,12 +62,18 @@ impl<'a> TemplateExpander<'a> {
         &mut self,
         templates: &BTreeMap<String, Template>,
         template_data: &TemplateData,
-    ) -> BTreeMap<String, String> {
+    ) -> Result<BTreeMap<String, String>, RuleError> {
+        let limit = self.context.store.expanded_bytes_max();
         let mut texts = BTreeMap::new();
         for (name, template) in templates {
-            texts.insert(name.clone(), self.expand(template, template_data).await);
+            let text = self.expand(template, template_data).await;
+            self.expanded_bytes += name.len() + text.len();
+            if self.expanded_bytes > limit {
+                return Err(RuleError::AlertsTooLarge { limit });
+            }
+            texts.insert(name.clone(), text);
         }
-        texts
+        Ok(texts)
     }
 
     async fn expand(&mut self, template: &Template, template_data: &TemplateData) -> String {

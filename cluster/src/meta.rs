@@ -2,8 +2,9 @@
 //! members, the placement, configuration documents, silences, and the manifest pointer of each partition and tenant. It
 //! never holds samples or series, and handles fewer than a hundred entries per second at any cluster size.
 //!
-//! Commands are validated when they are applied, by pure functions of the state: [`Topology`], [`Documents`] and
-//! [`Silences`]. Every command is safe to retry: it either succeeds again or returns the current state.
+//! Commands are validated when they are applied, by pure functions of the state: [`Topology`], [`Documents`],
+//! [`Silences`] and [`TenantConfigs`]. Every command is safe to retry: it either succeeds again or returns the current
+//! state. The exception is a change of a tenant's configuration, where the last write wins.
 
 mod member;
 mod topology;
@@ -15,6 +16,7 @@ mod resolve;
 
 mod documents;
 mod silences;
+mod tenant_configs;
 
 mod checkpoint_file;
 mod client;
@@ -44,4 +46,5 @@ pub use silences::{
     SilenceWrite, Silences,
 };
 pub(crate) use state_machine::MetaStateMachine;
+pub use tenant_configs::{StoredGroup, TENANT_TEXT_BYTES_MAX, TenantChange, TenantConfig, TenantConfigs};
 pub use topology::{Cluster, PartitionPlacement, ReplicaMove, Topology, TopologyView};

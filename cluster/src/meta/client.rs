@@ -1,6 +1,8 @@
 //! The client for reading and changing the metadata. It is linearizable: a read sees every change that was acknowledged
 //! before the read started (promise M1 in `docs/promises.md`).
 
+mod tenants;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -371,8 +373,12 @@ impl MetaClient {
     }
 
     async fn change(&self, command: Command) -> Result<Answer, MetaError> {
+        self.propose(command, OnUnknownOutcome::Retry).await
+    }
+
+    async fn propose(&self, command: Command, repeat: OnUnknownOutcome) -> Result<Answer, MetaError> {
         let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedAnswer)?;
-        let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat: OnUnknownOutcome::Retry };
+        let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat };
         let answer = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
         match serde_json::from_slice(&answer) {
             Ok(Answer::Refused(reason)) => Err(MetaError::Refused { reason }),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::documents::DocumentVersion;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
+use super::tenant_configs::TenantChange;
 use super::topology::{Cluster, PartitionPlacement, ReplicaMove};
 
 /// Maximum length of a manifest's object name, in bytes.
@@ -122,6 +123,15 @@ pub(super) enum Command {
     WriteSilences {
         writes: BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
+    },
+    ChangeTenant {
+        tenant: String,
+        change: TenantChange,
+        at_ms: i64,
+    },
+    /// Raises the revision of the tenants' configuration to that of a backup that has been restored.
+    AdvanceTenantRevision {
+        to: u64,
     },
 }
 

@@ -20,6 +20,7 @@ use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
 use super::recovery::Takeover;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
+use super::tenant_configs::TenantConfigs;
 use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
@@ -36,6 +37,7 @@ pub(crate) struct MetaStateMachine {
     topology: watch::Sender<Arc<Topology>>,
     documents: watch::Sender<Arc<Documents>>,
     silences: watch::Sender<Arc<Silences>>,
+    tenant_configs: watch::Sender<Arc<TenantConfigs>>,
     metrics: MetaMetrics,
 }
 
@@ -45,6 +47,7 @@ pub(super) struct State {
     pub topology: Arc<Topology>,
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
+    tenant_configs: Arc<TenantConfigs>,
     manifests: BTreeMap<(u16, String), ManifestPointer>,
     /// The marker that identifies the cluster's object store.
     store: Option<String>,
@@ -71,6 +74,8 @@ struct CheckpointDocument {
     protocol: Option<u32>,
     #[serde(default, skip_serializing_if = "Silences::is_empty")]
     silences: Silences,
+    #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
+    tenant_configs: Arc<TenantConfigs>,
 }
 
 fn first_version() -> u32 {
@@ -97,7 +102,9 @@ impl MetaStateMachine {
         let topology = watch::Sender::new(Arc::clone(&state.topology));
         let documents = watch::Sender::new(Arc::clone(&state.documents));
         let silences = watch::Sender::new(Arc::clone(&state.silences));
-        let machine = Self { fs, path, state: RwLock::new(state), topology, documents, silences, metrics };
+        let tenant_configs = watch::Sender::new(Arc::clone(&state.tenant_configs));
+        let machine =
+            Self { fs, path, state: RwLock::new(state), topology, documents, silences, tenant_configs, metrics };
         machine.count();
         Ok((machine, raft_state))
     }
@@ -135,6 +142,10 @@ impl MetaStateMachine {
         self.silences.subscribe()
     }
 
+    pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {
+        self.tenant_configs.subscribe()
+    }
+
     #[cfg(test)]
     pub(super) fn metrics(&self) -> &MetaMetrics {
         &self.metrics
@@ -145,6 +156,7 @@ impl MetaStateMachine {
         let members = publish(&self.topology, &state.topology);
         let documents = publish(&self.documents, &state.documents);
         let silences = publish(&self.silences, &state.silences);
+        publish(&self.tenant_configs, &state.tenant_configs);
         if members || documents || silences {
             self.count();
         }
@@ -272,6 +284,14 @@ impl State {
             }
             Command::MarkStore { mark } => Answer::Store(self.store.get_or_insert(mark).clone()),
             Command::WriteSilences { writes, forget_before_ms } => self.write_silences(writes, forget_before_ms),
+            Command::ChangeTenant { tenant, change, at_ms } => Arc::make_mut(&mut self.tenant_configs)
+                .change(tenant, change, at_ms)
+                .map_or_else(rejected, |()| Answer::Done),
+            Command::AdvanceTenantRevision { to } => {
+                let configs = Arc::make_mut(&mut self.tenant_configs);
+                configs.revision = configs.revision.max(to);
+                Answer::Done
+            }
         }
     }
 
@@ -343,8 +363,7 @@ impl State {
                 Arc::make_mut(&mut self.silences).write(writes, forget_before_ms);
                 Answer::Done
             }
-            Err(SilenceRejection::Conflict(id, current)) => Answer::SilenceWrittenMeanwhile { id, current },
-            Err(SilenceRejection::Refused(reason)) => Answer::Refused(reason),
+            Err(rejection) => rejected(rejection),
         }
     }
 
@@ -370,6 +389,7 @@ impl State {
             store: self.store.clone(),
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
+            tenant_configs: Arc::clone(&self.tenant_configs),
         })
     }
 
@@ -396,7 +416,21 @@ impl State {
         let manifests = document.manifests.into_iter().map(|row| ((row.partition, row.tenant), row.pointer)).collect();
         let store = document.store;
         let (documents, silences) = (Arc::new(document.documents), Arc::new(document.silences));
-        Ok(Self { topology: Arc::new(topology), documents, silences, manifests, store })
+        Ok(Self {
+            topology: Arc::new(topology),
+            documents,
+            silences,
+            tenant_configs: document.tenant_configs,
+            manifests,
+            store,
+        })
+    }
+}
+
+fn rejected(rejection: SilenceRejection) -> Answer {
+    match rejection {
+        SilenceRejection::Conflict(id, current) => Answer::SilenceWrittenMeanwhile { id, current },
+        SilenceRejection::Refused(reason) => Answer::Refused(reason),
     }
 }
 

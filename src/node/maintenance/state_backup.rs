@@ -1,8 +1,10 @@
 //! Backs up the partition count, the documents and the silences to the object store whenever they change, so that the
 //! store alone is enough to restore the cluster. The leader of the metadata group does this.
 
+mod content;
 mod keys;
 mod saved_state;
+mod saved_tenants;
 
 pub(crate) use keys::StateKeys;
 pub(crate) use saved_state::SavedState;
@@ -25,16 +27,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::flags::node_config::NodeConfig;
-use crate::node::OpenError;
 use crate::node::restore_error::RestoreError;
+use crate::node::{OpenError, off_thread};
 
 /// The interval between checks for changes, which also limits the rate of backups.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The additional pause after a failed backup.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The documents and silences that a backup contains.
-type Contents = (Arc<Documents>, Arc<Silences>);
+/// The documents, the silences and the revision of the tenants' configuration that a backup contains.
+type Contents = (Arc<Documents>, Arc<Silences>, u64);
 
 #[derive(Clone, Debug)]
 pub(crate) struct StateBackup {
@@ -80,7 +82,8 @@ impl StateBackup {
             loop {
                 sleep(CHECK_INTERVAL).await;
                 let meta = self.cluster.meta();
-                let current = (meta.documents().borrow().clone(), meta.silences().borrow().clone());
+                let revision = meta.tenant_configs().borrow().revision;
+                let current = (meta.documents().borrow().clone(), meta.silences().borrow().clone(), revision);
                 if !self.cluster.meta_group().status().is_leader {
                     saved = None;
                     self.left_out.set(0);
@@ -126,8 +129,8 @@ impl StateBackup {
             }
         }
         let (state, contents) = self.capture(&keys).await?;
-        objects.add(&state.encode()).await?;
         let left_out = state.left_out();
+        objects.add(&off_thread(move || state.encode()).await).await?;
         if left_out.len() as i64 > self.left_out.get() {
             warn!(
                 documents = left_out.join(","),
@@ -142,7 +145,8 @@ impl StateBackup {
         let meta = self.cluster.meta();
         let (documents, silences) = (meta.read_documents().await?, meta.read_silences().await?);
         let state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
-        Ok((state, (documents, silences)))
+        let tenants = meta.read_tenant_configs().await?;
+        Ok((state.with_tenants(&tenants, keys)?, (documents, silences, tenants.revision)))
     }
 }
 

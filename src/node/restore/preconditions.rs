@@ -36,7 +36,7 @@ pub(super) async fn check(
     }
     // An empty key file says that the operator has given up on the encrypted documents.
     if let Some(document) = saved.undecryptable(&keys).filter(|_| config.state_key_file.is_none() || !keys.is_empty()) {
-        return Err(RestoreError::MissingKey { document: document.to_owned() });
+        return Err(RestoreError::MissingKey { document });
     }
     Ok((saved.awaiting_missing_documents(&keys), keys))
 }

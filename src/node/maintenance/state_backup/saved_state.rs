@@ -4,14 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_cluster::meta::{
-    Cluster, DocumentVersion, Documents, MetaClient, SILENCE_WRITES_MAX, SilenceWrite, Silences,
+    Cluster, DocumentVersion, Documents, MetaClient, SILENCE_WRITES_MAX, SilenceWrite, Silences, TenantConfigs,
 };
 use pharos_model::TimestampMs;
 use pharos_storage::restore::StateObjects;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use super::content::Content;
 use super::keys::StateKeys;
+use super::saved_tenants::SavedTenants;
 use crate::node::auth::AUTH_DOCUMENT;
 use crate::node::maintenance::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
 use crate::node::restore_error::RestoreError;
@@ -29,6 +31,8 @@ pub(crate) struct SavedState {
     pub retention_flags: String,
     documents: BTreeMap<String, SavedDocument>,
     silences: Silences,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant_configs: Option<SavedTenants>,
 }
 
 /// The current version of a document.
@@ -37,14 +41,6 @@ struct SavedDocument {
     version: u64,
     at_ms: TimestampMs,
     content: Content,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Content {
-    Plain(String),
-    Encrypted(String),
-    LeftOut,
 }
 
 impl SavedState {
@@ -61,7 +57,7 @@ impl SavedState {
             let content = if WITHOUT_SECRETS.contains(&name) || content.trim().is_empty() {
                 Content::Plain(content.clone())
             } else {
-                keys.encrypt(name, content)?.map_or(Content::LeftOut, Content::Encrypted)
+                Content::secret(name, content, keys)?
             };
             saved.insert(name.to_owned(), SavedDocument { version: *version, at_ms: *at_ms, content });
         }
@@ -71,7 +67,13 @@ impl SavedState {
             retention_flags: retention_flags.to_owned(),
             documents: saved,
             silences: silences.clone(),
+            tenant_configs: None,
         })
+    }
+
+    pub(super) fn with_tenants(self, configs: &TenantConfigs, keys: &StateKeys) -> Result<Self, RestoreError> {
+        let tenant_configs = (!configs.is_unused()).then(|| SavedTenants::of(configs, keys)).transpose()?;
+        Ok(Self { tenant_configs, ..self })
     }
 
     /// Returns the state to restore if the store has no backup. The old cluster may have had retention rules.
@@ -88,15 +90,19 @@ impl SavedState {
     }
 
     /// Returns the names of the documents whose content is not in the backup.
-    pub(super) fn left_out(&self) -> Vec<&str> {
-        let left_out = self.documents.iter().filter(|(_, saved)| matches!(saved.content, Content::LeftOut));
-        left_out.map(|(name, _)| name.as_str()).collect()
+    pub(super) fn left_out(&self) -> Vec<String> {
+        self.contents().filter(|(_, content)| matches!(content, Content::LeftOut)).map(|(name, _)| name).collect()
     }
 
     /// Returns the name of an encrypted document that these keys cannot decrypt, if there is one.
-    pub(crate) fn undecryptable(&self, keys: &StateKeys) -> Option<&str> {
-        let mut encrypted = self.documents.iter().filter(|(_, saved)| matches!(saved.content, Content::Encrypted(_)));
-        encrypted.find(|(name, _)| self.text(name, keys).is_none()).map(|(name, _)| name.as_str())
+    pub(crate) fn undecryptable(&self, keys: &StateKeys) -> Option<String> {
+        let mut encrypted = self.contents().filter(|(_, content)| matches!(content, Content::Encrypted(_)));
+        encrypted.find(|(name, content)| content.text(name, keys).is_none()).map(|(name, _)| name)
+    }
+
+    fn contents(&self) -> impl Iterator<Item = (String, &Content)> {
+        let documents = self.documents.iter().map(|(name, saved)| (name.clone(), &saved.content));
+        documents.chain(self.tenant_configs.iter().flat_map(SavedTenants::secrets))
     }
 
     /// Suspends the retention of the restored cluster until the documents that may set it have been pushed again.
@@ -117,11 +123,7 @@ impl SavedState {
     }
 
     fn text(&self, name: &str, keys: &StateKeys) -> Option<String> {
-        match &self.documents.get(name)?.content {
-            Content::Plain(text) => Some(text.clone()),
-            Content::Encrypted(encrypted) => keys.decrypt(name, encrypted),
-            Content::LeftOut => None,
-        }
+        self.documents.get(name)?.content.text(name, keys)
     }
 
     /// Writes the documents and silences that the metadata lacks or has in an older version, and returns their number.
@@ -149,6 +151,9 @@ impl SavedState {
         let writes = self.newer_silences(&*meta.read_silences().await?, now_ms);
         for batch in writes.chunks(SILENCE_WRITES_MAX) {
             meta.write_silences(batch.iter().cloned().collect(), now_ms).await?;
+        }
+        if let Some(tenants) = &self.tenant_configs {
+            changes += tenants.apply(meta, keys, now_ms).await?;
         }
         Ok(changes + writes.len())
     }
@@ -196,8 +201,11 @@ mod tests {
             assert!(!String::from_utf8(state.encode()).unwrap().contains("hunter2"));
             assert_eq!(state.text("retention.yml", &none).unwrap(), "retention: []");
         }
-        assert_eq!((encrypted.undecryptable(&keys()), encrypted.undecryptable(&none)), (None, Some("prometheus.yml")));
-        assert_eq!((encrypted.left_out(), left_out.left_out()), (vec![], vec!["prometheus.yml"]));
+        assert_eq!(
+            (encrypted.undecryptable(&keys()), encrypted.undecryptable(&none)),
+            (None, Some("prometheus.yml".into()))
+        );
+        assert_eq!((encrypted.left_out(), left_out.left_out()), (vec![], vec!["prometheus.yml".into()]));
 
         let awaited = |state: SavedState| state.awaiting_missing_documents(&keys()).text(AWAITED_DOCUMENT, &none);
         assert_eq!((awaited(encrypted), awaited(left_out)), (None, Some("prometheus.yml\n".to_owned())));
@@ -224,6 +232,6 @@ mod tests {
         assert_eq!((state.partitions, state.retention_flags.as_str()), (4, "--storage.tsdb.retention.time=1y"));
         assert_eq!(state.text("retention.yml", &keys()).unwrap(), "retention: [{tenant: team-a, keep: 5y}]\n");
         assert_eq!(state.text("prometheus.yml", &keys()).unwrap(), "global: {}\n");
-        assert_eq!((state.left_out(), state.silences.len()), (vec!["alertmanager.yml"], 1));
+        assert_eq!((state.left_out(), state.silences.len()), (vec!["alertmanager.yml".into()], 1));
     }
 }

@@ -1,5 +1,6 @@
 //! The user-facing HTTP server: the API, the web UI, telemetry and the write endpoints.
 
+mod alerting_tenant;
 pub mod alertmanager;
 pub mod api;
 mod authorization;
@@ -13,6 +14,7 @@ pub mod lifecycle;
 pub mod listen;
 mod long_query;
 pub mod metrics;
+mod mimir;
 pub mod otlp;
 pub mod pages;
 pub mod params;
@@ -58,6 +60,7 @@ pub fn router(state: HttpState) -> Router {
         .route("/read", post(remote_read::read))
         .route_layer(middleware::from_fn(trace::request))
         .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
+    let mimir = mimir::routes(&state, api.clone());
     let root = Router::new().nest("/api/v1", api.clone()).nest("/prometheus/api/v1", api).merge(
         pages::routes()
             .route("/", get(pages::to_query_page))
@@ -79,6 +82,7 @@ pub fn router(state: HttpState) -> Router {
     let pushes = pushgateway::routes().route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
     let root = root.nest(pushgateway::PREFIX, pushes);
     let root = root.nest("/api/v2", alertmanager::routes(&state).route_layer(middleware::from_fn(trace::request)));
+    let root = root.nest("/mimir", mimir);
     let prefix = state.app.flags.web_route_prefix.clone();
     let prefixed = if prefix.is_empty() {
         root

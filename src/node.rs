@@ -40,7 +40,7 @@ mod tenant_limits;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use alerting::{cluster_move, silences};
+pub use alerting::{cluster_move, silences, tenants};
 pub use open_error::OpenError;
 use pharos_cluster::member::Member;
 use pharos_cluster::node as cluster;
@@ -90,6 +90,7 @@ use read::query_log::QueryLogs;
 use read::query_threads::QueryThreads;
 use write::scraping::Scraping;
 
+pub use alerting::instance::AlertmanagerInstance;
 pub use alerting::rules::elements;
 pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
@@ -269,6 +270,8 @@ pub struct App {
     /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,
     pub alertmanager: Arc<OwnAlertmanager>,
+    /// The rules and Alertmanagers of the tenants other than `anonymous`.
+    pub tenants: tenants::Tenants,
     _alerting_health: AbortOnDropHandle<()>,
     /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,

@@ -162,6 +162,10 @@ pub(super) const FLAGS: &[Flag] = &[
         "web.enable-pushgateway",
         "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics.",
     ),
+    switch(
+        "web.enable-mimir-api",
+        "Serve Mimir's API at /mimir, with which tenants manage their own rules and Alertmanagers.",
+    ),
     text("web.page-title", "TITLE", "Pharos", "Page title of the web UI."),
     text(
         "web.cors.origin",

@@ -20,6 +20,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use http::{HeaderValue, Method, header};
 
+use crate::http::alerting_tenant::AlertingTenant;
 use crate::http::{HttpState, metrics};
 use crate::node::App;
 use answer::Rejection;
@@ -49,11 +50,16 @@ pub fn routes(state: &HttpState) -> Router<HttpState> {
         .layer(middleware::from_fn_with_state(state.clone(), guard))
 }
 
-/// Rejects requests if no Alertmanager is configured, and marks all responses as not cacheable.
-async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let mut response = match app.alertmanager.get() {
-        Some(_) => next.run(request).await,
-        None => Rejection::not_configured().into_response(),
+/// Passes the request's Alertmanager to the handler as an extension, and marks all responses as not cacheable.
+async fn guard(State(app): State<Arc<App>>, tenant: AlertingTenant, mut request: Request, next: Next) -> Response {
+    let mut response = match tenant.alertmanager(&app).await {
+        Ok(Some(instance)) => {
+            request.extensions_mut().insert(instance);
+            next.run(request).await
+        }
+        Ok(None) if tenant.0.is_some() => Rejection::tenant_not_configured().into_response(),
+        Ok(None) => Rejection::not_configured().into_response(),
+        Err(error) => Rejection::from(error).into_response(),
     };
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

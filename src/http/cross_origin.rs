@@ -45,6 +45,7 @@ impl Policy<'_> {
 
     fn changes_state(&self, method: &Method, path: &str) -> bool {
         let path = path.strip_prefix(self.route_prefix).unwrap_or(path);
+        let path = path.strip_prefix("/mimir").unwrap_or(path);
         let route = path.strip_prefix("/prometheus").unwrap_or(path).strip_prefix("/api/v1/");
         !method.is_safe() && !route.is_some_and(|route| READING_ROUTES.contains(&route))
     }

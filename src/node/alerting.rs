@@ -3,8 +3,10 @@
 pub mod alertmanager;
 pub mod cluster_move;
 pub mod health;
+pub mod instance;
 pub mod rule_log;
 pub mod rule_status;
 pub mod rules;
 pub mod silences;
+pub mod tenants;
 pub mod transport;

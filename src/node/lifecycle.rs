@@ -43,7 +43,7 @@ pub async fn stop_accepting(app: &App) {
     app.stop.cancel();
     // Stop rules before scraping, or they would see the scraped series as missing.
     info!("Stopping rule manager...");
-    app.rules.manager().stop().await;
+    tokio::join!(app.rules.manager().stop(), app.tenants.stop_rules());
     let leaving = async {
         info!("Stopping scrape manager...");
         if let Some(scraping) = app.scraping.lock().await.take() {
@@ -54,5 +54,5 @@ pub async fn stop_accepting(app: &App) {
         app.node.leave().await;
     };
     // These run concurrently, so that an unresponsive Alertmanager does not delay the leadership transfer.
-    tokio::join!(leaving, app.alertmanagers.finish(), app.alertmanager.finish());
+    tokio::join!(leaving, app.alertmanagers.finish(), app.alertmanager.finish(), app.tenants.finish());
 }

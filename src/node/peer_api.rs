@@ -21,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use crate::node::TenantLimits;
+use crate::node::alerting::tenants::Tenants;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
@@ -45,6 +46,7 @@ pub(crate) struct PeerApi {
     rules: OnceLock<Arc<RuleManager>>,
     engine: OnceLock<Arc<Engine>>,
     alertmanager: OnceLock<Alertmanager>,
+    tenants: OnceLock<Tenants>,
     /// Counts the Alertmanager messages that were rejected because this node has no Alertmanager.
     rejections: RejectionCounts,
     /// The encoded report of this node's configuration, which is opaque here.
@@ -107,6 +109,18 @@ impl PeerApi {
         assert!(self.alertmanager.set(alertmanager).is_ok(), "a node has one Alertmanager");
     }
 
+    /// Starts serving the requests about the rules and Alertmanagers of tenants.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub(crate) fn serve_tenants(&self, tenants: Tenants) {
+        assert!(self.tenants.set(tenants).is_ok(), "it is set once");
+    }
+
+    fn tenants(&self) -> Result<&Tenants, CallError> {
+        self.tenants.get().ok_or_else(|| rejected("it is starting"))
+    }
+
     fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {
         let Some(alertmanager) = self.alertmanager.get() else {
             if self.rejections.should_warn(from) {
@@ -127,6 +141,7 @@ impl PeerApi {
     async fn alerting(&self, request: AlertingRequest) -> Result<Bytes, CallError> {
         match request {
             AlertingRequest::Health => self.alerting_health.read().clone().ok_or_else(|| rejected("it is starting")),
+            AlertingRequest::SaveTenant(tenant) => self.tenants()?.save(&tenant).await,
             AlertingRequest::Save => {
                 let alertmanager = self.alertmanager.get().ok_or_else(|| rejected("it has no alertmanager.yml"))?;
                 alertmanager.save().await.map(|()| Bytes::new()).map_err(rejected)
@@ -135,7 +150,7 @@ impl PeerApi {
     }
 
     /// Returns the rule groups that this node evaluates.
-    pub(crate) fn rules(&self) -> Vec<EvaluatedGroup> {
+    fn rules(&self) -> Vec<EvaluatedGroup> {
         self.rules.get().map_or_else(Vec::new, |rules| rules.evaluated_here())
     }
 
@@ -177,6 +192,7 @@ impl Service for PeerApi {
         match method {
             method::CONFIG => return self.config(),
             method::ALERTS => return self.receive(from, &body),
+            method::TENANT_ALERTS => return self.tenants()?.receive(from, body).await,
             method::ALERTING => return self.alerting(decode(&body)?).await,
             method::IMPORT => return Ok(Bytes::new()),
             _ => {}
@@ -213,6 +229,7 @@ impl Service for PeerApi {
     ) -> Result<Bytes, CallError> {
         match method {
             method::ALERTS => self.receive(from, &transport::whole(pieces).await?),
+            method::TENANT_ALERTS => self.tenants()?.receive(from, transport::whole(pieces).await?.into()).await,
             method::IMPORT => import::answer(&self.serving()?.local, &header, pieces).await,
             _ => Err(unknown(method)),
         }
@@ -237,6 +254,7 @@ impl Service for PeerApi {
             }
             method::SHIPPING => Ok(to_stream(encode(&shipping::report(&serving.local)))),
             method::RULES => Ok(to_stream(encode(&self.rules()))),
+            method::TENANT_RULES => Ok(to_stream(encode(&self.tenants()?.evaluated_here(&decode::<String>(&header)?)))),
             method::ACTIVE_QUERIES => Ok(to_stream(encode(&self.active_queries(decode(&header)?)?))),
             _ => Err(unknown(method)),
         }

@@ -29,6 +29,7 @@ use crate::node::alerting::alertmanager::OwnAlertmanager;
 use crate::node::alerting::health::HealthMonitor;
 use crate::node::alerting::rules;
 use crate::node::alerting::rules::{ClusterStore, RuleFiles, Rules};
+use crate::node::alerting::tenants::Tenants;
 use crate::node::applied_version::AppliedVersion;
 use crate::node::auth::{Authenticator, TokenHash, read_operator_token};
 use crate::node::maintenance::retention_rules;
@@ -193,12 +194,14 @@ pub async fn open(
     );
     remote_write.apply(&loaded.config)?;
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
-    let rules = Rules::new(store, led, notifiers, &flags, external_url.clone(), &registry)?;
+    let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
     rules.apply(rule_files, loaded).await;
+    let tenants = Tenants::start(store, led, &rules, &alertmanager, &flags, &registry)?;
     let health_monitor = HealthMonitor {
         node: node.clone(),
         rules: rules.manager().clone(),
         alertmanager: alertmanager.clone(),
+        tenants: tenants.clone(),
         external_alertmanagers: alertmanagers.notifier(),
         external_url,
         has_rules: !flags.node.is_only_alertmanager,
@@ -230,6 +233,7 @@ pub async fn open(
         rules,
         alertmanagers,
         alertmanager,
+        tenants,
         _alerting_health: alerting_health,
         remote_read_clients,
         remote_write,

@@ -10,6 +10,7 @@ use pharos_remote_write::DestinationError;
 
 use crate::node::alerting::alertmanager::AlertmanagerConfigError;
 use crate::node::alerting::rules::RuleFileError;
+use crate::node::alerting::tenants::TenantsError;
 
 /// The reason why a node failed to start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +29,8 @@ pub enum StartError {
     QueryLog(#[source] io::Error),
     #[error("cannot start the threads for queries")]
     Threads(#[source] io::Error),
+    #[error(transparent)]
+    Tenants(#[from] TenantsError),
     #[error("cannot register metrics")]
     Metrics(#[from] prometheus::Error),
     #[error("scraping: {0}")]

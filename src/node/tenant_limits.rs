@@ -1,5 +1,6 @@
 //! Applies the document [`LIMITS_DOCUMENT`], which sets the limits of tenants on all nodes.
 
+mod alerting;
 mod document;
 mod rates;
 
@@ -13,10 +14,10 @@ use pharos_cluster::meta::Documents;
 use pharos_config::PromDuration;
 use pharos_model::{Clock, TenantId, metrics};
 use prometheus::{IntCounterVec, Opts, Registry};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
-use self::document::Keys;
+pub(crate) use self::document::Keys;
 pub(crate) use self::document::Limits;
 use self::rates::{Buckets, Exceeded, REPORT_INTERVAL, Rates, Report};
 use crate::node::applied_version::AppliedVersion;
@@ -51,6 +52,7 @@ pub struct LimitError {
 #[derive(Debug)]
 pub struct TenantLimits {
     limits: ArcSwap<Limits>,
+    replaced: watch::Sender<()>,
     buckets: Mutex<Buckets>,
     /// Signals that a bucket has changed, so that a node without rate limits does no periodic work.
     changed: Notify,
@@ -64,13 +66,14 @@ impl TenantLimits {
         clock: Arc<dyn Clock>,
         registry: &Registry,
     ) -> prometheus::Result<Self> {
-        let help = "Requests that were refused because they exceed a rate or query limit in limits.yml.";
+        let help = "Requests that were refused because they exceed a limit in limits.yml.";
         let refused = IntCounterVec::new(Opts::new("pharos_tenant_limit_refusals_total", help), &["limit"])?;
-        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE] {
+        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE].into_iter().chain(alerting::KEYS) {
             refused.with_label_values(&[key]).reset();
         }
         Ok(Self {
             limits: ArcSwap::from_pointee(Limits::of_flags(series_limit)),
+            replaced: watch::Sender::new(()),
             buckets: Mutex::default(),
             changed: Notify::new(),
             clock,
@@ -80,6 +83,11 @@ impl TenantLimits {
 
     pub fn of(&self, tenant: &TenantId) -> Keys {
         self.limits.load().of(tenant)
+    }
+
+    /// Returns a watch that signals each new version of the limits.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.replaced.subscribe()
     }
 
     /// Counts a write request, unless the tenant exceeds one of its rates.
@@ -185,6 +193,7 @@ pub(crate) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, no
             let tenants = series.tenants.len();
             node.router().set_series_limits(series);
             node.limits.limits.store(Arc::new(limits));
+            node.limits.replaced.send_replace(());
             info!(version = current.version, tenants, "using the limits of the cluster's document limits.yml");
         }
         Err(error) => {

@@ -45,7 +45,8 @@ fn routes() -> BTreeSet<String> {
     let api = [api, include_str!("../../src/http/api.rs")].map(|source| of_chain("/api/v1", source)).concat();
     let alertmanager = of_alertmanager(include_str!("../../src/http/alertmanager.rs"));
     let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/pushgateway.rs"));
-    [api, of_chain("", root), of_pages(), alertmanager, pushgateway].concat().into_iter().collect()
+    let mimir = of_chain("/mimir", include_str!("../../src/http/mimir.rs"));
+    [api, of_chain("", root), of_pages(), alertmanager, pushgateway, mimir].concat().into_iter().collect()
 }
 
 /// Returns the page without the rows of removed routes, and with empty rows for undocumented ones.

@@ -18,6 +18,7 @@ mod rules;
 mod scrape_tenants;
 mod shipping;
 mod silences;
+mod tenant_alerting;
 mod tenant_limits;
 
 use std::fmt::Write as _;

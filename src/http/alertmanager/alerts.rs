@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -29,8 +30,9 @@ use super::go_json::{self, Object, Texts, deserialize_object};
 use super::time::Time;
 use super::{body, choice};
 use crate::http::HttpState;
+use crate::http::alerting_tenant::AlertingTenant;
 use crate::http::error::ApiError;
-use crate::node::{App, look_up};
+use crate::node::{AlertmanagerInstance, App, look_up};
 
 /// Maximum size of a request that posts alerts. Prometheus sends 256 alerts at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;
@@ -39,18 +41,27 @@ const REASONS_MAX: usize = 100;
 /// Maximum number of a filter's matchers that are applied while the alerts are locked.
 const LOCKED_MATCHERS_MAX: usize = 8;
 
-pub async fn alerts(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
-    list(&app, &params, Snapshot::alerts).await
+pub async fn alerts(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    UrlParams(params): UrlParams,
+) -> Result<Response, Rejection> {
+    list(&app, &instance, &params, Snapshot::alerts).await
 }
 
-pub async fn groups(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
-    list(&app, &params, Snapshot::groups).await
+pub async fn groups(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    UrlParams(params): UrlParams,
+) -> Result<Response, Rejection> {
+    list(&app, &instance, &params, Snapshot::groups).await
 }
 
 /// Responds with the result of `see` on a snapshot of the current alerts. It runs on a blocking thread, because it is
 /// slow with many alerts and silences.
 async fn list<T: Serialize + 'static>(
     app: &Arc<App>,
+    instance: &AlertmanagerInstance,
     params: &Params,
     see: fn(&Snapshot, &AlertFilter) -> T,
 ) -> Result<Response, Rejection> {
@@ -59,11 +70,10 @@ async fn list<T: Serialize + 'static>(
     let quick = choice.matchers.iter().filter(|matcher| matcher.op == MatchOp::Equal).take(LOCKED_MATCHERS_MAX);
     let quick: Vec<_> = quick.cloned().collect();
     let work = |memory: Arc<Account>| {
-        let (choice, snapshot) = (choice.clone(), app.alertmanager.snapshot(&quick));
+        let (choice, snapshot) = (choice.clone(), instance.snapshot(&quick));
         async move {
-            let json = tokio::task::spawn_blocking(move || match snapshot {
-                Some(snapshot) => serde_json::to_vec(&see(&snapshot.matching(&choice.matchers), &choice)),
-                None => Ok(b"[]".to_vec()),
+            let json = tokio::task::spawn_blocking(move || {
+                serde_json::to_vec(&see(&snapshot.matching(&choice.matchers), &choice))
             });
             let json = json.await.map_err(|error| QueryError::Internal(error.to_string()))?;
             let json = json.map_err(|error| QueryError::Internal(error.to_string()))?;
@@ -103,10 +113,12 @@ impl Object for PostableAlert {
 
 pub async fn post(
     State(HttpState { app, bodies, metrics, .. }): State<HttpState>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    tenant: AlertingTenant,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Rejection> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
+    let alertmanager = &instance.alertmanager;
     let convert = |alerts: Option<Vec<Option<PostableAlert>>>| {
         let alerts = alerts.unwrap_or_default().into_iter().enumerate();
         alerts.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()
@@ -120,8 +132,11 @@ pub async fn post(
         warn!(error = %first, alerts = posted.limited.len(), "dropped an alert");
     }
     // The Alertmanager acknowledges alerts that it drops for their name. Any other dropped alert must be sent again.
-    if let Some(full) = posted.limited.iter().find(|limit| matches!(limit, LimitReached::Total { .. })) {
-        return Err(ApiError::temporary(full.to_string()).into());
+    for reached in &posted.limited {
+        let LimitReached::Total { limit } = reached else { continue };
+        let of_tenant =
+            |_| format!("the posted alerts have reached {limit} bytes (alertmanager_max_alerts_size_bytes)");
+        return Err(ApiError::temporary(tenant.0.map_or_else(|| reached.to_string(), of_tenant)).into());
     }
     if let Some(error) = posted.unsaved {
         let text = format!("the alerts will be notified, but no node could write them to its disk: {error}");

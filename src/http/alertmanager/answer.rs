@@ -47,6 +47,11 @@ impl Rejection {
         Self::Schema { code: MISSING, message: format!("{field} in body is required") }
     }
 
+    pub fn tenant_not_configured() -> Self {
+        let text = "the Alertmanager is not configured for this tenant: post a configuration to /mimir/api/v1/alerts";
+        Self::Text { status: StatusCode::PRECONDITION_FAILED, text: text.to_owned(), retry_after: None }
+    }
+
     pub fn not_configured() -> Self {
         let text = "the Alertmanager is disabled because this cluster has no alertmanager.yml: set --alertmanager.config.file on each node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`";
         Self::Text { status: StatusCode::SERVICE_UNAVAILABLE, text: text.to_owned(), retry_after: None }

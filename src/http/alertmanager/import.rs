@@ -1,6 +1,7 @@
 //! `silences/import`: imports the silences of another Alertmanager unchanged, with their ids and times, including
 //! expired ones. The body has the format of the `GET silences` response.
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -16,6 +17,7 @@ use super::silences::PostableSilence;
 use super::time::Time;
 use super::{answer, body};
 use crate::http::HttpState;
+use crate::node::AlertmanagerInstance;
 
 /// Maximum size of a request. A client with more silences sends several requests.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -39,13 +41,14 @@ impl Object for KnownSilence {
 
 pub async fn silences(
     State(HttpState { app, bodies, .. }): State<HttpState>,
+    Extension(instance): Extension<AlertmanagerInstance>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
     let grammar = app.flags.alertmanager.grammar;
     let convert = move |known: Vec<KnownSilence>| known.into_iter().map(|one| one.complete(grammar)).collect();
     let (silences, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silences", convert).await?;
-    let taken = app.alertmanager.silences().take_over(silences).await?;
+    let taken = instance.silences.take_over(silences).await?;
     info!(silences = taken.silences, written = taken.written, "imported silences from another Alertmanager");
     Ok(answer::json(&taken))
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -26,29 +27,41 @@ use super::time::Time;
 use super::{answer, body, choice};
 use crate::http::HttpState;
 use crate::node::silences::{WriteError, is_uuid};
-use crate::node::{App, off_thread};
+use crate::node::{AlertmanagerInstance, App, off_thread};
 
 /// Maximum size of a request body. It exceeds the limit of a stored silence, which does not include JSON escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;
 
-pub async fn silences(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
+pub async fn silences(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    UrlParams(params): UrlParams,
+) -> Result<Response, Rejection> {
     let (choice, _patterns) =
         parse_params(&app, &params, |app, params| choice::of_silences(params, app.flags.alertmanager.grammar)).await?;
-    let (silences, now) = (app.alertmanager.silences().read(Clone::clone), app.clock.now_ms());
+    let (silences, now) = (instance.silences.read(Clone::clone), app.clock.now_ms());
     Ok(off_thread(move || answer::json(&api::silences(&silences, &choice, now))).await)
 }
 
-pub async fn silence(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<Response, Rejection> {
+pub async fn silence(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    Path(id): Path<String>,
+) -> Result<Response, Rejection> {
     let (id, now) = (uuid(id)?, app.clock.now_ms());
-    let seen = app.alertmanager.silences().read(|all| all.get(&id).map(|silence| api::silence(silence, now)));
+    let seen = instance.silences.read(|all| all.get(&id).map(|silence| api::silence(silence, now)));
     Ok(answer::json(&seen.ok_or(Rejection::NotFound)?))
 }
 
-pub async fn expire(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<StatusCode, Rejection> {
+pub async fn expire(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Rejection> {
     let id = uuid(id)?;
-    match app.alertmanager.silences().expire(&id).await {
+    match instance.silences.expire(&id).await {
         Ok(()) => {
-            log(&app, &id, "silence expired");
+            log(&app, &instance, &id, "silence expired");
             Ok(StatusCode::OK)
         }
         Err(WriteError::Refused(SilenceError::NotFound)) => Err(Rejection::NotFound),
@@ -58,21 +71,22 @@ pub async fn expire(State(app): State<Arc<App>>, Path(id): Path<String>) -> Resu
 
 pub async fn post(
     State(HttpState { app, bodies, .. }): State<HttpState>,
+    Extension(instance): Extension<AlertmanagerInstance>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
     let grammar = app.flags.alertmanager.grammar;
     let convert = move |posted: Option<PostableSilence>| posted.unwrap_or_default().posted(grammar);
     let (posted, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silence", convert).await?;
-    let id = app.alertmanager.silences().post(posted).await?;
-    log(&app, &id, "silence written");
+    let id = instance.silences.post(posted).await?;
+    log(&app, &instance, &id, "silence written");
     Ok(answer::json(&json!({"silenceID": id})))
 }
 
 /// Logs a change of a silence if `--log.silences` is set.
-fn log(app: &App, id: &str, what: &str) {
+fn log(app: &App, instance: &AlertmanagerInstance, id: &str, what: &str) {
     if app.flags.alertmanager.silences_logged {
-        app.alertmanager.silences().read(|all| {
+        instance.silences.read(|all| {
             let text = all.get(id).map(pharos_alertmanager::mute::silence::Silence::to_stored).unwrap_or_default();
             info!(id, silence = text, "{what}");
         });

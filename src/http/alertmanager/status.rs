@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use pharos_alertmanager::alertmanager::View;
@@ -14,12 +15,17 @@ use super::super::patterns::parse_params;
 use super::answer::{self, Rejection};
 use super::choice;
 use crate::build_info;
-use crate::node::App;
+use crate::http::alerting_tenant::AlertingTenant;
+use crate::node::{AlertmanagerInstance, App};
 
-pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
+pub async fn status(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    tenant: AlertingTenant,
+) -> Result<Response, Rejection> {
+    let alertmanager = &instance.alertmanager;
     let (config, cluster) =
-        alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view)));
+        alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view, &tenant)));
     Ok(answer::json(&json!({
         "cluster": cluster,
         "config": {"original": config.config.to_yaml()},
@@ -37,22 +43,27 @@ pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> 
 
 /// Returns the cluster status with the live nodes. A node that does not listen for others lists no peers, like an
 /// Alertmanager without clustering.
-fn cluster(app: &App, view: &View<'_>) -> Value {
+fn cluster(app: &App, view: &View<'_>, tenant: &AlertingTenant) -> Value {
     if app.flags.node.cluster.is_none() {
         return json!({"peers": [], "status": "disabled"});
     }
     let topology = app.node.meta().topology().borrow().clone();
     let own = app.node.id();
     let is_alive = |id: NodeId| id == own || view.ctx.alive_peers.contains(&id.0);
-    let members = topology.current_members().filter(|member| is_alive(member.spec.id));
+    // Tenants are not shown the addresses of the nodes.
+    let members = topology.current_members().filter(|member| tenant.0.is_none() && is_alive(member.spec.id));
     let peers: Vec<Value> =
         members.map(|member| json!({"address": member.spec.peer, "name": member.spec.id.to_string()})).collect();
     let status = if view.dispatcher.has_settled(view.ctx) { "ready" } else { "settling" };
     json!({"name": own.to_string(), "peers": peers, "status": status})
 }
 
-pub async fn receivers(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, Rejection> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
+pub async fn receivers(
+    State(app): State<Arc<App>>,
+    Extension(instance): Extension<AlertmanagerInstance>,
+    UrlParams(params): UrlParams,
+) -> Result<Response, Rejection> {
+    let alertmanager = &instance.alertmanager;
     let (matchers, _patterns) =
         parse_params(&app, &params, |app, params| choice::of_receivers(params, app.flags.alertmanager.grammar)).await?;
     let active_config = alertmanager.inspect(|view| view.dispatcher.active_config().clone());

@@ -7,11 +7,13 @@ use axum::response::Response;
 use serde_json::json;
 
 use super::success;
+use crate::http::alerting_tenant::AlertingTenant;
+use crate::http::error::ApiError;
 use crate::node::App;
 
 /// Lists the notifications by alert group. `configured` is false while the built-in Alertmanager has no configuration.
-pub async fn notifications(State(app): State<Arc<App>>) -> Response {
-    let alertmanager = app.alertmanager.get();
-    let groups = alertmanager.map(|alertmanager| alertmanager.notifications()).unwrap_or_default();
-    success(&json!({"configured": alertmanager.is_some(), "groups": groups}))
+pub async fn notifications(State(app): State<Arc<App>>, tenant: AlertingTenant) -> Result<Response, ApiError> {
+    let instance = tenant.alertmanager(&app).await?;
+    let groups = instance.as_ref().map(|instance| instance.alertmanager.notifications()).unwrap_or_default();
+    Ok(success(&json!({"configured": instance.is_some(), "groups": groups})))
 }

@@ -18,18 +18,23 @@ use super::super::guarded_body::until_sent;
 use super::super::params::{Params, UrlParams};
 use super::super::patterns::parse_params;
 use super::success;
+use crate::http::alerting_tenant::AlertingTenant;
 use crate::node::{App, look_up, off_thread};
 
-pub async fn rules(State(app): State<Arc<App>>, UrlParams(params): UrlParams) -> Result<Response, ApiError> {
+pub async fn rules(
+    State(app): State<Arc<App>>,
+    tenant: AlertingTenant,
+    UrlParams(params): UrlParams,
+) -> Result<Response, ApiError> {
     let (choice, _patterns) =
         parse_params(&app, &params, |app, params| Choice::read(params, &app.parser_options)).await?;
-    let (groups, memory) = groups(&app).await?;
+    let (groups, memory) = groups(&app, &tenant).await?;
     let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
     Ok(until_sent(page, memory))
 }
 
-pub async fn alerts(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
-    let (groups, memory) = groups(&app).await?;
+pub async fn alerts(State(app): State<Arc<App>>, tenant: AlertingTenant) -> Result<Response, ApiError> {
+    let (groups, memory) = groups(&app, &tenant).await?;
     let alerts = groups.into_iter().flat_map(|group| group.rules).filter_map(|rule| match rule {
         RuleStatus::Alerting(rule) => rule.alerts,
         RuleStatus::Recording(_) => None,
@@ -45,10 +50,15 @@ pub async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 }
 
 /// Returns all rule groups, and the memory account that they are charged to.
-async fn groups(app: &App) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
-    let look = |memory: Arc<Account>| async move { Ok(app.node.rule_groups(app.rules.manager(), &memory).await) };
+async fn groups(app: &App, tenant: &AlertingTenant) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
+    let look = |memory: Arc<Account>| async move {
+        Ok(match &tenant.0 {
+            Some(tenant) => app.tenants.rule_groups(tenant, &memory).await,
+            None => app.node.rule_groups(app.rules.manager(), None, &memory).await.map_err(|error| error.to_string()),
+        })
+    };
     let (gathered, memory) = look_up(app, look).await?;
-    Ok((gathered.map_err(|untold| ApiError::temporary(untold.to_string()))?, memory))
+    Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 
 /// The filters and pagination of a `rules` request.

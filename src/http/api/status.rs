@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
@@ -14,6 +15,7 @@ use super::super::error::ApiError;
 use super::super::params::Params;
 use super::success;
 use crate::build_info;
+use crate::http::alerting_tenant::BelowMimir;
 use crate::http::tenant_header::tenant_of;
 use crate::node::{App, IndexRequest, look_up};
 
@@ -37,8 +39,13 @@ pub async fn warnings(State(app): State<Arc<App>>) -> Response {
     success(&json!({"flags": flags, "config": app.config().loaded.warnings}))
 }
 
-pub async fn build_info() -> Response {
-    success(&build_info_fields())
+pub async fn build_info(below_mimir: Option<Extension<BelowMimir>>) -> Response {
+    let mut fields = build_info_fields();
+    if below_mimir.is_some() {
+        // Grafana enables its editors when it sees these.
+        fields["features"] = json!({"ruler_config_api": "true", "alertmanager_config_api": "true"});
+    }
+    success(&fields)
 }
 
 /// Returns the build information without the API envelope, for `/version`.

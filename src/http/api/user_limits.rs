@@ -23,6 +23,12 @@ pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
         "request_burst_size": rates.requests.map_or(0, |rate| rate.burst as u64),
         "max_total_query_length": keys.max_total_query_length.unwrap_or_default().to_string(),
         "max_query_expression_size_bytes": keys.max_query_expression_size_bytes.unwrap_or(0),
+        "ruler_max_rules_per_rule_group": keys.ruler_max_rules_per_rule_group.unwrap_or(0),
+        "ruler_max_rule_groups_per_tenant": keys.ruler_max_rule_groups_per_tenant.unwrap_or(0),
+        "alertmanager_max_config_size_bytes": keys.alertmanager_max_config_size_bytes.unwrap_or(0),
+        "alertmanager_max_silences_count": keys.alertmanager_max_silences_count.unwrap_or(0),
+        "alertmanager_max_alerts_size_bytes": keys.alerts_bytes_max(),
+        "ruler_min_rule_evaluation_interval": keys.rule_interval_min().to_string(),
     });
     Ok(json_response(limits.to_string()))
 }

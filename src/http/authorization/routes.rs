@@ -8,10 +8,13 @@ use crate::node::auth::Role::{Admin, Read, Write};
 
 /// Returns the requirement of a route, given its pattern without the route prefix.
 pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
+    let is_read = matches!(*method, Method::GET | Method::HEAD);
+    if let Some(route) = route.strip_prefix("/mimir/") {
+        return of_mimir(method, route, is_read);
+    }
     if let Some(route) = route.strip_prefix("/prometheus").unwrap_or(route).strip_prefix("/api/v1/") {
         return of_api(route);
     }
-    let is_read = matches!(*method, Method::GET | Method::HEAD);
     match route.trim_end_matches('/') {
         "/-/healthy" | "/-/ready" | "/pushgateway/-/healthy" | "/pushgateway/-/ready" => Nothing,
         "/assets/{name}" | "/favicon.svg" | "/favicon.ico" => Nothing,
@@ -27,6 +30,27 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         "/api/v2/alerts" => Anonymous(if is_read { Read } else { Write }),
         "/api/v2/silences" | "/api/v2/silence/{id}" => Anonymous(if is_read { Read } else { Admin }),
         "/api/v2/silences/import" => Anonymous(Admin),
+        _ => Operator,
+    }
+}
+
+fn of_mimir(method: &Method, route: &str, is_read: bool) -> Requirement {
+    if let Some(route) = route.strip_prefix("alertmanager") {
+        return match requirement(method, route) {
+            Anonymous(role) => Tenant(role),
+            // Even the response to an unknown path shows whether the tenant has a configuration.
+            Identity => Tenant(Read),
+            other => other,
+        };
+    }
+    match (route, route.strip_prefix("prometheus/api/v1/")) {
+        (_, Some("rules" | "alerts" | "status/notifications")) => Tenant(Read),
+        (_, Some(route)) => of_api(route),
+        ("api/v1/status/buildinfo", _) => Identity,
+        // Reading the Alertmanager configuration needs this role too, because it holds secrets.
+        ("api/v1/alerts", _) => Tenant(Admin),
+        ("ruler/delete_tenant_config" | "multitenant_alertmanager/delete_tenant_config", _) => Tenant(Admin),
+        _ if route.starts_with("prometheus/config/v1/rules") => Tenant(if is_read { Read } else { Admin }),
         _ => Operator,
     }
 }

@@ -10,12 +10,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::node::Node;
-use crate::node::off_thread;
+use crate::node::alerting::instance::{AlertmanagerInstance, load_silences};
 use crate::node::silences::ClusterSilences;
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager, Senders, Settings};
-use pharos_alertmanager::api::{Snapshot, Sources};
 use pharos_alertmanager::config::Config;
 use pharos_alertmanager::dispatch::ActiveConfig;
 use pharos_alertmanager::dispatch::Options;
@@ -23,7 +22,6 @@ use pharos_alertmanager::send;
 use pharos_alertmanager::template::Templates;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
-use pharos_model::Matcher;
 use pharos_model::supervisor::Need;
 use pharos_rules::configured_group::ConfiguredGroup;
 use prometheus::Registry;
@@ -133,24 +131,30 @@ impl OwnAlertmanager {
         &self.silences
     }
 
-    /// Returns a snapshot of the current alerts, or `None` if there is no configuration. It uses the silences that API
-    /// requests on this node see, so a new silence shows its effect immediately.
-    pub fn snapshot(&self, matchers: &[Matcher]) -> Option<Snapshot> {
-        let (alertmanager, templates) = (self.get()?, self.templates.lock().clone());
-        Some(self.silences.read(|silences| {
-            alertmanager.inspect(|view| {
-                let sources = Sources {
-                    active_config: view.dispatcher.active_config(),
-                    alerts: view.dispatcher.alerts(),
-                    silences,
-                    inhibitor: view.dispatcher.inhibitor(),
-                    templates: &templates,
-                    external_url: &self.external_url,
-                    as_of: view.ctx.as_of(),
-                };
-                Snapshot::take(sources, matchers)
-            })
-        }))
+    /// Returns what the API works on, or `None` if there is no configuration.
+    pub fn instance(&self) -> Option<AlertmanagerInstance> {
+        Some(AlertmanagerInstance {
+            alertmanager: self.get()?.clone(),
+            silences: self.silences.clone(),
+            templates: self.templates.lock().clone(),
+            external_url: self.external_url.clone(),
+        })
+    }
+
+    pub(super) fn sender_options(&self) -> &send::SenderOptions {
+        &self.sending
+    }
+
+    /// Returns the settings that the flags give to every Alertmanager of this node.
+    pub(super) fn settings(&self) -> Settings {
+        let options = Options {
+            settle_timeout: self.flags.settle_timeout,
+            retention_ms: self.flags.silences.retention_ms,
+            alerts: self.flags.alerts,
+            external_url: self.external_url.clone(),
+        };
+        let metrics = self.sending.metrics.clone();
+        Settings { options, metrics, gc_interval: self.flags.alerts_gc_interval, start_delay: self.flags.start_delay }
     }
 
     /// Returns the running Alertmanager, or `None` if there is no configuration.
@@ -190,13 +194,7 @@ impl OwnAlertmanager {
         config.warnings.extend(config.unreadable_files(&Disk));
         config.warnings.iter().for_each(|warning| warn!(file = source.name, "{warning}"));
         let templates = Arc::new(Templates::read(&Disk, &config.templates).map_err(&failed)?);
-        let mut senders = Senders::new();
-        for receiver in &config.receivers {
-            let sender = |integration| send::sender(integration, &templates, &self.sending);
-            let of_receiver = receiver.integrations.iter().map(sender).collect::<Result<_, _>>();
-            let of_receiver = of_receiver.map_err(|reason| failed(format!("receiver {}: {reason}", receiver.name)))?;
-            senders.insert(receiver.name.clone(), of_receiver);
-        }
+        let senders = send::senders(&config, &templates, &self.sending).map_err(&failed)?;
         Ok(Checked { source, config, senders, templates })
     }
 
@@ -266,20 +264,8 @@ impl OwnAlertmanager {
     }
 
     fn start(&self, active_config: Arc<ActiveConfig>, senders: Senders) -> std::io::Result<()> {
-        let (clock, peers) = (self.node.clock().clone(), self.node.alertmanager_peers());
-        let options = Options {
-            settle_timeout: self.flags.settle_timeout,
-            retention_ms: self.flags.silences.retention_ms,
-            alerts: self.flags.alerts,
-            external_url: self.external_url.clone(),
-        };
-        let metrics = self.sending.metrics.clone();
-        let settings = Settings {
-            options,
-            metrics,
-            gc_interval: self.flags.alerts_gc_interval,
-            start_delay: self.flags.start_delay,
-        };
+        let (clock, peers) = (self.node.clock().clone(), self.node.alertmanager_peers(None));
+        let settings = self.settings();
         let dir = self.storage_path.join(DIR);
         let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, senders, peers, clock)?;
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());
@@ -336,19 +322,12 @@ impl Notifier for OwnAlertmanager {
     }
 }
 
-/// Passes each change of the silences to the dispatcher, with their patterns already compiled.
+/// Passes each change of the silences to the dispatcher.
 async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, silences: Arc<ClusterSilences>) {
     let mut texts = node.meta().silences();
     loop {
         texts.mark_unchanged();
-        let (silences, now) = (silences.clone(), node.clock().now_ms());
-        let current = off_thread(move || {
-            let current = silences.read(Clone::clone);
-            current.compile_patterns(now);
-            current
-        })
-        .await;
-        alertmanager.change_silences(|silences| *silences = current);
+        load_silences(&alertmanager, silences.clone(), node.clock().now_ms()).await;
         if texts.changed().await.is_err() {
             return;
         }

@@ -23,6 +23,7 @@ use tracing::{info, warn};
 
 use crate::node::Node;
 use crate::node::alerting::alertmanager::OwnAlertmanager;
+use crate::node::alerting::tenants::Tenants;
 use crate::node::alerting::transport::{AlertingRequest, REQUESTS_PROTOCOL};
 use crate::node::peers::client::{decode, encode, method};
 use built_in::BuiltInAlerts;
@@ -54,6 +55,7 @@ pub struct HealthMonitor {
     pub node: Arc<Node>,
     pub rules: Arc<RuleManager>,
     pub alertmanager: Arc<OwnAlertmanager>,
+    pub tenants: Tenants,
     pub external_alertmanagers: Arc<dyn Notifier>,
     pub external_url: Arc<str>,
     /// False for a node that is only an Alertmanager, which has no rules and raises no alerts.
@@ -103,7 +105,7 @@ impl HealthMonitor {
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
-            stale_rules: self.rules.stale_rules(),
+            stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
         };
         node.peer_api.report_alerting(&own);
@@ -122,10 +124,13 @@ impl HealthMonitor {
         node.stall.lock().observe(lacks_quorum || failed_for.is_some(), now);
 
         let is_quorum_lost = previous.quorum_lost_at.is_some_and(|at| now >= at + QUORUM_LOST_FOR);
+        let stale = StaleRules {
+            all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
+            by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
+        };
+        self.tenants.set_stale_rules(&stale);
         if let Some(alertmanager) = self.alertmanager.get() {
-            let all = is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR);
-            let by_group = reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect();
-            alertmanager.set_stale_rules(StaleRules { all, by_group });
+            alertmanager.set_stale_rules(stale);
         }
         let mut alerts = if is_quorum_lost { built_in::missing_nodes(&topology, &alive) } else { BuiltInAlerts::new() };
         // Missing nodes explain the failure.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_model::TenantId;
 use pharos_query::memory::Account;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
@@ -38,15 +39,16 @@ impl Node {
     }
 
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
-    /// group is missing, because clients would take its alerts to be resolved.
+    /// group is missing, because clients would take its alerts to be resolved. `tenant` is `None` for rule files.
     pub async fn rule_groups(
         &self,
         rules: &RuleManager,
+        tenant: Option<&TenantId>,
         memory: &Account,
     ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         loop {
-            let (evaluated, silent) = self.ask_for_rules(memory).await;
+            let (evaluated, silent) = self.ask_for_rules(rules, tenant, memory).await;
             match merge(&rules.configured(), evaluated) {
                 Ok(groups) => return Ok(groups),
                 Err(untold) if Instant::now() > until => {
@@ -63,9 +65,17 @@ impl Node {
     }
 
     /// Returns the groups that all nodes report, and an error message for each node that did not respond.
-    async fn ask_for_rules(&self, memory: &Account) -> (Vec<EvaluatedGroup>, Vec<String>) {
-        let (mut evaluated, mut silent) = (self.peer_api.rules(), Vec::new());
-        for (node, answer) in self.ask_others::<Vec<EvaluatedGroup>>(method::RULES, &(), memory).await {
+    async fn ask_for_rules(
+        &self,
+        rules: &RuleManager,
+        tenant: Option<&TenantId>,
+        memory: &Account,
+    ) -> (Vec<EvaluatedGroup>, Vec<String>) {
+        let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
+        let method = if tenant.is_some() { method::TENANT_RULES } else { method::RULES };
+        for (node, answer) in
+            self.ask_others::<Vec<EvaluatedGroup>>(method, &tenant.map(TenantId::as_str), memory).await
+        {
             match answer {
                 Ok(groups) => evaluated.extend(groups),
                 Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),

@@ -79,6 +79,7 @@ pub struct Rules {
     manager: Arc<RuleManager>,
     external_url: Arc<str>,
     outage: OutageOptions,
+    metrics: RuleMetrics,
 }
 
 impl Rules {
@@ -94,6 +95,7 @@ impl Rules {
     ) -> Result<Self, prometheus::Error> {
         let node = Arc::clone(&store.node);
         let log = Arc::new(node.rule_log(store.tenant.clone()));
+        let metrics = RuleMetrics::register(registry)?;
         let manager = Arc::new(RuleManager::new(Ports {
             leadership,
             store: Arc::new(store),
@@ -101,11 +103,15 @@ impl Rules {
             notifiers,
             clock: node.clock().clone(),
             supervisor: node.supervisor().clone(),
-            metrics: RuleMetrics::register(registry)?,
+            metrics: metrics.clone(),
             permits: flags.rules_side_by_side_max.map(|max| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))),
         }));
         node.serve_rules(Arc::clone(&manager));
-        Ok(Self { manager, external_url, outage: flags.rules_outage })
+        Ok(Self { manager, external_url, outage: flags.rules_outage, metrics })
+    }
+
+    pub(crate) fn metrics(&self) -> &RuleMetrics {
+        &self.metrics
     }
 
     pub fn manager(&self) -> &Arc<RuleManager> {

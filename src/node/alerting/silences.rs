@@ -8,8 +8,10 @@ use parking_lot::Mutex;
 use pharos_alertmanager::mute::silence::{
     PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, mutes_everything, pattern_bytes,
 };
-use pharos_cluster::meta::{self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite};
-use pharos_model::Clock;
+use pharos_cluster::meta::{
+    self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite, TenantChange,
+};
+use pharos_model::{Clock, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
@@ -53,7 +55,9 @@ pub struct ImportedSilences {
 pub struct ClusterSilences {
     meta: MetaClient,
     clock: Arc<dyn Clock>,
-    retention_ms: i64,
+    /// `None` for the silences of the cluster's own Alertmanager.
+    tenant: Option<TenantId>,
+    limits: SilenceLimits,
     copy: Mutex<(Follower, Silences)>,
     large_write: tokio::sync::Mutex<()>,
 }
@@ -61,7 +65,11 @@ pub struct ClusterSilences {
 impl ClusterSilences {
     pub fn new(meta: MetaClient, clock: Arc<dyn Clock>, limits: SilenceLimits) -> Self {
         let copy = Mutex::new((Follower::default(), Silences::new(limits)));
-        Self { meta, clock, retention_ms: limits.retention_ms, copy, large_write: tokio::sync::Mutex::default() }
+        Self { meta, clock, tenant: None, limits, copy, large_write: tokio::sync::Mutex::default() }
+    }
+
+    pub fn of_tenant(self, tenant: TenantId) -> Self {
+        Self { tenant: Some(tenant), ..self }
     }
 
     /// Calls `look` with the silences that this node currently knows, excluding those past their retention.
@@ -106,11 +114,22 @@ impl ClusterSilences {
             let write = |silences: &Silences, now| {
                 let lacking: Vec<_> = some.iter().filter(|silence| silences.lacks(silence, now)).cloned().collect();
                 silences.check_patterns(&lacking.iter().collect::<Vec<_>>(), now)?;
+                self.check_imported_count(silences, &lacking)?;
                 Ok((lacking.len(), lacking))
             };
             taken.written += self.change(write).await?;
         }
         Ok(taken)
+    }
+
+    /// An operator's import may exceed the limit on the number of silences, but a tenant's may not.
+    fn check_imported_count(&self, known: &Silences, imported: &[Silence]) -> Result<(), SilenceError> {
+        let added = imported.iter().filter(|silence| known.get(&silence.id).is_none()).count();
+        let (silences, limit) = (known.iter().count() + added, self.limits.silences);
+        if self.tenant.is_some() && added > 0 && (1..silences).contains(&limit) {
+            return Err(SilenceError::TooMany { silences, limit });
+        }
+        Ok(())
     }
 
     async fn turn(&self, pattern_bytes: usize) -> Option<tokio::sync::MutexGuard<'_, ()>> {
@@ -129,7 +148,7 @@ impl ClusterSilences {
                 let (outcome, changed) = decide(silences, self.clock.now_ms())?;
                 let write = |silence: Silence| {
                     let expected = texts.get(&silence.id).map_or(0, |text| text.version);
-                    let keep_until_ms = silence.ends_at.saturating_add(self.retention_ms);
+                    let keep_until_ms = silence.ends_at.saturating_add(self.limits.retention_ms);
                     (silence.id.clone(), SilenceWrite { expected, keep_until_ms, content: silence.to_stored() })
                 };
                 Ok::<_, SilenceError>((outcome, changed.into_iter().map(write).collect::<BTreeMap<_, _>>()))
@@ -137,7 +156,7 @@ impl ClusterSilences {
             if writes.is_empty() {
                 return Ok(outcome);
             }
-            match self.meta.write_silences(writes, self.clock.settled_ms()).await {
+            match self.write(writes).await {
                 Ok(()) => {
                     // Catch up so that the next request to this node sees the change. The write has succeeded even if
                     // this read fails.
@@ -151,9 +170,22 @@ impl ClusterSilences {
         Err(WriteError::Contended)
     }
 
+    async fn write(&self, writes: BTreeMap<String, SilenceWrite>) -> Result<(), meta::SilenceError> {
+        let forget_before_ms = self.clock.settled_ms();
+        let Some(tenant) = &self.tenant else { return self.meta.write_silences(writes, forget_before_ms).await };
+        let change = TenantChange::WriteSilences { writes, forget_before_ms };
+        self.meta.change_tenant(tenant.as_str(), change, self.clock.now_ms()).await
+    }
+
+    fn stored(&self) -> Arc<meta::Silences> {
+        let Some(tenant) = &self.tenant else { return self.meta.silences().borrow().clone() };
+        let configs = self.meta.tenant_configs().borrow().clone();
+        configs.tenants.get(tenant.as_str()).map(|config| config.silences.clone()).unwrap_or_default()
+    }
+
     fn judge<T>(&self, look: impl FnOnce(&Silences, &meta::Silences) -> T) -> T {
         let mut copy = self.copy.lock();
-        let texts = self.meta.silences().borrow().clone();
+        let texts = self.stored();
         let (follower, silences) = &mut *copy;
         follower.update(silences, &texts);
         let outdated: Vec<String> = silences.outdated(self.clock.now_ms()).map(|silence| silence.id.clone()).collect();

@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
 use pharos_cluster::node as cluster;
-use pharos_model::NodeId;
+use pharos_model::{NodeId, TenantId};
 use pharos_rpc::peers::{ByteStream, CallError};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -35,11 +35,13 @@ const MESSAGES_BYTES_MAX: usize = 256 << 20;
 const REJECTIONS_MAX: u32 = 12;
 
 /// The body of a call of [`method::ALERTING`].
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AlertingRequest {
     /// Write the posted alerts to disk. The response is empty.
     Save,
+    /// The same for a tenant's Alertmanager.
+    SaveTenant(String),
     /// Return the report on the health of ingestion and rules.
     Health,
 }
@@ -50,15 +52,17 @@ pub(crate) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 
 #[derive(Debug)]
 struct ClusterPeers {
+    tenant: Option<TenantId>,
     cluster: Arc<cluster::RaftNode>,
     locator: PartitionLocator,
     rejections: RejectionCounts,
 }
 
 impl Node {
-    /// Returns the interface through which the Alertmanager reaches the other nodes.
-    pub fn alertmanager_peers(&self) -> Arc<dyn Peers> {
+    /// Returns the interface through which the cluster's Alertmanager, or that of a tenant, reaches the other nodes.
+    pub fn alertmanager_peers(&self, tenant: Option<TenantId>) -> Arc<dyn Peers> {
         Arc::new(ClusterPeers {
+            tenant,
             cluster: Arc::clone(&self.cluster),
             locator: self.locator.clone(),
             rejections: RejectionCounts::default(),
@@ -111,12 +115,16 @@ impl Peers for ClusterPeers {
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
         let to = NodeId(to);
         let peers = self.locator.peers();
+        let (method, messages) = match &self.tenant {
+            Some(tenant) => (method::TENANT_ALERTS, [tenant.as_str().as_bytes(), b"\n", &messages].concat().into()),
+            None => (method::ALERTS, messages),
+        };
         let sent = if messages.len() <= CALL_BYTES_MAX {
-            peers.call(to, method::ALERTS, messages, ANSWER_MAX).await
+            peers.call(to, method, messages, ANSWER_MAX).await
         } else {
             let cuts = (0..messages.len()).step_by(PIECE_BYTES);
             let pieces: Vec<_> = cuts.map(|at| Ok(messages.slice(at..messages.len().min(at + PIECE_BYTES)))).collect();
-            peers.upload(to, method::ALERTS, Bytes::new(), stream::iter(pieces).boxed()).await
+            peers.upload(to, method, Bytes::new(), stream::iter(pieces).boxed()).await
         };
         match &sent {
             Ok(_) => self.rejections.end(to),
@@ -132,7 +140,8 @@ impl Peers for ClusterPeers {
         if self.cluster.protocol() < REQUESTS_PROTOCOL {
             return Err("not all nodes have been upgraded".to_owned());
         }
-        let request = encode(&AlertingRequest::Save);
+        let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));
+        let request = encode(&of_tenant.unwrap_or(AlertingRequest::Save));
         let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, ANSWER_MAX).await;
         saved.map(drop).map_err(|error| error.to_string())
     }

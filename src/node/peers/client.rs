@@ -34,6 +34,10 @@ pub(crate) mod method {
     pub(crate) const ALERTS: Method = Method(0x107);
     /// A call: a request about the health of alerting, or to save posted alerts.
     pub(crate) const ALERTING: Method = Method(0x114);
+    /// Like [`RULES`], for the groups that a tenant has uploaded.
+    pub(crate) const TENANT_RULES: Method = Method(0x120);
+    /// Like [`ALERTS`], for the Alertmanager of the tenant that the first line names.
+    pub(crate) const TENANT_ALERTS: Method = Method(0x121);
     /// A download: lists the node's queries, or cancels one.
     pub(crate) const ACTIVE_QUERIES: Method = Method(0x108);
     /// An upload: sends a part of a block to the leader of its partition. A call without a body probes whether the node

@@ -20,13 +20,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const SCRAPE_TENANTS_SINCE: u32 = 7;
 
 /// This node's share of the targets and of a tenant's rule groups. It is kept up to date until it is dropped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OwnedPartitions {
     tenant: TenantId,
     partitions: u16,
     led: Arc<ArcSwap<Led>>,
     changes: watch::Receiver<u64>,
-    _watching: AbortOnDropHandle<()>,
+    _watching: Arc<AbortOnDropHandle<()>>,
 }
 
 /// The state that ownership depends on.
@@ -56,7 +56,12 @@ impl OwnedPartitions {
             .run("scrape-ownership", Need::Vital, move || keep(Arc::clone(&leader), Arc::clone(&kept), sender.clone()));
         let watching = tokio::spawn(watching);
         let partitions = cluster.cluster().partitions;
-        Self { tenant, partitions, led, changes, _watching: AbortOnDropHandle::new(watching) }
+        Self { tenant, partitions, led, changes, _watching: Arc::new(AbortOnDropHandle::new(watching)) }
+    }
+
+    /// Returns the share of another tenant, which the same task keeps up to date.
+    pub fn of_tenant(&self, tenant: TenantId) -> Self {
+        Self { tenant, ..self.clone() }
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use pharos_config::PromDuration;
 use pharos_config::load::parse;
+use pharos_http_client::firewall::{Firewall, Networks};
 use pharos_model::TenantId;
 use serde::Deserialize;
 
@@ -12,6 +13,10 @@ use crate::node::SeriesLimits;
 
 /// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
 const INGESTION_BURST_DEFAULT: f64 = 200_000.0;
+const RULE_INTERVAL_MS_MIN_DEFAULT: i64 = 10_000;
+/// No setting allows a shorter interval.
+const RULE_INTERVAL_MS_MIN: i64 = 1000;
+const ALERTS_BYTES_MAX_DEFAULT: usize = 16 << 20;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -23,7 +28,7 @@ struct Document {
 }
 
 /// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Keys {
     /// Maximum number of active series in one partition.
@@ -34,6 +39,14 @@ pub struct Keys {
     request_burst_size: Option<f64>,
     pub max_total_query_length: Option<PromDuration>,
     pub max_query_expression_size_bytes: Option<usize>,
+    pub ruler_max_rules_per_rule_group: Option<usize>,
+    pub ruler_max_rule_groups_per_tenant: Option<usize>,
+    ruler_min_rule_evaluation_interval: Option<PromDuration>,
+    pub alertmanager_max_config_size_bytes: Option<usize>,
+    pub alertmanager_max_silences_count: Option<usize>,
+    alertmanager_max_alerts_size_bytes: Option<usize>,
+    alertmanager_receivers_firewall_block_private_addresses: Option<bool>,
+    alertmanager_receivers_firewall_block_cidr_networks: Option<Networks>,
 }
 
 /// A valid `limits.yml`, with the defaults filled in.
@@ -54,6 +67,22 @@ impl Keys {
         }
     }
 
+    pub fn rule_interval_min(&self) -> PromDuration {
+        let ms = self.ruler_min_rule_evaluation_interval.map_or(RULE_INTERVAL_MS_MIN_DEFAULT, |min| min.0);
+        PromDuration(ms.max(RULE_INTERVAL_MS_MIN))
+    }
+
+    pub fn alerts_bytes_max(&self) -> usize {
+        self.alertmanager_max_alerts_size_bytes.unwrap_or(ALERTS_BYTES_MAX_DEFAULT)
+    }
+
+    pub fn firewall(&self) -> Firewall {
+        Firewall {
+            blocks_private_addresses: self.alertmanager_receivers_firewall_block_private_addresses.unwrap_or(true),
+            blocked_networks: self.alertmanager_receivers_firewall_block_cidr_networks.clone().unwrap_or_default(),
+        }
+    }
+
     fn or(self, default: Self) -> Self {
         Self {
             series_limit: self.series_limit.or(default.series_limit),
@@ -65,6 +94,30 @@ impl Keys {
             max_query_expression_size_bytes: self
                 .max_query_expression_size_bytes
                 .or(default.max_query_expression_size_bytes),
+            ruler_max_rules_per_rule_group: self
+                .ruler_max_rules_per_rule_group
+                .or(default.ruler_max_rules_per_rule_group),
+            ruler_max_rule_groups_per_tenant: self
+                .ruler_max_rule_groups_per_tenant
+                .or(default.ruler_max_rule_groups_per_tenant),
+            ruler_min_rule_evaluation_interval: self
+                .ruler_min_rule_evaluation_interval
+                .or(default.ruler_min_rule_evaluation_interval),
+            alertmanager_max_config_size_bytes: self
+                .alertmanager_max_config_size_bytes
+                .or(default.alertmanager_max_config_size_bytes),
+            alertmanager_max_silences_count: self
+                .alertmanager_max_silences_count
+                .or(default.alertmanager_max_silences_count),
+            alertmanager_max_alerts_size_bytes: self
+                .alertmanager_max_alerts_size_bytes
+                .or(default.alertmanager_max_alerts_size_bytes),
+            alertmanager_receivers_firewall_block_private_addresses: self
+                .alertmanager_receivers_firewall_block_private_addresses
+                .or(default.alertmanager_receivers_firewall_block_private_addresses),
+            alertmanager_receivers_firewall_block_cidr_networks: self
+                .alertmanager_receivers_firewall_block_cidr_networks
+                .or(default.alertmanager_receivers_firewall_block_cidr_networks),
         }
     }
 
@@ -75,7 +128,7 @@ impl Keys {
     }
 
     fn has_new_keys(&self) -> bool {
-        Self { series_limit: None, ..*self } != Self::default()
+        Self { series_limit: None, ..self.clone() } != Self::default()
     }
 }
 
@@ -98,14 +151,14 @@ impl Limits {
         let tenant = |(name, keys): (String, Keys)| {
             let tenant = TenantId::new(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
             keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
-            Ok((tenant, keys.or(default)))
+            Ok((tenant, keys.or(default.clone())))
         };
         let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
         Ok(Self { default, tenants, has_new_keys })
     }
 
     pub(super) fn of(&self, tenant: &TenantId) -> Keys {
-        *self.tenants.get(tenant).unwrap_or(&self.default)
+        self.tenants.get(tenant).unwrap_or(&self.default).clone()
     }
 
     pub(super) fn series(&self) -> SeriesLimits {

@@ -6,9 +6,10 @@ use regex::Regex;
 
 use super::{ADMIN_API, Token, document};
 use crate::harness::{Node, eventually, now_ms, send};
+use crate::mimir::{MIMIR_API, Tenant, set_limits};
 
 const MANUAL: &str = include_str!("../../../docs/manual/http-api.md");
-/// The names of the metrics of tenants `a` and `b`, and of the job, rule group and receiver of `anonymous`.
+/// The names of the metrics, rule groups, receivers and other objects of each tenant.
 const OF_A: &str = "marker_of_team_a";
 const OF_B: &str = "marker_of_team_b";
 const OF_ANONYMOUS: &str = "marker_of_anonymous";
@@ -17,24 +18,38 @@ const OF_ANONYMOUS: &str = "marker_of_anonymous";
 const PUBLIC: &str = r"GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon\..*";
 const ANY_IDENTITY: &str = "GET /(|graph|version|alertmanager-discovery|query|explore|tsdb-status|alerts|rules|notifications|\
     silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)|\
+    GET /mimir/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|walreplay))";
-const READ: &str = "GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
+const READ: &str = "GET /mimir/(prometheus|alertmanager)/.*|\
+    GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
     targets|targets/metadata|scrape_pools|\
     metadata|user_limits|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
-const WRITE: &str = "POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
-const ADMIN: &str = ".* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
+const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
+    POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
+const ADMIN: &str = "(POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
+    .* /mimir/api/v1/alerts|\
+    .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\
     GET /api/v1/(rules|alerts|alertmanagers|status/notifications)";
 const WRITE_ANONYMOUS: &str = "POST /api/v2/alerts|.* /pushgateway/metrics/.*";
 const ADMIN_ANONYMOUS: &str = "(POST|DELETE) /api/v2/silence.*|PUT /pushgateway/api/v1/admin/wipe";
 const ALSO_OPERATOR: &str = ".* /api/v1/status/(active_queries.*|slow_queries)";
+/// The routes of `/api/v1` that are about the request's tenant only below `/mimir`.
+const PER_TENANT: [&str; 3] = ["GET /api/v1/rules", "GET /api/v1/alerts", "GET /api/v1/status/notifications"];
 
 type Routes = BTreeSet<String>;
 
 fn all_routes() -> Routes {
     let row = Regex::new(r"(?m)^\| `([A-Z ]+)` \| `(/[^`]*)` \|").unwrap();
     let rows = row.captures_iter(MANUAL).map(|row| row.extract().1);
-    rows.flat_map(|[methods, path]| methods.split(' ').map(move |method| format!("{method} {path}"))).collect()
+    let listed: Routes =
+        rows.flat_map(|[methods, path]| methods.split(' ').map(move |method| format!("{method} {path}"))).collect();
+    let alertmanager = listed.iter().map(|route| route.replace(" /api/v2/", " /mimir/alertmanager/api/v2/"));
+    &listed | &alertmanager.chain(PER_TENANT.map(below_mimir)).collect::<Routes>()
+}
+
+fn below_mimir(route: &str) -> String {
+    route.replace(" /api/v1/", " /mimir/prometheus/api/v1/")
 }
 
 fn matching(patterns: &[&str]) -> Routes {
@@ -48,16 +63,20 @@ fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     let all = "%7B__name__%3D~%22marker.*%22%7D";
     // Without `match[]`, a deletion fails only after it has been authorized.
     let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
-    for route in all_routes() {
+    // Deletions come last, so that the other routes have something to show.
+    let (reads, changes): (Vec<_>, Vec<_>) = all_routes().into_iter().partition(|route| route.starts_with("GET"));
+    for route in reads.into_iter().chain(changes) {
         let selector = if route.contains("delete_series") { String::new() } else { format!("&match[]={all}") };
         let path = route.replace("{name}", "__name__").replace("{id}", "1").replace("{*group}", "job/j");
+        let path = path.replace("{namespace}", "n").replace("{group}", "g");
+        let mimir = if PER_TENANT.contains(&&*route) { path.clone() } else { below_mimir(&path) };
         let mut refusals = BTreeSet::new();
-        for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), path]) {
+        for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), mimir, path]) {
             let (status, body) = ask(&format!("{path}?{parameters}{selector}"));
             refusals.insert(status == 401 || body.contains(r#""errorType":"forbidden""#));
             text += &body;
         }
-        assert_eq!(refusals.len(), 1, "{route} is treated differently below /prometheus");
+        assert_eq!(refusals.len(), 1, "{route} is treated differently below a prefix");
         served.extend(refusals.contains(&false).then_some(route));
     }
     (served, text)
@@ -74,7 +93,11 @@ fn start(folder: &std::path::Path) -> Node {
     std::fs::write(folder.join("rules.yml"), rules).unwrap();
     let flags =
         [ADMIN_API, "--web.enable-pushgateway", &format!("--alertmanager.config.file={}", alertmanager.display())];
-    let node = Node::start_in(folder, "rule_files: [rules.yml]\n", &[&flags[..], &["--web.enable-lifecycle"]].concat());
+    let node = Node::start_in(
+        folder,
+        "rule_files: [rules.yml]\n",
+        &[&flags[..], &["--web.enable-lifecycle", MIMIR_API]].concat(),
+    );
     let pushed = format!("# HELP {OF_ANONYMOUS} {OF_ANONYMOUS}\n{OF_ANONYMOUS} 1\n");
     assert_eq!(node.post("/pushgateway/metrics/job/pushed", &[], pushed.as_bytes()).0, 200);
     node.reconfigure(&format!(
@@ -83,6 +106,16 @@ fn start(folder: &std::path::Path) -> Node {
         node.address
     ));
     eventually("the metadata has been scraped", || node.get("/api/v1/metadata").1.contains(OF_ANONYMOUS));
+    set_limits(std::slice::from_ref(&node), "");
+    for (tenant, marker) in [(Tenant(&node, "a"), OF_A), (Tenant(&node, "b"), OF_B)] {
+        let config = format!("{{route: {{receiver: {marker}}}, receivers: [name: {marker}]}}");
+        let group = format!("{{name: g, interval: 1s, rules: [{{alert: {marker}, expr: vector(1)}}]}}");
+        assert_eq!(
+            [tenant.set_alertmanager(&config).0, tenant.set_group("n", &group).0, tenant.silence(marker).0],
+            [201, 202, 200]
+        );
+        eventually("the alert fires", || tenant.get("/alertmanager/api/v2/alerts").contains(marker));
+    }
     node
 }
 
@@ -114,7 +147,8 @@ fn each_role_reaches_only_its_routes_and_its_tenant() {
             let expected = matching(&[PUBLIC, ANY_IDENTITY, if is_own { of_tenant } else { PUBLIC }]);
             assert_eq!(routes, expected, "{} with the header {tenant:?}", roles[at]);
             assert!(!text.contains(OF_B) && !text.contains(OF_ANONYMOUS), "{text}");
-            assert_eq!(text.contains(OF_A), is_own && at == 0, "{text}");
+            // The role `admin` reads the Alertmanager configuration, which its first round then deletes.
+            assert_eq!(text.contains(OF_A), (is_own && at == 0) || (tenant.is_empty() && at == 2), "{text}");
         }
         let (routes, text) = served_to(&of_anonymous[at], "");
         assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, of_tenant, only_anonymous]), "{}", roles[at]);

@@ -17,6 +17,15 @@ Every node exposes its metrics at `/metrics`. [Monitor Pharos](monitoring.md) de
 |---|---|---|---|
 ";
 
+/// A crate that has its own log level, a feature of Mimir's API, and keys of `limits.yml`.
+const NOT_METRICS: [&str; 5] = [
+    "pharos_http_client",
+    "alertmanager_config_api",
+    "alertmanager_max_alerts_size_bytes",
+    "alertmanager_max_config_size_bytes",
+    "alertmanager_max_silences_count",
+];
+
 /// The documentation of one metric.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Row {
@@ -67,8 +76,7 @@ fn text(rows: &BTreeMap<String, Row>) -> String {
 fn named(code: &[String]) -> BTreeSet<String> {
     let name = Regex::new(r#""((?:pharos|prometheus|alertmanager)_[a-z0-9]+_[a-z0-9_]+)""#).unwrap();
     let names = code.iter().flat_map(|file| name.captures_iter(file).map(|name| name[1].to_owned()));
-    // This is not a metric but the name of a crate that has its own log level.
-    names.filter(|name| name != "pharos_http_client").collect()
+    names.filter(|name| !NOT_METRICS.contains(&name.as_str())).collect()
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_promql::{Expr, parse_expr};
@@ -17,6 +18,9 @@ use pharos_rules::group::{Group, Rule};
 use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
 
 use crate::node::{IndexRequest, Newest, NewestValue, Node};
+
+/// Maximum size of the labels and annotations of all alerts of a rule that a tenant has uploaded.
+const UPLOADED_EXPANDED_BYTES_MAX: usize = 16 << 20;
 
 /// The rules' view of one tenant's series.
 #[derive(Clone, Debug)]
@@ -59,7 +63,8 @@ impl Store for ClusterStore {
         let parse = |rule: &Rule| {
             Some((rule.source().to_owned(), (rule.query().to_owned(), parse_expr(rule.source(), parser).ok()?)))
         };
-        let parsed = group.rules.iter().filter_map(parse);
+        // Cached patterns are in no memory budget, so uploaded rules are parsed for each evaluation.
+        let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
         Some(Arc::new(Self { origin: Some(Arc::new(origin)), parsed: Arc::new(parsed.collect()), ..self.clone() }))
     }
 
@@ -85,6 +90,10 @@ impl Store for ClusterStore {
         })
     }
 
+    fn expanded_bytes_max(&self) -> usize {
+        if self.has_uploaded_rules() { UPLOADED_EXPANDED_BYTES_MAX } else { usize::MAX }
+    }
+
     fn lacks_recent_samples(&self) -> bool {
         self.node.lacks_recent_samples()
     }
@@ -95,6 +104,10 @@ impl Store for ClusterStore {
 }
 
 impl ClusterStore {
+    fn has_uploaded_rules(&self) -> bool {
+        self.tenant.as_str() != ANONYMOUS
+    }
+
     async fn append(&self, samples: Vec<NewSample>, in_order_only: bool) -> Result<Vec<RejectedSample>, String> {
         let mut batch = SampleBatch {
             tenant: self.tenant.clone(),

@@ -1,0 +1,38 @@
+//! Selects whose rules and Alertmanager a request is about.
+
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+use pharos_model::TenantId;
+use pharos_model::tenant::ANONYMOUS;
+
+use super::error::ApiError;
+use super::tenant_header::tenant_of;
+use crate::node::{AlertmanagerInstance, App};
+
+/// A request extension that marks the requests below `/mimir`.
+#[derive(Clone, Copy, Debug)]
+pub struct BelowMimir;
+
+/// The tenant of a request below `/mimir`. It is `None` for `anonymous` and on all other routes, which are about the
+/// rule files and the cluster's own Alertmanager.
+#[derive(Debug)]
+pub struct AlertingTenant(pub Option<TenantId>);
+
+impl AlertingTenant {
+    /// Returns `None` if the Alertmanager has no configuration.
+    pub async fn alertmanager(&self, app: &App) -> Result<Option<AlertmanagerInstance>, ApiError> {
+        match &self.0 {
+            Some(tenant) => app.tenants.alertmanager(tenant).await.map_err(ApiError::temporary),
+            None => Ok(app.alertmanager.instance()),
+        }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for AlertingTenant {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let tenant = parts.extensions.get::<BelowMimir>().map(|_| tenant_of(&parts.headers)).transpose()?;
+        Ok(Self(tenant.filter(|tenant| tenant.as_str() != ANONYMOUS)))
+    }
+}

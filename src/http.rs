@@ -46,10 +46,13 @@ use axum::routing::{get, post};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tower_http::catch_panic::CatchPanicLayer;
-use tower_http::compression::CompressionLayer;
+use tower_http::compression::{CompressionLayer, CompressionLevel};
 
 use crate::node::App;
 pub use state::HttpState;
+
+/// At the default level, compressing a matrix costs more than computing it. Level 1 would not shorten digits at all.
+const GZIP_LEVEL: CompressionLevel = CompressionLevel::Precise(2);
 
 /// Builds the router. All routes are below the route prefix, and the API is also served below Mimir's `/prometheus`.
 pub fn router(state: HttpState) -> Router {
@@ -96,7 +99,7 @@ pub fn router(state: HttpState) -> Router {
     prefixed
         .fallback(not_found)
         .layer(middleware::from_fn_with_state(state.clone(), authorization::authorize))
-        .layer(CompressionLayer::new())
+        .layer(CompressionLayer::new().quality(GZIP_LEVEL))
         .layer(middleware::from_fn_with_state(state.clone(), cors))
         .layer(CatchPanicLayer::new())
         .with_state(state)

@@ -54,14 +54,20 @@ fn every_alert_has_a_test_and_something_to_do() {
 fn flags_of_units_images_and_charts_are_there() {
     let known = found(r"`--([a-z.-]+)", &page::read("flags.md"));
     let folder = root().join("deploy");
-    let texts = ["service", "yaml", "yml", "sh", "default"].iter().flat_map(|extension| files(&folder, extension));
+    let texts =
+        ["service", "yaml", "yml", "sh", "default", "tpl"].iter().flat_map(|extension| files(&folder, extension));
     let texts: Vec<_> = texts.chain([folder.join("image/Containerfile")]).collect();
+    let help = Command::new(env!("CARGO_BIN_EXE_pharos")).args(["cluster", "--help"]).output().unwrap().stdout;
+    let of_client = found(r"--([a-z.-]+)", &String::from_utf8(help).unwrap());
     let mut count = 0;
     for path in texts {
+        // The chart's hooks run `pharos cluster`.
+        let has_hooks = path.ends_with("_auth.tpl") || path.ends_with("helm/check.sh");
         // Server flags contain a dot, and the flags of other programs do not.
         for flag in found(r"--([a-z-]+\.[a-z.-]+)=", &read_to_string(&path).unwrap()) {
             count += 1;
-            assert!(known.contains(&flag), "{}: --{flag} is no flag of pharos server", path.display());
+            let is_known = known.contains(&flag) || (has_hooks && of_client.contains(&flag));
+            assert!(is_known, "{}: --{flag} is no flag of pharos server", path.display());
         }
     }
     assert!(count > 20, "this test finds only {count} flags");

@@ -92,7 +92,9 @@ fn an_explosion_stops_below_the_budget_of_the_smallest_replica_and_spares_everyt
     delete_explosion(&cluster.nodes[1]);
     for node in &cluster.nodes {
         eventually("the memory is freed", || metric(node, "pharos_memory_head_usage_ratio") < 0.2);
-        assert_eq!((metric(node, "prometheus_tsdb_head_series"), metric(node, offender)), (5.0, 0.0));
+        // A follower may apply the deletion in its last partition after the ratio has fallen.
+        eventually("only the other series remain", || metric(node, "prometheus_tsdb_head_series") == 5.0);
+        assert_eq!(metric(node, offender), 0.0);
     }
     assert_eq!(explode(&cluster.nodes[0], 90_000..90_100, start), (204, String::new()));
 }

@@ -91,13 +91,15 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     let divisor = if RATE { range_secs } else { 1.0 };
     if !samples.ts.is_empty() && scratch.kept.ts == samples.ts {
         let has_resets = COUNTER && scratch.resets.find(samples.values);
-        scratch.evaluate::<COUNTER>(&windows, samples.values, has_resets, divisor, out.values);
-        out.present.copy_from_slice(&scratch.kept.present);
+        if scratch.evaluate::<COUNTER>(&windows, samples.values, has_resets, divisor, out.values) {
+            out.present.copy_from_slice(&scratch.kept.present);
+        }
         *windows.samples_read() = scratch.kept.samples_read;
         return;
     }
-    scratch.in_blocks::<COUNTER>(&mut windows, samples, |first, last| (last - first) as f64, divisor, out);
-    if out.values.len() <= BLOCK_STEPS && samples.ts.len() <= KEPT_SAMPLES_MAX {
+    let is_complete =
+        scratch.in_blocks::<COUNTER>(&mut windows, samples, |first, last| (last - first) as f64, divisor, out);
+    if is_complete && out.values.len() <= BLOCK_STEPS && samples.ts.len() <= KEPT_SAMPLES_MAX {
         samples.ts.clone_into(&mut scratch.kept.ts);
         (*out.present).clone_into(&mut scratch.kept.present);
         scratch.kept.samples_read = *windows.samples_read();
@@ -117,6 +119,7 @@ pub(super) fn with_gaps<const COUNTER: bool, const RATE: bool>(
 }
 
 impl Scratch {
+    /// Returns `false`, and leaves no step present, if the query was canceled.
     fn in_blocks<const COUNTER: bool>(
         &mut self,
         windows: &mut Windows<'_>,
@@ -124,13 +127,17 @@ impl Scratch {
         gaps: impl Fn(usize, usize) -> f64,
         divisor: f64,
         out: &mut StepWriter<'_>,
-    ) {
+    ) -> bool {
         self.kept.ts.clear();
         let has_resets = COUNTER && self.resets.find(samples.values);
         for _ in 0..out.values.len().div_ceil(BLOCK_STEPS) {
             self.find_spans(windows, samples.ts, &gaps, divisor, out.present);
-            self.evaluate::<COUNTER>(windows, samples.values, has_resets, divisor, out.values);
+            if !self.evaluate::<COUNTER>(windows, samples.values, has_resets, divisor, out.values) {
+                out.present.fill(0);
+                return false;
+            }
         }
+        true
     }
 
     /// Replaces the spans with those of the next block, and marks their steps as present.
@@ -161,6 +168,7 @@ impl Scratch {
         }
     }
 
+    /// Computes the values of the spans. Returns `false` if the query was canceled.
     fn evaluate<const COUNTER: bool>(
         &self,
         windows: &Windows<'_>,
@@ -168,14 +176,14 @@ impl Scratch {
         has_resets: bool,
         divisor: f64,
         out: &mut [f64],
-    ) {
+    ) -> bool {
         for Span { step, first, last, shape } in &self.spans {
             let first_value = values[*first];
             let mut increase = values[*last] - first_value;
             if has_resets {
                 let lost = self.resets.lost_between(*first, *last);
                 if lost.len() > UNCHECKED_RESETS_MAX && windows.is_over() {
-                    return;
+                    return false;
                 }
                 increase = lost.iter().fold(increase, |increase, lost| increase + lost);
             }
@@ -189,6 +197,7 @@ impl Scratch {
             };
             out[*step] = increase * factor;
         }
+        true
     }
 }
 

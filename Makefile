@@ -152,8 +152,8 @@ bench:
 versus:
 	$(CARGO) build --release --workspace --bin pharos --bin versus
 	$(TARGET)/release/versus --dashboard-sealed
-	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 60 --dashboard-request-samples 500
-	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 30 --dashboard-hosts 2000
+	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 40 --dashboard-request-samples 500
+	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 20 --dashboard-hosts 2000
 
 fuzz:
 	tests/fuzz/run.sh $(FUZZ_SECONDS)

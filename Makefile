@@ -1,6 +1,6 @@
 # Running and packaging
 #   make run              Starts one node that scrapes itself, at http://localhost:9090.
-#   make demo             Starts three nodes on this machine that scrape each other.
+#   make demo             Starts three nodes on this machine that scrape each other. Both print their notifications, which needs Python 3.
 #   make release          Builds the stripped binary and a separate file of debug symbols in target/dist.
 #   make packages         Builds a release archive, a .deb and an .rpm in target/dist/packages. ARCH=arm64 cross-compiles.
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
@@ -71,7 +71,8 @@ export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 .PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
-	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
+	python3 deploy/webhook.py $$$$ & exec $(DIST)/pharos server --config.file=deploy/prometheus.yml \
+		--alertmanager.config.file=deploy/alertmanager.yml --storage.path=./data --web.listen-address=$(LISTEN)
 
 demo: release
 	PHAROS=$(abspath $(DIST))/pharos deploy/demo.sh

@@ -122,7 +122,10 @@ impl PeerApi {
     }
 
     fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {
+        // A starting node serves its tenants only after it has loaded its own alertmanager.yml.
+        let started = self.tenants();
         let Some(alertmanager) = self.alertmanager.get() else {
+            started?;
             if self.rejections.should_warn(from) {
                 warn!(
                     "this node has no alertmanager.yml, but other nodes do: no notifications are sent for rules that are evaluated here. Set --alertmanager.config.file on this node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`"

@@ -450,6 +450,14 @@ fn a_target_is_scraped_by_one_node_and_by_another_when_that_dies() {
     };
     eventually("the nodes share them", || cluster.nodes.iter().map(own).sum::<usize>() == TARGETS);
     eventually("none has all of them", || cluster.nodes.iter().all(|node| own(node) < TARGETS));
+    eventually("each target names the node that scrapes it", || {
+        let targets = cluster.nodes[0].data("/api/v1/targets");
+        let active = targets["activeTargets"].as_array().unwrap();
+        let shares: Vec<usize> = cluster.nodes.iter().map(own).collect();
+        active.iter().all(|target| {
+            shares.contains(&active.iter().filter(|other| other["scrapeNode"] == target["scrapeNode"]).count())
+        })
+    });
     cluster.nodes[0].kill();
     let died = now_ms() as f64 / 1000.0;
     let left = &cluster.nodes[1..];

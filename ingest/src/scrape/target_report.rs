@@ -11,7 +11,7 @@ mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_model::{LabelSet, Metadata, TimestampMs};
+use pharos_model::{LabelSet, Metadata, NodeId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 pub use merge::{merge, merge_metadata};
@@ -59,6 +59,9 @@ pub struct TargetSnapshot {
     pub interval_ms: u64,
     pub timeout_ms: u64,
     pub last: LastScrape,
+    /// The node that scrapes the target. It is not sent, because the receiver knows which node it asked.
+    #[serde(skip)]
+    pub node: Option<NodeId>,
 }
 
 /// A target that relabelling dropped.
@@ -119,6 +122,7 @@ impl TargetSnapshot {
             interval_ms: target.interval.as_millis() as u64,
             timeout_ms: target.timeout.as_millis() as u64,
             last: status.last_scrape(),
+            node: None,
         }
     }
 }

@@ -65,6 +65,7 @@ fn shown(pool: &str, target: &TargetSnapshot) -> Value {
         "discoveredLabels": label_map(&target.discovered),
         "labels": label_map(&target.labels),
         "scrapePool": pool,
+        "scrapeNode": target.node.map(|node| node.to_string()),
         "scrapeUrl": target.url,
         "globalUrl": target.global_url,
         "lastError": last.error,
@@ -157,7 +158,7 @@ mod tests {
     use pharos_ingest::scrape::Health;
     use pharos_ingest::scrape::status::LastScrape;
     use pharos_ingest::scrape::target_report::{DroppedSnapshot, PoolSnapshot};
-    use pharos_model::{LabelSet, MetricType};
+    use pharos_model::{LabelSet, MetricType, NodeId};
 
     use super::*;
 
@@ -172,6 +173,7 @@ mod tests {
             interval_ms: 90_000,
             timeout_ms: 10_000,
             last: LastScrape::default(),
+            node: Some(NodeId(31)),
         };
         let (error, took) = ("refused".to_owned(), Duration::from_millis(1500));
         let last = LastScrape { health: Health::Down, error, at: Some(1_700_000_000_120), took };
@@ -188,6 +190,7 @@ mod tests {
             "discoveredLabels": {"__address__": "localhost:9100", "job": "j"},
             "labels": {"instance": "localhost:9100", "job": "j"},
             "scrapePool": "j",
+            "scrapeNode": "000000000000001f",
             "scrapeUrl": "http://localhost:9100/metrics",
             "globalUrl": "http://node:9100/metrics",
             "lastError": "refused",

@@ -8,7 +8,7 @@ use pharos_ingest::scrape::ScrapeStatus;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};
 use pharos_model::matcher::all_match;
-use pharos_model::{LabelSet, Matcher, Metadata, TenantId};
+use pharos_model::{LabelSet, Matcher, Metadata, NodeId, TenantId};
 use pharos_query::memory::MemoryKind;
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,18 @@ pub enum TargetAnswer {
     Metadata(Vec<TargetMetadata>),
     Families(BTreeSet<Family>),
     Failed(String),
+}
+
+impl TargetAnswer {
+    /// Marks the targets in a node's response as scraped by that node.
+    fn scraped_by(mut self, node: NodeId) -> Self {
+        if let Self::Targets(pools) = &mut self {
+            for target in pools.values_mut().flat_map(|pool| &mut pool.active) {
+                target.node = Some(node);
+            }
+        }
+        self
+    }
 }
 
 impl LocalScrapes {
@@ -180,15 +192,17 @@ impl Node {
     /// to another node.
     async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let mut gathered =
-            ClusterAnswer { merged: vec![self.peer_api.targets(question.clone())], warnings: Vec::new() };
+        let mut gathered = ClusterAnswer {
+            merged: vec![self.peer_api.targets(question.clone()).scraped_by(self.id())],
+            warnings: Vec::new(),
+        };
         for (node, answer) in self.ask_others(method::TARGETS, question, &memory).await {
             match answer {
                 Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
                     warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
                     gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
                 }
-                Ok(answer) => gathered.merged.push(answer),
+                Ok(answer) => gathered.merged.push(answer.scraped_by(node)),
             }
         }
         gathered

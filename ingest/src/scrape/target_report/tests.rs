@@ -14,7 +14,7 @@ fn target(url: &str, at: Option<TimestampMs>) -> TargetSnapshot {
     let last = LastScrape { at, ..LastScrape::default() };
     let (discovered, labels) = (labels("__address__=h:1 job=j"), labels("instance=h:1 job=j"));
     let (url, global_url) = (url.to_owned(), url.to_owned());
-    TargetSnapshot { discovered, labels, url, global_url, interval_ms: 15_000, timeout_ms: 10_000, last }
+    TargetSnapshot { discovered, labels, url, global_url, interval_ms: 15_000, timeout_ms: 10_000, last, node: None }
 }
 
 fn dropped(names: &str) -> Vec<DroppedSnapshot> {

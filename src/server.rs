@@ -74,7 +74,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         };
         node = Some(app.node.clone());
         if let Some(access) = &access {
-            access.accept_tokens(app.auth.clone());
+            access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }
         gate.open(http::router(HttpState::new(app.clone())?));
         info!("Server is ready to receive web requests.");

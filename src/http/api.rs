@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod documents;
 pub mod explain;
 pub mod features;
+mod identity;
 pub mod import;
 pub mod metric_usage;
 mod notifications;
@@ -56,6 +57,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/alertmanagers", get(rules::alertmanagers))
         .route("/status/notifications", get(notifications::notifications))
         .route("/status/config", get(status::config))
+        .route("/status/identity", get(identity::identity))
         .route("/status/flags", get(status::flags))
         .route("/status/warnings", get(status::warnings))
         .route("/status/runtimeinfo", get(status::runtime_info))

@@ -28,13 +28,22 @@ use crate::node::auth::{AuthState, Identity, Refusal, Requirement};
 #[derive(Clone, Debug)]
 struct Caller(Arc<Identity>);
 
+/// Returns the identity of a request, or `None` if no policy is enforced.
+pub fn caller(request: &Parts) -> Option<&Identity> {
+    request.extensions.get::<Caller>().map(|caller| &*caller.0)
+}
+
 pub async fn authorize(State(state): State<HttpState>, mut request: Request, next: Next) -> Response {
     let verified = request.extensions().get::<VerifiedToken>();
     let auth = verified.map_or_else(|| state.app.auth.state(), |token| token.state.clone());
     if !matches!(auth, AuthState::Open) {
         let (mut parts, body) = request.into_parts();
         if let Err(refusal) = admit(&state, &auth, &mut parts).await {
-            return refusal.into_response();
+            let mut response = refusal.into_response();
+            if credentials::has_login_form(&parts.headers) {
+                response.headers_mut().remove(http::header::WWW_AUTHENTICATE);
+            }
+            return response;
         }
         request = Request::from_parts(parts, body);
     }

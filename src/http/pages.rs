@@ -37,8 +37,12 @@ pub fn routes() -> Router<HttpState> {
     PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
 }
 
-pub(super) fn is_page(path: &str) -> bool {
-    PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
+/// Returns whether a path below the route prefix is a page, a redirect to one, or an asset. They hold no data, and a
+/// browser needs them to show the login form.
+pub(super) fn is_static(path: &str) -> bool {
+    matches!(path, "" | "/" | "/graph" | "/alertmanager-discovery" | "/favicon.svg" | "/favicon.ico")
+        || PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
+        || ASSETS.iter().any(|(name, _, _)| path.strip_prefix("/assets/") == Some(*name))
 }
 
 /// Serves the same HTML document for every page. Its script renders the page that the path names.

@@ -155,7 +155,18 @@ fn users_of_the_web_configuration_get_grants_and_tokens_need_no_password() {
     };
     assert_eq!(push(0, "report"), 200);
     assert_eq!(writer.write(&node, "of_a"), 401, "nothing would confine the token");
+    assert_eq!(node.get("/query").0, 401, "the browser asks for the password");
     assert_eq!(push(1, "enforce"), 200);
+    let statuses = ["/", "/query", "/assets/main.js", "/version", "/metrics"].map(|path| node.get(path).0);
+    assert_eq!(statuses, [302, 200, 200, 401, 401]);
+    for login in [basic("reader", "two"), basic("stranger", "one")] {
+        let headers = [("x-requested-with", "XMLHttpRequest"), ("authorization", login.as_str())];
+        let (head, _) = exchange("GET /api/v1/status/identity HTTP/1.1", &node.address, &headers, b"").unwrap();
+        assert!(head.starts_with("http/1.1 401") && !head.contains("www-authenticate"), "{head}");
+    }
+    let (_, body) = get_with(&node, "/api/v1/status/identity", &basic("reader", "one"));
+    let identity = json!({"name": "reader", "grants": [{"role": "read", "tenant": "a"}]});
+    assert_eq!(serde_json::from_str::<Value>(&body).unwrap()["data"]["identity"], identity);
     assert_eq!((writer.write(&node, "of_a"), Token::new().write(&node, "of_a")), (204, 401));
     let query = |user, password| get_with(&node, "/api/v1/query?query=of_a", &basic(user, password));
     assert!(query("reader", "one").1.contains("of_a"));
@@ -174,7 +185,7 @@ fn roles_apply_below_a_route_prefix() {
     assert_eq!(operator.send(&node, push, &[], policy.as_bytes()).0, 200);
     for (path, without, with) in [
         ("/prometheus/-/ready", 200, 200),
-        ("/prometheus/", 401, 302),
+        ("/prometheus/", 302, 302),
         ("/prometheus/api/v1/labels", 401, 200),
         ("/prometheus/prometheus/api/v1/labels", 401, 200),
         ("/prometheus/api/v1/status/flags", 401, 403),

@@ -52,6 +52,12 @@ pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, decoded[colon + 1..].to_vec()))
 }
 
+/// Returns whether a script sent the request. A challenge would make the browser cover the script's login form with a
+/// password dialog, from which the user cannot log out.
+pub fn has_login_form(headers: &HeaderMap) -> bool {
+    headers.contains_key("x-requested-with")
+}
+
 fn of_scheme<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case(wanted).then_some(rest)

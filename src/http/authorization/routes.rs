@@ -17,10 +17,9 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
     }
     match route.trim_end_matches('/') {
         "/-/healthy" | "/-/ready" | "/pushgateway/-/healthy" | "/pushgateway/-/ready" => Nothing,
-        "/assets/{name}" | "/favicon.svg" | "/favicon.ico" => Nothing,
-        // A page holds no data, but refusing it makes the browser ask for credentials.
-        "" | "/graph" | "/alertmanager-discovery" | "/version" | "/api/v2/{*path}" => Identity,
-        page if pages::is_page(page) => Identity,
+        "/assets/{name}" => Nothing,
+        path if pages::is_static(path) => Nothing,
+        "/version" | "/api/v2/{*path}" => Identity,
         "/federate" => Tenant(Read),
         "/otlp/v1/metrics" => Tenant(Write),
         "/pushgateway/metrics" | "/pushgateway/api/v1/metrics" => Anonymous(Read),
@@ -58,7 +57,7 @@ fn of_mimir(method: &Method, route: &str, is_read: bool) -> Requirement {
 fn of_api(route: &str) -> Requirement {
     match route {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
-        "status/buildinfo" | "status/walreplay" => Identity,
+        "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
         "query" | "query_range" | "query_exemplars" | "explain" | "read" => Tenant(Read),
         "labels" | "label/{name}/values" | "series" | "metadata" | "user_limits" => Tenant(Read),
         "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),

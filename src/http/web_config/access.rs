@@ -30,8 +30,11 @@ use super::passwords::{CHECKS_WAITING_MAX, Passwords};
 use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
-use crate::http::authorization::credentials::{VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, token};
+use crate::http::authorization::credentials::{
+    VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, has_login_form, token,
+};
 use crate::http::error::with_retry_after;
+use crate::http::pages;
 use crate::http::startup_service::StartupService;
 use crate::node::auth::{Authenticator, Credentials, Refusal};
 
@@ -64,8 +67,8 @@ pub struct Access {
     /// The TLS configuration for the certificates that were read last.
     tls: Mutex<Option<TlsServer>>,
     passwords: Passwords,
-    /// Set once the node is open.
-    auth: OnceLock<Arc<Authenticator>>,
+    /// The authenticator and the route prefix, which are set once the node is open.
+    auth: OnceLock<(Arc<Authenticator>, String)>,
     refused: IntCounterVec,
 }
 
@@ -132,9 +135,9 @@ impl Access {
         registry.register(Box::new(self.refused.clone()))
     }
 
-    /// Lets the tokens of an enforced `auth.yml` stand in for a password.
-    pub fn accept_tokens(&self, auth: Arc<Authenticator>) {
-        self.auth.get_or_init(|| auth);
+    /// Lets the tokens of an enforced `auth.yml` stand in for a password, and lets browsers load its login form.
+    pub fn accept_tokens(&self, auth: Arc<Authenticator>, route_prefix: &str) {
+        self.auth.get_or_init(|| (auth, route_prefix.to_owned()));
     }
 
     pub fn uses_tls(&self) -> bool {
@@ -208,7 +211,11 @@ impl Access {
             refused("rate_limit");
             return Err(with_retry_after(plain(StatusCode::TOO_MANY_REQUESTS), Some(RETRY_AFTER)));
         }
-        if config.users.is_empty() || self.is_open(path) || is_preflight(method, headers) {
+        if config.users.is_empty()
+            || self.is_open(path)
+            || is_preflight(method, headers)
+            || self.is_login_form(method, path)
+        {
             return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
         let login = match (token(headers), basic_credentials(headers)) {
@@ -226,7 +233,9 @@ impl Access {
             Ok(None) => {
                 refused("password");
                 let mut response = plain(StatusCode::UNAUTHORIZED);
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic"));
+                if !(has_login_form(headers) && self.is_policy_enforced()) {
+                    response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic"));
+                }
                 response
             }
             Err(_) => {
@@ -241,7 +250,7 @@ impl Access {
 
     /// Fails if the node cannot tell, so that a sender retries instead of dropping its samples.
     async fn verify_token(&self, token: &Credentials<'_>) -> Result<Option<VerifiedToken>, Refusal> {
-        let auth = self.auth.get().ok_or(Refusal::NoPolicy)?;
+        let (auth, _) = self.auth.get().ok_or(Refusal::NoPolicy)?;
         let state = auth.state();
         // Without enforcement, nothing would confine the token to its grants.
         if !state.is_enforced() {
@@ -251,6 +260,15 @@ impl Access {
             Err(refusal @ (Refusal::NoPolicy | Refusal::NoSigningKey)) => Err(refusal),
             identified => Ok(identified.ok().map(|identity| VerifiedToken { state, identity })),
         }
+    }
+
+    fn is_policy_enforced(&self) -> bool {
+        self.auth.get().is_some_and(|(auth, _)| auth.state().is_enforced())
+    }
+
+    fn is_login_form(&self, method: &Method, path: &str) -> bool {
+        let Some((_, prefix)) = self.auth.get().filter(|_| method == Method::GET) else { return false };
+        (path == "/" || path.strip_prefix(prefix.as_str()).is_some_and(pages::is_static)) && self.is_policy_enforced()
     }
 
     fn is_open(&self, path: &str) -> bool {

@@ -91,6 +91,16 @@ impl Identity {
         Self { name: name.to_owned(), expires_ms: None, grants }
     }
 
+    /// Returns each role with the tenant in which it applies. `None` stands for all tenants.
+    pub fn grants(&self) -> impl Iterator<Item = (Role, Option<&TenantId>)> {
+        self.grants.iter().map(|grant| (grant.role, grant.tenant.as_ref()))
+    }
+
+    /// Returns the tenants of the read grants that have matchers, which [`Self::grants`] omits.
+    pub fn restricted_tenants(&self) -> impl Iterator<Item = Option<&TenantId>> {
+        self.restricted.keys().map(Option::as_ref)
+    }
+
     pub fn is_operator(&self) -> bool {
         self.has(Role::Operator, None)
     }

@@ -15,11 +15,12 @@ const OF_B: &str = "marker_of_team_b";
 const OF_ANONYMOUS: &str = "marker_of_anonymous";
 
 /// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
-const PUBLIC: &str = r"GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon\..*";
-const ANY_IDENTITY: &str = "GET /(|graph|version|alertmanager-discovery|query|explore|tsdb-status|alerts|rules|notifications|\
-    silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)|\
+const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|\
+    GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|tenants|alerts|alert-history|rules|backtest|\
+    notifications|silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)";
+const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir/api/v1/status/buildinfo|\
-    .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|walreplay))";
+    .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
 const READ: &str = "GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
     targets|targets/metadata|scrape_pools|\

@@ -35,6 +35,7 @@ mod process_metrics;
 mod replicas;
 mod restore_error;
 mod signals;
+mod tenant_ids;
 mod tenant_limits;
 
 use std::sync::Arc;

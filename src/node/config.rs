@@ -7,6 +7,7 @@ mod source;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::node::tenant_ids;
 use crate::node::{Node, RetentionRules};
 use pharos_cluster::meta::Documents;
 use pharos_cluster::status::NodeName;
@@ -305,7 +306,11 @@ impl App {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
             LIMITS_DOCUMENT => tenant_limits::check(text, self.node.cluster.protocol()).map(|()| Vec::new()),
-            RETENTION_DOCUMENT => RetentionRules::read_new(text, &self.parser_options).map(|_| Vec::new()),
+            RETENTION_DOCUMENT => {
+                let rules = RetentionRules::read_new(text, &self.parser_options)?;
+                rules.tenants().try_for_each(|tenant| tenant_ids::check(tenant, self.node.cluster.protocol()))?;
+                Ok(Vec::new())
+            }
             AUTH_DOCUMENT => {
                 self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()).map(|()| Vec::new())
             }

@@ -23,6 +23,7 @@ use self::rates::{Buckets, Exceeded, REPORT_INTERVAL, Rates, Report};
 use crate::node::applied_version::AppliedVersion;
 use crate::node::peers::client::{encode, method};
 use crate::node::peers::partition_locator::PartitionLocator;
+use crate::node::tenant_ids;
 use crate::node::{App, Node};
 
 /// The name of the document with the limits of tenants.
@@ -178,7 +179,9 @@ impl TenantLimits {
 
 /// Validates a new version of the document, for a cluster with this protocol version.
 pub(crate) fn check(text: &str, protocol: u32) -> Result<(), String> {
-    if Limits::read(text, None)?.has_new_keys && protocol < NEW_KEYS_SINCE {
+    let limits = Limits::read(text, None)?;
+    limits.series().tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, protocol))?;
+    if limits.has_new_keys && protocol < NEW_KEYS_SINCE {
         return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
     }
     Ok(())

@@ -310,7 +310,7 @@ impl Bucket {
     pub(crate) async fn directories(&self, folder: &str) -> Result<Vec<String>, ObjectError> {
         let listed = self.store.list_with_delimiter(Some(&self.path(folder)?)).await;
         let paths = self.record_result("list", folder, listed)?.common_prefixes;
-        let mut names: Vec<_> = paths.iter().filter_map(Path::filename).map(str::to_owned).collect();
+        let mut names: Vec<_> = paths.iter().filter_map(Path::filename).map(unescaped).collect();
         names.sort_unstable();
         Ok(names)
     }
@@ -319,7 +319,7 @@ impl Bucket {
     pub async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
         let own = self.prefix.parts().count();
         let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder)?)).try_collect().await;
-        let key = |path: Path| path.parts().skip(own).collect::<Path>().to_string();
+        let key = |path: Path| unescaped(path.parts().skip(own).collect::<Path>().as_ref());
         let listed = self.record_result("list", folder, listed)?;
         Ok(listed.into_iter().map(|meta| (key(meta.location), meta.size)).collect())
     }
@@ -352,6 +352,11 @@ impl Bucket {
             source => ObjectError::Store { key: key.to_owned(), source },
         })
     }
+}
+
+/// Turns a listed name back into a key. Of the characters in keys, [`Path`] escapes only the `*` of a tenant ID.
+fn unescaped(listed: &str) -> String {
+    listed.replace("%2A", "*")
 }
 
 #[cfg(test)]

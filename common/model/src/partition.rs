@@ -51,6 +51,11 @@ pub fn of_rule_group(tenant: &TenantId, file: &str, group: &str, partitions: u16
     pick(hash_parts(&[tenant.as_str().as_bytes(), b"rules", file.as_bytes(), group.as_bytes()]), partitions)
 }
 
+/// Returns the home partition of a tenant, whose Raft log holds the elections of its HA pairs.
+pub fn home_of(tenant: &TenantId, partitions: u16) -> PartitionId {
+    pick(hash_parts(&[tenant.as_str().as_bytes(), b"home"]), partitions)
+}
+
 fn target_key(tenant: &TenantId, job: &str, instance: &str) -> u64 {
     hash_parts(&[tenant.as_str().as_bytes(), b"target", job.as_bytes(), instance.as_bytes()])
 }

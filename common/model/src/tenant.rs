@@ -4,14 +4,22 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The maximum length of a tenant ID, in bytes.
-pub const TENANT_ID_BYTES_MAX: usize = 64;
+pub const TENANT_ID_BYTES_MAX: usize = 150;
+/// The maximum length of an ID that is not [extended](TenantId::is_extended).
+const BASIC_BYTES_MAX: usize = 64;
+/// Names with another meaning: in paths, beside the tenants in the object store, in `auth.yml`, and in metrics.
+const RESERVED: [&str; 5] = [".", "..", "cluster.json", "*", "(others)"];
 /// The tenant of a request that does not specify one.
 pub const ANONYMOUS: &str = "anonymous";
 
 /// The error for a string that is not a valid tenant ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("tenant id `{0}` does not match [a-zA-Z0-9_-]{{1,64}}")]
-pub struct TenantIdError(String);
+pub enum TenantIdError {
+    #[error("tenant id `{0}` does not match [a-zA-Z0-9!_.*'()-]{{1,150}}")]
+    Malformed(String),
+    #[error("tenant id `{0}` is reserved")]
+    Reserved(String),
+}
 
 /// A validated tenant ID. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,15 +27,23 @@ pub struct TenantId(Arc<str>);
 
 impl TenantId {
     pub fn new(id: &str) -> Result<Self, TenantIdError> {
-        let allowed = |b: u8| b.is_ascii_alphanumeric() || b == b'_' || b == b'-';
+        let allowed = |b: u8| b.is_ascii_alphanumeric() || b"!-_.*'()".contains(&b);
         if id.is_empty() || id.len() > TENANT_ID_BYTES_MAX || !id.bytes().all(allowed) {
-            return Err(TenantIdError(id.chars().take(TENANT_ID_BYTES_MAX).collect()));
+            return Err(TenantIdError::Malformed(id.chars().take(TENANT_ID_BYTES_MAX).collect()));
+        }
+        if RESERVED.contains(&id) {
+            return Err(TenantIdError::Reserved(id.to_owned()));
         }
         Ok(Self(Arc::from(id)))
     }
 
     pub fn anonymous() -> Self {
         Self(Arc::from(ANONYMOUS))
+    }
+
+    /// Returns whether the ID has a length or a character that releases before protocol version 7 reject.
+    pub fn is_extended(&self) -> bool {
+        self.0.len() > BASIC_BYTES_MAX || !self.0.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
     }
 
     pub fn as_str(&self) -> &str {
@@ -59,8 +75,10 @@ mod tests {
 
     #[test]
     fn ids_are_checked() {
-        assert!(TenantId::new("team-a_1").is_ok());
-        for bad in ["", "a/b", "a b", "ä", &"x".repeat(65)] {
+        for good in ["team-a_1", "team.a", "!-_.*'()", "...", &"x".repeat(150)] {
+            assert!(TenantId::new(good).is_ok(), "{good}");
+        }
+        for bad in ["", "a/b", "a b", "a|b", "a%2A", "ä", ".", "..", "*", "cluster.json", &"x".repeat(151)] {
             assert!(TenantId::new(bad).is_err(), "{bad}");
         }
     }

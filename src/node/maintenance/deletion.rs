@@ -16,6 +16,7 @@ use crate::node::maintenance::tasks::RaftHeadLog;
 use crate::node::peers::client;
 use crate::node::peers::client::method;
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::tenant_ids;
 
 /// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
@@ -53,6 +54,7 @@ impl Node {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<(), DeleteError> {
+        tenant_ids::check(tenant, self.cluster.protocol()).map_err(HeadLogError)?;
         for partition in self.local.partitions() {
             self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
         }

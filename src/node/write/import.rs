@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::node::peers::client;
 use crate::node::peers::client::{method, rejected};
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::tenant_ids;
 use crate::node::write::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
 /// Maximum time to search for a partition's leader.
@@ -134,6 +135,8 @@ impl Node {
 
     /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
     pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
+        tenant_ids::check(tenant, self.cluster.protocol())
+            .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
         let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
         let question = ImportQuestion { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
         let (question, part) = (&question, &part);

@@ -25,6 +25,7 @@ use pharos_model::{Clock, PartitionId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
 use crate::node::replicas::stores::Stores;
+use crate::node::tenant_ids;
 use crate::node::write::append_health::AppendHealth;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
 use generations::Generations;
@@ -255,6 +256,7 @@ impl Sink for WriteRouter {
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
+        tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
         self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
             return Err(unavailable(

@@ -107,8 +107,8 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
             .rsplit_once('#')
             .filter(|(_, number)| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()));
         let Some((name, _)) = staged else {
-            // Objects have an extension, and directories have none.
-            if !name.contains('.') {
+            // Objects have an extension. Of the directories, only those of tenants may have one.
+            if !name.contains('.') || dir.ends_with(ROOT) || dir.ends_with("deletions") {
                 remove_below(files, &path, is_abandoned);
             }
             continue;

@@ -143,3 +143,14 @@ fn the_text_of_an_error_names_object_and_cause() {
     let error = ObjectError::Sync { key: "a/b".to_owned(), source: std::io::Error::other("disk is gone") };
     assert_eq!(ReadError::from(error).to_string(), "object store: object a/b cannot be made durable: disk is gone");
 }
+
+#[tokio::test]
+async fn keys_with_the_special_characters_of_a_tenant_id_are_listed_as_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let bucket = open(&format!("file://{}", dir.path().display()), &[]).unwrap();
+    let key = "v1/a!-_.*'()/00000/data/x.idx";
+    bucket.put(key, Bytes::from_static(b"x")).await.unwrap();
+    assert_eq!(bucket.directories("v1").await.unwrap(), ["a!-_.*'()"]);
+    assert_eq!(bucket.list("v1").await.unwrap(), [key]);
+    assert_eq!(bucket.get(key).await.unwrap(), "x");
+}

@@ -96,6 +96,11 @@ impl RetentionRules {
         Ok(rules)
     }
 
+    /// Returns the tenants that the rules name.
+    pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
+        self.0.iter().filter_map(|rule| rule.tenant.as_ref())
+    }
+
     pub fn count(&self) -> usize {
         self.0.len()
     }

@@ -1,0 +1,29 @@
+//! Keeps tenant IDs that an older release cannot read out of Raft logs, manifests and documents.
+
+use pharos_model::TenantId;
+
+/// The first protocol version in which every node reads [extended](TenantId::is_extended) IDs.
+const EXTENDED_SINCE: u32 = 7;
+
+/// Checks that all nodes of a cluster with this protocol version can store the tenant.
+pub(crate) fn check(tenant: &TenantId, protocol: u32) -> Result<(), String> {
+    if protocol < EXTENDED_SINCE && tenant.is_extended() {
+        return Err(format!(
+            "tenant {tenant}: nodes of an older release accept only IDs of up to 64 letters, digits, `_` and `-`: \
+             upgrade all nodes first"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_extended_id_waits_for_the_upgrade() {
+        let passes = |id: &str| [6, 7].map(|protocol| check(&TenantId::new(id).unwrap(), protocol).is_ok());
+        assert_eq!([passes("team-a_1"), passes(&"x".repeat(64))], [[true, true]; 2]);
+        assert_eq!([passes("team.a"), passes(&"x".repeat(65))], [[false, true]; 2]);
+    }
+}

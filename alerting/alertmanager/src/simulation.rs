@@ -91,6 +91,11 @@ fn so_it_is_with_hundreds_of_alerts_in_many_groups() {
 }
 
 #[test]
+fn a_tenant_is_notified_even_if_its_alertmanager_does_not_run_on_every_node() {
+    check(Plan::of_tenant, seeds(2));
+}
+
+#[test]
 fn seeds_that_have_found_a_fault_stay_clean() {
     check(Plan::faulty, [4159].into_iter());
     check(Plan::long, [1025, 1224, 1467].into_iter());

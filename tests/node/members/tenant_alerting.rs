@@ -34,6 +34,7 @@ fn a_tenant_is_notified_once_and_keeps_its_alerts_when_a_node_dies() {
     let leader = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
     assert_eq!(Tenant(&cluster.nodes[leader], "a").post_alert("Posted").0, 200);
     let has_sent = !cluster.nodes[leader].get("/metrics").1.contains("notifications_total{integration=\"webhook\"} 0");
+    assert_eq!(Tenant(&cluster.nodes[leader], "a").silence("Muted").0, 200);
     cluster.nodes[leader].kill();
     let survivor = &cluster.nodes[(leader + 1) % 3];
     assert_eq!(active_since(survivor), since);
@@ -43,6 +44,13 @@ fn a_tenant_is_notified_once_and_keeps_its_alerts_when_a_node_dies() {
     webhook.wait_for("resolved Down");
     // Only the death of the sender allows a duplicate.
     assert!(webhook.count("firing Down") <= 1 + usize::from(has_sent), "{:?}", webhook.notes.lock().unwrap());
+
+    let has_silence = |node: &Node| Tenant(node, "a").get("/alertmanager/api/v2/silences").contains("Muted");
+    eventually("the silence survives the node that accepted it", || has_silence(survivor));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter_mut().for_each(Node::relaunch);
+    cluster.nodes.iter().for_each(|node| cluster.wait_ready(node));
+    eventually("the silence survives a restart of all nodes", || cluster.nodes.iter().all(has_silence));
 }
 
 #[test]

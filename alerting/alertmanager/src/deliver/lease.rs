@@ -24,6 +24,10 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 pub const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 /// A claim expires if it is not renewed for this long.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a request or a result is repeated before the holder goes on without a response. A peer can be alive and
+/// never respond, for example because its Alertmanager has not started. Repeats are counted instead of time, so that a
+/// node that was paused still asks its peers.
+const REPEATS_MAX: u32 = 15;
 
 /// The lease for one log key.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub struct Lease {
     flush: FlushNumber,
     /// Whether a notification was due at that flush and has not been sent since.
     is_due: bool,
+    /// How often this node has repeated its newest request or result.
+    repeats: u32,
 }
 
 /// The inputs to a lease other than its events.
@@ -130,7 +136,7 @@ enum State {
 
 impl Lease {
     pub fn new(key: LogKey, me: NodeId) -> Self {
-        Self { key, me, state: State::Idle, flush: 0, is_due: false }
+        Self { key, me, state: State::Idle, flush: 0, is_due: false, repeats: 0 }
     }
 
     /// Returns whether nothing is in progress. An idle lease needs no ticks until the next flush or message.
@@ -195,8 +201,9 @@ impl Lease {
             }
             State::Held { claim, step, unanswered, renewed_at } => {
                 unanswered.retain(|node| ctx.alive_peers.contains(node));
+                let stops_waiting = ctx.alive_peers.is_empty() || self.repeats >= REPEATS_MAX;
                 match *step {
-                    Step::Requesting if unanswered.is_empty() => {
+                    Step::Requesting if unanswered.is_empty() || stops_waiting => {
                         *step = Step::Notifying;
                         *renewed_at = ctx.now;
                         let holds = LeaseMessage::Renew { claim: *claim, is_sending: true };
@@ -207,13 +214,14 @@ impl Lease {
                         let attempt = claim.attempt;
                         return self.claim(attempt, ctx, commands);
                     }
-                    Step::Saving { is_on_disk: true, is_elsewhere } if is_elsewhere || ctx.alive_peers.is_empty() => {
+                    Step::Saving { is_on_disk: true, is_elsewhere } if is_elsewhere || stops_waiting => {
                         let flush = claim.flush;
                         return self.finish_flush(flush, ctx.now);
                     }
                     _ => {}
                 }
                 if ctx.now >= *renewed_at + RENEW_INTERVAL {
+                    self.repeats += 1;
                     *renewed_at = ctx.now;
                     self.renew(ctx, commands);
                 }
@@ -231,6 +239,7 @@ impl Lease {
     fn claim(&mut self, attempt: u32, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let claim = Claim { node: self.me, flush: self.flush, attempt, config_version: ctx.config_version };
         let unanswered = ctx.alive_peers.clone();
+        self.repeats = 0;
         self.state = State::Held { claim, step: Step::Requesting, unanswered, renewed_at: ctx.now };
         self.renew(ctx, commands);
         if ctx.alive_peers.is_empty() {
@@ -263,6 +272,7 @@ impl Lease {
             Outcome::Notified => {
                 *step = Step::Saving { is_on_disk: false, is_elsewhere: false };
                 *renewed_at = ctx.now;
+                self.repeats = 0;
                 commands.push(Command::Save);
                 self.renew(ctx, commands);
             }

@@ -277,7 +277,11 @@ impl Cluster {
     }
 
     fn active_config(&self) -> Arc<ActiveConfig> {
-        active_config(self.routes.last().expect("there is one from the beginning").1, self.routes.len() as u64)
+        active_config(
+            &self.plan,
+            self.routes.last().expect("there is one from the beginning").1,
+            self.routes.len() as u64,
+        )
     }
 
     fn spread_silences(&mut self) {
@@ -304,7 +308,7 @@ impl Cluster {
             now: self.now + clock,
             monotonic,
             alive_peers,
-            members: self.plan.nodes.len(),
+            members: self.plan.nodes.len() + usize::from(self.plan.unresponsive_member.is_some()),
             acquires_no_leases: false,
             knows_digests: self.knows_digests(),
         }

@@ -37,8 +37,11 @@ impl Cluster {
                 }
             }
             let alive_peers = self.last_contact.range((node, 0)..=(node, NodeId::MAX));
-            let alive_peers: BTreeSet<_> =
-                alive_peers.filter(|(_, at)| self.now - **at < PEER_TIMEOUT).map(|((_, other), _)| *other).collect();
+            let alive_peers: BTreeSet<_> = alive_peers
+                .filter(|(_, at)| self.now - **at < PEER_TIMEOUT)
+                .map(|((_, other), _)| *other)
+                .chain(self.plan.unresponsive_member)
+                .collect();
             self.alive_peers.insert(node, Arc::new(alive_peers));
         }
     }

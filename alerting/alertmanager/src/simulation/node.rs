@@ -4,9 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_http_client::firewall::Firewall;
 use pharos_model::LabelSet;
 
-use super::plan::Disk;
+use super::plan::{Disk, Plan};
 use super::rules::{RULE_GROUPS, rule_group};
 use super::{EVALUATION_INTERVAL, GROUP_INTERVAL, GROUP_WAIT, Ms, REPEAT_INTERVAL};
 use crate::alerts::store::Limits;
@@ -15,6 +16,8 @@ use crate::deliver::NodeId;
 use crate::deliver::notification_log::LogKey;
 use crate::dispatch::{ActiveConfig, Context, Dispatcher, GroupId, LogKeyParts, Options, Record};
 use crate::matcher::Grammar;
+use crate::send::testing::test_context;
+use crate::untrusted;
 
 /// The configured receivers. The route leads to one of them at a time.
 pub(super) const RECEIVERS: [&str; 2] = ["team", "other"];
@@ -41,7 +44,7 @@ pub(super) fn key(receiver: usize, group: usize) -> LogKey {
 }
 
 /// Builds a configuration that routes all alerts to `receiver`.
-pub(super) fn active_config(receiver: usize, version: u64) -> Arc<ActiveConfig> {
+pub(super) fn active_config(plan: &Plan, receiver: usize, version: u64) -> Arc<ActiveConfig> {
     let [team, other] = RECEIVERS;
     let text = format!(
         "route: {{receiver: {}, group_by: [group], group_wait: {GROUP_WAIT}ms, group_interval: {GROUP_INTERVAL}ms, \
@@ -52,6 +55,12 @@ pub(super) fn active_config(receiver: usize, version: u64) -> Arc<ActiveConfig> 
          - {{name: {other}, webhook_configs: [{{url: \"http://localhost\"}}]}}\n",
         RECEIVERS[receiver]
     );
+    if plan.is_of_tenant {
+        let upload = serde_json::json!({"alertmanager_config": text}).to_string();
+        let firewall = Firewall { blocks_private_addresses: true, blocked_networks: Default::default() };
+        let loaded = untrusted::load(&upload, Grammar::Either, &test_context().options, firewall);
+        return ActiveConfig::new(loaded.expect("the upload is valid").config, version);
+    }
     ActiveConfig::new(Config::parse(&text, Path::new(""), Grammar::Either).expect("it is right"), version)
 }
 

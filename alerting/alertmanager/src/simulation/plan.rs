@@ -89,6 +89,10 @@ pub(super) struct Plan {
     pub quiet_from: Ms,
     pub until: Ms,
     pub is_healthy: bool,
+    /// Whether the configuration is a tenant's upload.
+    pub is_of_tenant: bool,
+    /// A further member that is always alive, but on which this Alertmanager does not run.
+    pub unresponsive_member: Option<NodeId>,
 }
 
 struct Size {
@@ -113,6 +117,16 @@ impl Plan {
 
     pub(super) fn faulty(seed: u64) -> Self {
         Self::new(seed, SMALL)
+    }
+
+    /// Generates a plan for a tenant, whose Alertmanager can fail to start on a node that is otherwise healthy.
+    pub(super) fn of_tenant(seed: u64) -> Self {
+        let plan = match seed % 3 {
+            0 => Self { unresponsive_member: Some(0), is_healthy: false, ..Self::healthy(seed) },
+            1 => Self::healthy(seed),
+            _ => Self::faulty(seed),
+        };
+        Self { is_of_tenant: true, ..plan }
     }
 
     pub(super) fn long(seed: u64) -> Self {
@@ -158,6 +172,8 @@ impl Plan {
             quiet_from: size.busy,
             until: size.busy + QUIET,
             is_healthy,
+            is_of_tenant: false,
+            unresponsive_member: None,
         }
     }
 

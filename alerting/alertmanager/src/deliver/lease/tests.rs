@@ -181,7 +181,19 @@ fn after_the_sender_has_died_the_next_one_waits_for_three_seconds_of_silence() {
 }
 
 #[test]
-fn a_peer_that_does_not_answer_is_waited_for_while_it_is_alive() {
+fn a_peer_that_stays_alive_and_never_answers_only_delays_notifications() {
+    let mut cluster = Cluster::new(2);
+    let second = cluster.node('B');
+    cluster.hung.insert(second);
+    for flush in 1..=2 {
+        cluster.flush(flush);
+        cluster.run(40);
+    }
+    assert_eq!(cluster.attempts, ["15.1 A1", "55.1 A1"]);
+}
+
+#[test]
+fn a_peer_that_does_not_answer_is_waited_for_until_it_is_known_to_be_down() {
     let mut cluster = Cluster::new(3);
     let first = cluster.node('A');
     cluster.hung.insert(first);

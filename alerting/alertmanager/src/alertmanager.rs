@@ -44,7 +44,7 @@ use crate::send::metrics::Metrics;
 
 pub use counts::Counts;
 use journal::Journal;
-pub use notify::AlertLabels;
+pub use notify::{AlertLabels, forward};
 use outbox::Outbox;
 use saving::WriteFailure;
 use sending::{FailedNotification, Receiver, receivers};

@@ -54,6 +54,23 @@ fn a_tenant_is_notified_once_and_keeps_its_alerts_when_a_node_dies() {
 }
 
 #[test]
+fn a_tenant_is_notified_if_its_alertmanager_cannot_start_on_the_node_that_evaluates_the_rule() {
+    let webhook = Webhook::start();
+    let flags = |_| vec![MIMIR_API.to_owned(), "--cluster.settle-timeout=2s".to_owned()];
+    let cluster = Cluster::with(tempfile::tempdir().unwrap(), 3, NO_SCRAPES, flags);
+    set_limits(&cluster.nodes, "");
+    assert_eq!(Tenant(&cluster.nodes[0], "a").set_group("n", &alerting_group("Down", "vector(1)")).0, 202);
+    let evaluates = |node: &Node| node.get("/metrics").1.contains("rule_group=\"tenant:a/n;Down\"");
+    let leader = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
+    std::fs::write(cluster.own.path().join(format!("{leader}/data/tenant-alertmanagers")), "not a folder").unwrap();
+
+    let healthy = Tenant(&cluster.nodes[(leader + 1) % 3], "a");
+    assert_eq!(healthy.set_alertmanager(&webhook_config(&webhook.address)).0, 201);
+    cluster.nodes[leader].wait_for_log("cannot open the notification log");
+    webhook.wait_for("firing Down");
+}
+
+#[test]
 fn a_tenant_is_configured_during_an_outage_of_the_store_and_is_restored_from_it() {
     let (own, webhook) = (tempfile::tempdir().unwrap(), Webhook::start());
     let (store, key, aside) = (Store::in_folder(own.path()), own.path().join("state.key"), own.path().join("aside"));

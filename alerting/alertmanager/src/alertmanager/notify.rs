@@ -3,17 +3,19 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::future::join_all;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alerting::remote_alertmanagers::labelled;
 use pharos_config::relabel::{self, RelabelConfig};
 use pharos_config::{self as prometheus, NameValidation};
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::Alertmanager;
+use super::{Alertmanager, Peers};
 use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::AsOfEvaluation;
-use crate::alerts::{Alert, End};
-use crate::dispatch::{Dispatcher, StaleRules};
+use crate::alerts::{Alert, End, digest};
+use crate::dispatch::{Dispatcher, PeerMessage, StaleRules};
 
 /// The settings of `prometheus.yml` that change the labels of alerts: external labels and relabeling.
 #[derive(Clone, Debug)]
@@ -83,6 +85,16 @@ impl Alertmanager {
         // Alerts that no disk has taken are notified all the same, and are raised again after a restart.
         self.post(alerts, false).await;
     }
+}
+
+/// Sends a rule group's alerts to the peers of a node on which the Alertmanager does not run. A lost message is
+/// replaced by that of the next evaluation.
+pub async fn forward(batch: &AlertBatch, peers: &dyn Peers, now: TimestampMs) {
+    let alerts = AlertLabels::default().alerts(batch, now.max(batch.slot));
+    let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
+    let message = PeerMessage::Rules { group: batch.group.clone(), as_of, digest: Some(digest(&alerts)), alerts };
+    let messages = Bytes::from(serde_json::to_vec(&[message]).expect("messages consist of strings and numbers"));
+    join_all(peers.alive_peers().into_iter().map(|to| peers.send(to, messages.clone()))).await;
 }
 
 impl Notifier for Alertmanager {

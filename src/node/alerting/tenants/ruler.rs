@@ -6,8 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_alertmanager::alertmanager::{Peers, forward};
 use pharos_cluster::meta::TenantConfig;
-use pharos_model::TenantId;
+use pharos_model::{Clock, TenantId};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{Ports, RuleManager, Settings};
 use pharos_rules::metrics::RuleMetrics;
@@ -47,7 +48,12 @@ impl Service for TenantRuler {
 
     fn new(tenant: TenantId, context: Arc<Context>) -> Self {
         let node = &context.store.node;
-        let notifier = TenantNotifier { tenant: tenant.clone(), alertmanagers: context.alertmanagers.clone() };
+        let notifier = TenantNotifier {
+            tenant: tenant.clone(),
+            alertmanagers: context.alertmanagers.clone(),
+            peers: node.alertmanager_peers(Some(tenant.clone())),
+            clock: node.clock().clone(),
+        };
         let manager = RuleManager::new(Ports {
             store: Arc::new(ClusterStore { tenant: tenant.clone(), ..context.store.clone() }),
             log: Some(Arc::new(node.rule_log(tenant.clone()))),
@@ -101,15 +107,22 @@ impl TenantRuler {
 #[derive(Debug)]
 struct TenantNotifier {
     tenant: TenantId,
+    peers: Arc<dyn Peers>,
+    clock: Arc<dyn Clock>,
     alertmanagers: Arc<Services<TenantAlertmanager>>,
 }
 
 impl Notifier for TenantNotifier {
     /// An Alertmanager that starts later gets the alerts with the next evaluation.
     fn notify(&self, batch: Arc<AlertBatch>) {
-        if let Some(instance) = self.alertmanagers.get(self.tenant.as_str()).and_then(|service| service.instance()) {
-            let _threads = self.alertmanagers.runtime.enter();
+        let Some(service) = self.alertmanagers.get(self.tenant.as_str()) else { return };
+        let _threads = self.alertmanagers.runtime.enter();
+        if let Some(instance) = service.instance() {
             instance.alertmanager.notify(batch);
+        } else if batch.is_newest {
+            // It is configured but has not started here, for example because the disk is full.
+            let (peers, now) = (self.peers.clone(), self.clock.now_ms());
+            tokio::spawn(async move { forward(&batch, &*peers, now).await });
         }
     }
 }

@@ -262,11 +262,11 @@ fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Pushes an item, growing the vector by an eighth instead of doubling it. These columns are most of a head's memory.
+/// Pushes an item, growing all but the shortest vectors by an eighth instead of doubling them. These columns are most of
+/// a head's memory.
 pub(crate) fn push_tight<T>(column: &mut Vec<T>, item: T) {
-    const GROW_MIN: usize = 64;
     if column.len() == column.capacity() {
-        column.reserve_exact((column.len() / 8).max(GROW_MIN));
+        column.reserve_exact((column.len() / 8).max(column.len().clamp(4, 16)));
     }
     column.push(item);
 }

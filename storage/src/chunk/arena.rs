@@ -9,8 +9,8 @@ use std::fmt;
 
 /// Number of stream bytes in one block.
 pub(super) const BLOCK_PAYLOAD_BYTES: usize = 28;
-/// Number of blocks that are allocated at once (32 KiB).
-const PAGE_BLOCKS: usize = 1024;
+/// Number of blocks that are allocated at once (4 KiB). Every head with a series has at least one page.
+const PAGE_BLOCKS: usize = 128;
 const NO_BLOCK: u32 = u32::MAX;
 
 /// The index of a block in the arena.

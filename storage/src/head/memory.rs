@@ -13,7 +13,7 @@ const SERIES_BYTES: usize = 192;
 /// The additional charge for a series whose newest sample is a histogram.
 const HISTOGRAM_BYTES: usize = 1 << 10;
 /// The charge for a head that has any series, whose first series allocates a page of the chunk arena.
-const HEAD_BYTES: usize = 48 << 10;
+const HEAD_BYTES: usize = 8 << 10;
 
 /// The typical allocation for a buffer of out-of-order floats.
 const FLOAT_BUFFER_BYTES: usize = 256;

@@ -128,7 +128,7 @@ impl Pairs {
             return found;
         }
         let pair = self.ends.len() as u32;
-        let text_grow = (self.text.len() / 8).max(4096);
+        let text_grow = (self.text.len() / 8).max(256);
         if self.text.capacity() - self.text.len() < piece.len() {
             self.text.reserve_exact(text_grow.max(piece.len()));
         }

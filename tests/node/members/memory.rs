@@ -56,7 +56,8 @@ fn an_explosion_stops_below_the_budget_of_the_smallest_replica_and_spares_everyt
     let (start, large) = (now_ms() - 60_000, &cluster.nodes[0]);
     assert_eq!(write_one(large, "steady", start).0, 204);
     for node in &cluster.nodes {
-        eventually("the smallest budget is known", || metric(node, "pharos_memory_head_usage_ratio") > 0.01);
+        // One head of 8 KiB is 0.4% of the smallest budget.
+        eventually("the smallest budget is known", || metric(node, "pharos_memory_head_usage_ratio") > 0.0039);
     }
 
     // A single request would fill the budget twice. Only the ceilings in its records can stop it.

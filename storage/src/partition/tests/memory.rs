@@ -35,7 +35,20 @@ fn the_charge_follows_the_documented_formula() {
     record.push_fresh_histogram(&LabelSet::from_pairs([("__name__", "m"), ("a", "2")]), 1, &packed(&counter(1)));
     partition.apply(&record.finish());
     let text = 11 + 4 + 4;
-    assert_eq!(partition.charged_bytes(), 49_152 + 2 * 192 + 1_024 + 4 * 6 + 3 * 40 + text + text / 8);
+    assert_eq!(partition.charged_bytes(), 8_192 + 2 * 192 + 1_024 + 4 * 6 + 3 * 40 + text + text / 8);
+}
+
+#[test]
+fn a_small_tenant_takes_little_memory_and_returns_it_when_it_is_sealed() {
+    for (series, bytes_max) in [(4, 8 << 10), (100, 28 << 10)] {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = open(dir.path()).partition;
+        create(&partition, &tenant(), 0..series, None);
+        assert!(allocated_bytes(&partition) <= bytes_max, "{series} series: {}", allocated_bytes(&partition));
+        assert_eq!(partition.uncharged_bytes(), Some(0), "{series} series");
+        partition.apply(&drop_covered(&tenant(), 2 * HOUR_MS));
+        assert_eq!(allocated_bytes(&partition), size_of::<Head>() as u64);
+    }
 }
 
 #[test]
@@ -123,7 +136,7 @@ fn growth_is_attributed_to_its_metric_and_label() {
     let partition = open(dir.path()).partition;
     create(&partition, &tenant(), 0..100, None);
     let growth = partition.take_growth();
-    assert_eq!(growth.iter().collect::<Vec<_>>(), [(&tenant(), "requests_total", partition.charged_bytes() - 49_152)]);
+    assert_eq!(growth.iter().collect::<Vec<_>>(), [(&tenant(), "requests_total", partition.charged_bytes() - 8_192)]);
     create(&partition, &tenant(), 0..100, None);
     assert_eq!(partition.take_growth().iter().count(), 0, "existing series do not grow");
     assert_eq!(partition.most_varied_label(&tenant(), "requests_total").as_deref(), Some("request_id"));

@@ -82,7 +82,7 @@ pub(crate) struct ChunkFiles {
     dir: PathBuf,
     segment_bytes_max: usize,
     segments: ChunkFileList,
-    /// One entry for each segment.
+    /// One list for each segment, sorted by head.
     coverage: Vec<Vec<Coverage>>,
     next_id: u32,
     /// Number of appended bytes that are not yet written to a file.
@@ -103,8 +103,9 @@ impl ChunkFiles {
         segments: Vec<(ChunkFile, Vec<Coverage>)>,
         next_id: u32,
     ) -> Self {
-        let (segments, coverage): (Vec<_>, Vec<_>) =
+        let (segments, mut coverage): (Vec<_>, Vec<Vec<Coverage>>) =
             segments.into_iter().map(|(segment, coverage)| (Arc::new(segment), coverage)).unzip();
+        coverage.iter_mut().for_each(|coverage| coverage.sort_unstable_by_key(|c| c.head));
         let segments = ChunkFileList(Arc::new(segments));
         Self { dir, segment_bytes_max, segments, coverage, next_id, tail_bytes: 0 }
     }
@@ -133,7 +134,10 @@ impl ChunkFiles {
 
     /// Returns the number of full chunks of one tenant.
     pub(crate) fn chunks_of(&self, head: u32) -> usize {
-        self.coverage.iter().flatten().filter(|c| c.head == head).map(|c| c.chunks as usize).sum()
+        let in_segment = |coverage: &Vec<Coverage>| {
+            coverage.binary_search_by_key(&head, |c| c.head).map_or(0, |at| coverage[at].chunks as usize)
+        };
+        self.coverage.iter().map(in_segment).sum()
     }
 
     /// Returns the number of full chunks of all tenants.
@@ -158,12 +162,13 @@ impl ChunkFiles {
         let at = last.append(header, stream, start_timestamps);
         self.tail_bytes += bytes;
         let coverage = self.coverage.last_mut().expect("there is a coverage for each segment");
-        match coverage.iter_mut().find(|c| c.head == head) {
-            Some(found) => {
+        match coverage.binary_search_by_key(&head, |c| c.head) {
+            Ok(position) => {
+                let found = &mut coverage[position];
                 found.newest_ts = found.newest_ts.max(header.max_ts);
                 found.chunks += 1;
             }
-            None => coverage.push(Coverage { head, newest_ts: header.max_ts, chunks: 1 }),
+            Err(position) => coverage.insert(position, Coverage { head, newest_ts: header.max_ts, chunks: 1 }),
         }
         at
     }

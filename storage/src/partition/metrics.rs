@@ -149,7 +149,7 @@ impl Metrics {
         let heads: Vec<_> = self.0.heads.lock().iter().filter_map(Weak::upgrade).collect();
         let series = |state: &Arc<RwLock<State>>| {
             let state = state.read();
-            state.tenant_heads().map(|head| head.extent(&state.files).series as u64).sum::<u64>()
+            state.tenant_heads().map(|head| head.index().len() as u64).sum::<u64>()
         };
         heads.iter().map(series).sum()
     }

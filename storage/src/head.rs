@@ -25,6 +25,7 @@ mod memory;
 mod out_of_order;
 mod overwrite;
 pub(crate) mod refs;
+mod relocation;
 pub mod sealing;
 pub mod selection;
 mod start_timestamps;

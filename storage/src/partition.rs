@@ -18,6 +18,7 @@ mod metrics;
 mod quick_reading;
 mod reading;
 mod recorder;
+mod relocation;
 mod restore;
 mod sections;
 mod state;

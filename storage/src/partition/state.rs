@@ -149,7 +149,9 @@ impl State {
         let series = head.drop_sealed(until_ms, &mut shared);
         let chunks_before = self.files.chunks();
         self.remove_covered_segments();
-        let chunks = chunks_before - self.files.chunks();
+        self.relocate_idle_heads(until_ms);
+        self.remove_covered_segments();
+        let chunks = chunks_before.saturating_sub(self.files.chunks());
         if self.heads[head_number as usize].needs_rebuild() {
             self.rebuild(head_number);
         }

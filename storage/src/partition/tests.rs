@@ -7,6 +7,7 @@ mod future;
 mod memory;
 mod model;
 mod reading;
+mod relocation;
 mod start_timestamps;
 
 use std::path::Path;

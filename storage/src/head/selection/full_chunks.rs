@@ -38,6 +38,16 @@ impl Buffers {
         &mut self.bytes[self.wanted.len()]
     }
 
+    /// Returns whether a chunk is left over from before its series was relocated. A scan reaches such chunks if the
+    /// first copy is corrupt, and they would repeat or reorder samples.
+    fn supersedes(&self, chunk: &ChunkHeader) -> bool {
+        self.wanted.iter().any(|(later, _)| match (later.out_of_order, chunk.out_of_order) {
+            (false, false) => later.max_ts <= chunk.max_ts,
+            (true, true) => later.max_ts == chunk.max_ts,
+            _ => false,
+        })
+    }
+
     fn clear(&mut self) {
         self.wanted.clear();
         if self.bytes.len() > KEPT_BUFFERS_MAX {
@@ -118,7 +128,9 @@ impl HeadSelection {
             };
             let Some(header) = read.transpose()? else { return Ok(()) };
             let overlaps = |first: &TimestampMs| *first <= range.end_ms && header.max_ts >= range.start_ms;
-            if let Some(first) = first_ts(bytes.stream()).filter(overlaps) {
+            if let Some(first) = first_ts(bytes.stream()).filter(overlaps)
+                && !(found.is_some() && buffers.supersedes(&header))
+            {
                 let inside = range.start_ms <= first && header.max_ts <= range.end_ms;
                 buffers.wanted.push((header, if inside { TimeRange::ALL } else { range }));
             }

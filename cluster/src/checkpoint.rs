@@ -10,8 +10,8 @@ use pharos_wal::entry::GroupId;
 /// Limits that bound the replay after a crash and the size of the WAL on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointPolicy {
-    /// A group needs a checkpoint when its Raft log has grown by more than this many bytes since the last one. Default
-    /// 16 MiB.
+    /// A group needs a checkpoint when its Raft log has grown by more than this many bytes since the last one, and by
+    /// more than the size of a checkpoint. Default 16 MiB.
     pub group_bytes_max: u64,
     /// A group with any Raft log entries needs a checkpoint after this long. Default 2 min.
     pub age_max: Duration,
@@ -104,6 +104,8 @@ pub fn head_start(age_max: Duration, node: NodeId, group: GroupId) -> Duration {
 pub struct GroupLoad {
     /// Bytes of Raft log that no checkpoint covers.
     pub log_bytes: u64,
+    /// The estimated size of a checkpoint. Waiting for as much Raft log keeps the cost per sample constant.
+    pub checkpoint_bytes: u64,
     /// Whether a checkpoint would shorten the group's Raft log. A checkpoint of unchanged state can do so too, because
     /// the log is retained back to the older of the last two checkpoints.
     pub has_log: bool,
@@ -123,7 +125,8 @@ pub fn next_due(groups: &[GroupLoad], log_bytes: u64, policy: &CheckpointPolicy)
     let is_due = |group: &GroupLoad| {
         let holds_oldest = held.is_some() && group.oldest_segment == held;
         let waits = group.failed_ago.is_some_and(|ago| ago < policy.retry_after);
-        let full = group.log_bytes > policy.group_bytes_max || group.age >= policy.age_max || holds_oldest;
+        let bytes_max = policy.group_bytes_max.max(group.checkpoint_bytes);
+        let full = group.log_bytes > bytes_max || group.age >= policy.age_max || holds_oldest;
         group.has_log && full && !waits
     };
     let due = groups.iter().enumerate().filter(|(_, group)| is_due(group));
@@ -148,6 +151,7 @@ mod tests {
         let oldest_segment = (log_bytes > 0).then_some(oldest_segment);
         GroupLoad {
             log_bytes,
+            checkpoint_bytes: 0,
             has_log: log_bytes > 0,
             oldest_segment,
             age: Duration::from_secs(age_s),
@@ -222,5 +226,15 @@ mod tests {
         assert_eq!(begins(&[segment(1, 300, 5)]), 1, "the one that is written to");
         assert_eq!(begins(&[segment(1, 40, 50), segment(2, 40, 30), segment(3, 40, 5)]), 2, "120 bytes are too many");
         assert_eq!(begins(&[segment(1, 9, 90), segment(2, 9, 61), segment(3, 9, 59)]), 2, "the first ended 61 s ago");
+    }
+
+    #[test]
+    fn a_large_group_waits_for_as_much_log_as_its_checkpoint_within_the_other_limits() {
+        let is_due = |log_bytes, age_s, wal_bytes| {
+            let large = GroupLoad { checkpoint_bytes: 500, ..group(log_bytes, 1, age_s) };
+            next_due(&[large], wal_bytes, &POLICY).is_some()
+        };
+        assert!(!is_due(500, 0, 500));
+        assert!(is_due(501, 0, 501) && is_due(200, 60, 200) && is_due(200, 0, 1001));
     }
 }

@@ -35,6 +35,11 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Estimates the size of a checkpoint without blocking. A small state machine may return 0.
+    fn checkpoint_bytes(&self) -> u64 {
+        0
+    }
+
     /// Captures everything applied so far together with `raft_state` (opaque, at most a few KiB). Returns a closure
     /// that makes both durable atomically.
     ///

@@ -25,6 +25,10 @@ impl Group {
         self.log.live_bytes()
     }
 
+    pub(crate) fn checkpoint_bytes(&self) -> u64 {
+        self.machine.state_machine().checkpoint_bytes()
+    }
+
     /// Returns whether a checkpoint would shorten the Raft log, even if the state is unchanged.
     pub(crate) fn has_log_to_cover(&self) -> bool {
         let Checkpoints { older, newest } = self.machine.checkpoints();

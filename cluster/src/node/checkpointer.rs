@@ -97,6 +97,7 @@ impl Checkpointer {
             let last = last.entry(group.id()).or_insert(LastCheckpoint { head_start, ..LastCheckpoint::at(now) });
             GroupLoad {
                 log_bytes: group.log_bytes(),
+                checkpoint_bytes: group.checkpoint_bytes(),
                 has_log: group.has_log_to_cover(),
                 // Ignore the segments that are retained for a snapshot receiver, because no checkpoint frees them
                 // unless the disk is full.

@@ -103,6 +103,10 @@ impl StateMachine for PartitionStateMachine {
         true
     }
 
+    fn checkpoint_bytes(&self) -> u64 {
+        self.partition.estimated_checkpoint_bytes() as u64
+    }
+
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
         let state = self.beside_samples(&raft_state);
         let capture = self.partition.begin_checkpoint(&state).map_err(store_error)?;

@@ -65,7 +65,7 @@ impl Partition {
         Self { copies, ..self }
     }
 
-    pub(super) fn estimated_checkpoint_bytes(&self) -> usize {
+    pub fn estimated_checkpoint_bytes(&self) -> usize {
         self.charged_bytes() as usize / CHECKPOINT_EXPANSION
     }
 

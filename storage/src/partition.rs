@@ -495,6 +495,17 @@ impl Partition {
         Some(state.head(tenant)?.extent(&state.files))
     }
 
+    /// Returns the extent of each tenant's head.
+    pub fn extents(&self) -> Vec<(TenantId, HeadExtent)> {
+        let state = self.state.read();
+        state.tenant_heads().map(|head| (head.tenant().clone(), head.extent(&state.files))).collect()
+    }
+
+    /// Returns the number of tenants that have a head.
+    pub fn tenant_count(&self) -> usize {
+        self.state.read().by_tenant.len()
+    }
+
     /// Returns statistics of the tenant's head, with the `limit` largest entries in each list.
     pub fn stats(&self, tenant: &TenantId, limit: usize) -> Option<HeadStats> {
         let state = self.state.read();

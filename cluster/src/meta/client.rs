@@ -324,6 +324,12 @@ impl MetaClient {
         Ok(self.machine.manifests_of(tenant.as_str(), partitions))
     }
 
+    /// Returns the sorted tenants that have a manifest in the partition, each with its current version.
+    pub async fn manifest_versions(&self, partition: PartitionId) -> Result<Vec<(String, u64)>, MetaError> {
+        self.read_barrier().await?;
+        Ok(self.machine.manifest_versions(partition))
+    }
+
     /// Returns all manifest pointers, ordered by partition and tenant.
     pub async fn manifests(&self) -> Result<Vec<ManifestRow>, MetaError> {
         self.read_barrier().await?;

@@ -123,6 +123,12 @@ impl MetaStateMachine {
         partitions.iter().map(of).collect()
     }
 
+    pub(crate) fn manifest_versions(&self, partition: PartitionId) -> Vec<(String, u64)> {
+        let state = self.state.read();
+        let rows = state.manifests.range((partition.0, String::new())..).take_while(|((of, _), _)| *of == partition.0);
+        rows.map(|((_, tenant), pointer)| (tenant.clone(), pointer.version)).collect()
+    }
+
     pub(crate) fn manifests(&self) -> Vec<ManifestRow> {
         self.state.read().rows()
     }

@@ -1,8 +1,6 @@
 //! Annotates an empty result with its tenant when the tenant is the likely cause. A user who sends `X-Scope-OrgID`
 //! unintentionally would otherwise look for the fault elsewhere.
 
-use std::collections::BTreeSet;
-
 use pharos_model::TenantId;
 use pharos_query::{QueryOutcome, Value};
 
@@ -27,12 +25,11 @@ pub fn empty_tenant_annotation(app: &App, tenant: &TenantId) -> Option<String> {
     if app.node.has_series(tenant) || app.auth.state().is_enforced() {
         None
     } else {
-        annotation(tenant, &app.node.current_tenants())
+        annotation(tenant, app.node.has_any_series())
     }
 }
 
-fn annotation(tenant: &TenantId, current: &BTreeSet<TenantId>) -> Option<String> {
-    let others_have_series = !current.is_empty() && !current.contains(tenant);
+fn annotation(tenant: &TenantId, others_have_series: bool) -> Option<String> {
     others_have_series.then(|| {
         format!(
             "tenant \"{tenant}\" has no current series on this node, but other tenants do: the X-Scope-OrgID header selects the tenant, and the default is \"{}\"",
@@ -47,9 +44,8 @@ mod tests {
 
     #[test]
     fn only_a_tenant_without_series_among_others_is_remarked_on() {
-        let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
-        assert_eq!(annotation(&a, &BTreeSet::new()), None);
-        assert_eq!(annotation(&a, &BTreeSet::from([a.clone(), b.clone()])), None);
-        assert!(annotation(&a, &BTreeSet::from([b])).unwrap().starts_with("tenant \"a\" has no current series"));
+        let a = TenantId::new("a").unwrap();
+        assert_eq!(annotation(&a, false), None);
+        assert!(annotation(&a, true).unwrap().starts_with("tenant \"a\" has no current series"));
     }
 }

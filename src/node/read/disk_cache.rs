@@ -59,8 +59,8 @@ pub(crate) async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, st
 async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
     let (readers, mut manifests) = (local.all(), Vec::new());
     for catalog in readers.iter().map(|reader| reader.catalog()) {
-        for tenant in catalog.tenants().await.map_err(CommitError::from)? {
-            manifests.push(catalog.current(&tenant).await?);
+        for manifest in catalog.all_manifests().await.map_err(CommitError::from)? {
+            manifests.push(manifest?);
         }
     }
     // A node that has just started may not have opened its replicas yet, and would empty the cache.

@@ -1,6 +1,5 @@
 //! Lookups of a tenant's data files and of the existing tenants.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pharos_model::TenantId;
@@ -16,11 +15,11 @@ impl Node {
 
     /// Returns whether the tenant has series in the heads on this node.
     pub fn has_series(&self, tenant: &TenantId) -> bool {
-        self.local.stores.all().iter().any(|(_, partition)| partition.tenants().contains(tenant))
+        self.local.stores.all().iter().any(|(_, partition)| partition.extent(tenant).is_some())
     }
 
-    /// Returns the tenants that have series in the heads on this node.
-    pub fn current_tenants(&self) -> BTreeSet<TenantId> {
-        self.local.stores.all().into_iter().flat_map(|(_, partition)| partition.tenants()).collect()
+    /// Returns whether any tenant has series in the heads on this node.
+    pub fn has_any_series(&self) -> bool {
+        self.local.stores.all().iter().any(|(_, partition)| partition.tenant_count() > 0)
     }
 }

@@ -22,10 +22,11 @@ impl PointerStore for MetaPointers {
         pointers.collect()
     }
 
-    async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError> {
-        let rows = self.0.manifests().await.map_err(pointer_error)?;
-        let of_partition = rows.into_iter().filter(|row| row.partition == partition.0);
-        of_partition.map(|row| TenantId::new(&row.tenant).map_err(|error| PointerError(error.to_string()))).collect()
+    async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError> {
+        let rows = self.0.manifest_versions(partition).await.map_err(pointer_error)?;
+        rows.into_iter()
+            .map(|(tenant, version)| Ok((TenantId::new(&tenant).map_err(pointer_error)?, version)))
+            .collect()
     }
 
     async fn compare_and_swap(

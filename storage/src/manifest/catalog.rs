@@ -4,6 +4,7 @@ mod adopt;
 mod change;
 mod compaction;
 mod garbage;
+mod listing;
 mod local_cache;
 mod orphan_gc;
 mod publish;
@@ -144,7 +145,7 @@ impl Catalog {
 
     /// Returns the tenants that have a manifest in this partition.
     pub async fn tenants(&self) -> Result<Vec<TenantId>, PointerError> {
-        self.pointers.tenants(self.partition).await
+        Ok(self.versions().await?.into_iter().map(|(tenant, _)| tenant).collect())
     }
 
     /// Returns the cached manifest without checking for a newer version.

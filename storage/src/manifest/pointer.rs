@@ -54,8 +54,8 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, PointerError>;
 
-    /// Returns the sorted tenants that have a pointer in the partition.
-    async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError>;
+    /// Returns the sorted tenants that have a pointer in the partition, each with its current version.
+    async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError>;
 
     /// Makes `next` current if the current version is `expected` (0 for none).
     async fn compare_and_swap(
@@ -95,8 +95,10 @@ impl PointerStore for MemoryPointers {
         Ok(partitions.iter().map(|partition| pointers.get(&(*partition, tenant.clone())).cloned()).collect())
     }
 
-    async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError> {
-        Ok(self.pointers.lock().keys().filter(|(of, _)| *of == partition).map(|(_, tenant)| tenant.clone()).collect())
+    async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError> {
+        let pointers = self.pointers.lock();
+        let of_partition = pointers.iter().filter(|((of, _), _)| *of == partition);
+        Ok(of_partition.map(|((_, tenant), pointer)| (tenant.clone(), pointer.version)).collect())
     }
 
     async fn compare_and_swap(

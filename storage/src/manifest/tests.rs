@@ -131,8 +131,8 @@ impl PointerStore for Overtaken {
         Ok(seen)
     }
 
-    async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError> {
-        self.inner.tenants(partition).await
+    async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError> {
+        self.inner.versions(partition).await
     }
 
     async fn compare_and_swap(

@@ -281,8 +281,8 @@ impl PointerStore for FaultyPointers {
         self.inner.get(tenant, partitions).await
     }
 
-    async fn tenants(&self, partition: PartitionId) -> std::result::Result<Vec<TenantId>, PointerError> {
-        self.inner.tenants(partition).await
+    async fn versions(&self, partition: PartitionId) -> std::result::Result<Vec<(TenantId, u64)>, PointerError> {
+        self.inner.versions(partition).await
     }
 
     async fn compare_and_swap(

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use pharos_model::causes::with_causes;
-use pharos_model::{PartitionId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 
@@ -298,8 +299,15 @@ impl Shipper {
     /// Ensures that the object store names the data files that have replaced samples in the head. Otherwise a restore
     /// would find those samples in neither.
     async fn publish_manifests(&self) -> Result<(), ShipError> {
-        for tenant in self.look(Partition::tenants).await? {
-            match self.catalog.try_publish(&tenant).await {
+        let with_heads = self.look(Partition::tenants).await?;
+        let mut pending = self.catalog.versions().await.map_err(CommitError::from)?;
+        pending.retain(|(tenant, version)| {
+            !self.catalog.is_published(tenant, *version) && with_heads.binary_search(tenant).is_ok()
+        });
+        let publish = |(tenant, _): (TenantId, u64)| async move { self.catalog.try_publish(&tenant).await };
+        let mut results = stream::iter(pending).map(publish).buffer_unordered(Catalog::TENANTS_AT_ONCE);
+        while let Some(published) = results.next().await {
+            match published {
                 // Retrying would not help, and the other tenants must still be shipped.
                 Ok(()) | Err(CommitError::Lost { .. } | CommitError::Manifest { .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -316,10 +324,5 @@ impl Drop for Shipper {
 }
 
 fn oldest_sample_ms(partition: &Partition) -> Option<TimestampMs> {
-    partition
-        .tenants()
-        .iter()
-        .filter_map(|tenant| partition.extent(tenant)?.min_ts)
-        .chain(partition.late_since_ms())
-        .min()
+    partition.extents().into_iter().filter_map(|(_, extent)| extent.min_ts).chain(partition.late_since_ms()).min()
 }

@@ -51,9 +51,13 @@ impl Catalog {
         }
     }
 
+    pub(crate) fn is_published(&self, tenant: &TenantId, version: u64) -> bool {
+        self.published.versions.lock().get(tenant) == Some(&version)
+    }
+
     pub(crate) async fn try_publish(&self, tenant: &TenantId) -> Result<(), CommitError> {
         let (manifest, Some(pointer)) = self.current_with_pointer(tenant).await? else { return Ok(()) };
-        if self.published.versions.lock().get(tenant) == Some(&pointer.version) {
+        if self.is_published(tenant, pointer.version) {
             return Ok(());
         }
         if let Some(copy) = self.stored_bytes(&manifest, &pointer).await? {

@@ -72,7 +72,7 @@ export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 
 run: release
 	python3 deploy/webhook.py $$$$ & exec $(DIST)/pharos server --config.file=deploy/prometheus.yml \
-		--alertmanager.config.file=deploy/alertmanager.yml --storage.path=./data --web.listen-address=$(LISTEN)
+		--alertmanager.config.file=deploy/alertmanager.yml --alerts.history --storage.path=./data --web.listen-address=$(LISTEN)
 
 demo: release
 	PHAROS=$(abspath $(DIST))/pharos deploy/demo.sh

@@ -10,6 +10,7 @@ pub mod error;
 pub mod source;
 pub mod value;
 
+pub mod alert_history;
 pub mod annotation;
 pub mod batch;
 pub mod distributed;

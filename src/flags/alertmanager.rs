@@ -24,6 +24,8 @@ pub struct AlertmanagerFlags {
     pub silences: SilenceLimits,
     /// Whether changes to silences are logged.
     pub silences_logged: bool,
+    /// Whether notifications and silences are stored as series.
+    pub records_history: bool,
     /// How long a starting node waits for its peers before it sends notifications on its own.
     pub settle_timeout: Duration,
     /// How long a starting node holds back notifications. Only `pharos alertmanager` has a flag for it.
@@ -33,6 +35,7 @@ pub struct AlertmanagerFlags {
 pub(super) const CONFIG_FILE: &str = "alertmanager.config.file";
 pub(super) const RETENTION: &str = "alertmanager.retention";
 pub(super) const ALERTS_GC_INTERVAL: &str = "alerts.gc-interval";
+pub(super) const ALERTS_HISTORY: &str = "alerts.history";
 pub(super) const ALERTS_PER_NAME: &str = "alerts.per-alertname-limit";
 pub(super) const ALERTS_TOTAL_SIZE: &str = "alerts.max-total-size";
 pub(super) const SILENCES_MAX: &str = "silences.max-silences";
@@ -60,6 +63,7 @@ impl AlertmanagerFlags {
                 silence_bytes: read.limit(SILENCE_BYTES_MAX)?,
             },
             silences_logged: read.bool(SILENCES_LOGGED),
+            records_history: read.bool(ALERTS_HISTORY),
             settle_timeout: Duration::from_millis(read.milliseconds(SETTLE_TIMEOUT)?),
             start_delay: Duration::ZERO,
         })
@@ -95,6 +99,7 @@ mod tests {
             alerts_gc_interval: Duration::from_secs(30 * 60),
             silences: SilenceLimits::default(),
             silences_logged: false,
+            records_history: false,
             settle_timeout: Duration::from_secs(60),
             start_delay: Duration::ZERO,
         };

@@ -484,6 +484,7 @@ pub(super) const FLAGS: &[Flag] = &[
     text(alertmanager::SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(alertmanager::SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
     switch(alertmanager::SILENCES_LOGGED, "Log each change of a silence."),
+    switch(alertmanager::ALERTS_HISTORY, "Store notifications and silences as series, for the alert history."),
     text(
         alertmanager::SETTLE_TIMEOUT,
         "DURATION",

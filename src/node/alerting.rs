@@ -3,6 +3,7 @@
 pub mod alertmanager;
 pub mod cluster_move;
 pub mod health;
+mod history;
 pub mod instance;
 pub mod rule_log;
 pub mod rule_status;

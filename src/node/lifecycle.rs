@@ -55,4 +55,5 @@ pub async fn stop_accepting(app: &App) {
     };
     // These run concurrently, so that an unresponsive Alertmanager does not delay the leadership transfer.
     tokio::join!(leaving, app.alertmanagers.finish(), app.alertmanager.finish(), app.tenants.finish());
+    app.alertmanager.finish_history().await;
 }

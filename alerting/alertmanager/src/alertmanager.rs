@@ -47,6 +47,7 @@ use journal::Journal;
 pub use notify::{AlertLabels, forward};
 use outbox::Outbox;
 use saving::WriteFailure;
+pub use sending::AttemptObserver;
 use sending::{FailedNotification, Receiver, receivers};
 
 /// Maximum time that a request which posts alerts waits for another node to receive them.
@@ -98,6 +99,7 @@ struct Shared {
     /// The time on the monotonic clock from which this node may send notifications.
     notifies_from: Duration,
     metrics: Metrics,
+    observer: Option<Arc<dyn AttemptObserver>>,
     /// The most recent failure for each log key. A successful notification removes it.
     failed_notifications: Mutex<HashMap<LogKey, FailedNotification>>,
     wake: Notify,
@@ -120,6 +122,7 @@ pub struct Settings {
     pub gc_interval: Duration,
     /// How long after its start this node sends no notifications (`--dispatch.start-delay`).
     pub start_delay: Duration,
+    pub observer: Option<Arc<dyn AttemptObserver>>,
 }
 
 impl Alertmanager {
@@ -148,6 +151,7 @@ impl Alertmanager {
             gc_interval: settings.gc_interval,
             notifies_from: ctx.monotonic.saturating_add(settings.start_delay),
             metrics: settings.metrics,
+            observer: settings.observer,
             failed_notifications: Mutex::default(),
             wake: Notify::new(),
             ends: AtomicBool::new(false),

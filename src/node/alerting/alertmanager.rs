@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::node::Node;
+use crate::node::alerting::history::HistoryRecorder;
 use crate::node::alerting::instance::{AlertmanagerInstance, load_silences};
 use crate::node::silences::ClusterSilences;
 use parking_lot::Mutex;
@@ -82,6 +83,7 @@ pub struct OwnAlertmanager {
     seen: Mutex<u64>,
     alert_labels: Mutex<AlertLabels>,
     silences: Arc<ClusterSilences>,
+    pub(super) history: Option<HistoryRecorder>,
     rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
     running: OnceLock<Running>,
 }
@@ -107,6 +109,8 @@ impl OwnAlertmanager {
             clouds: clouds(),
             firewall: None,
         };
+        let history = HistoryRecorder::new(node.id(), node.router().clone(), node.clock().clone(), registry)?;
+        let history = flags.alertmanager.records_history.then_some(history);
         let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), flags.alertmanager.silences);
         Ok(Self {
             node,
@@ -120,7 +124,8 @@ impl OwnAlertmanager {
             templates: Mutex::default(),
             seen: Mutex::default(),
             alert_labels: Mutex::default(),
-            silences: Arc::new(silences),
+            silences: Arc::new(silences.with_history(history.clone())),
+            history,
             rule_groups: Mutex::default(),
             running: OnceLock::new(),
         })
@@ -154,7 +159,13 @@ impl OwnAlertmanager {
             external_url: self.external_url.clone(),
         };
         let metrics = self.sending.metrics.clone();
-        Settings { options, metrics, gc_interval: self.flags.alerts_gc_interval, start_delay: self.flags.start_delay }
+        Settings {
+            options,
+            metrics,
+            gc_interval: self.flags.alerts_gc_interval,
+            start_delay: self.flags.start_delay,
+            observer: self.history.clone().map(|history| Arc::new(history) as _),
+        }
     }
 
     /// Returns the running Alertmanager, or `None` if there is no configuration.
@@ -305,6 +316,13 @@ impl OwnAlertmanager {
     pub(crate) async fn finish(&self) {
         if let Some(alertmanager) = self.get() {
             alertmanager.finish().await;
+        }
+    }
+
+    /// Stores the last events of the alert history of all tenants.
+    pub(crate) async fn finish_history(&self) {
+        if let Some(history) = &self.history {
+            history.finish().await;
         }
     }
 }

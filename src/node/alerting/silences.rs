@@ -15,6 +15,7 @@ use pharos_model::{Clock, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
+use super::history::HistoryRecorder;
 use crate::node::OpenError;
 
 use crate::node::random_bytes;
@@ -60,16 +61,21 @@ pub struct ClusterSilences {
     limits: SilenceLimits,
     copy: Mutex<(Follower, Silences)>,
     large_write: tokio::sync::Mutex<()>,
+    history: Option<HistoryRecorder>,
 }
 
 impl ClusterSilences {
     pub fn new(meta: MetaClient, clock: Arc<dyn Clock>, limits: SilenceLimits) -> Self {
         let copy = Mutex::new((Follower::default(), Silences::new(limits)));
-        Self { meta, clock, tenant: None, limits, copy, large_write: tokio::sync::Mutex::default() }
+        Self { meta, clock, tenant: None, limits, copy, large_write: tokio::sync::Mutex::default(), history: None }
     }
 
     pub fn of_tenant(self, tenant: TenantId) -> Self {
         Self { tenant: Some(tenant), ..self }
+    }
+
+    pub(super) fn with_history(self, history: Option<HistoryRecorder>) -> Self {
+        Self { history, ..self }
     }
 
     /// Calls `look` with the silences that this node currently knows, excluding those past their retention.
@@ -144,20 +150,23 @@ impl ClusterSilences {
     ) -> Result<T, WriteError> {
         for _ in 0..ATTEMPTS_MAX {
             self.meta.read_silences().await?;
-            let (outcome, writes) = self.judge(|silences, texts| {
+            let (outcome, writes, changed) = self.judge(|silences, texts| {
                 let (outcome, changed) = decide(silences, self.clock.now_ms())?;
-                let write = |silence: Silence| {
+                let write = |silence: &Silence| {
                     let expected = texts.get(&silence.id).map_or(0, |text| text.version);
                     let keep_until_ms = silence.ends_at.saturating_add(self.limits.retention_ms);
                     (silence.id.clone(), SilenceWrite { expected, keep_until_ms, content: silence.to_stored() })
                 };
-                Ok::<_, SilenceError>((outcome, changed.into_iter().map(write).collect::<BTreeMap<_, _>>()))
+                Ok::<_, SilenceError>((outcome, changed.iter().map(write).collect::<BTreeMap<_, _>>(), changed))
             })?;
             if writes.is_empty() {
                 return Ok(outcome);
             }
             match self.write(writes).await {
                 Ok(()) => {
+                    if let Some(history) = &self.history {
+                        changed.iter().for_each(|silence| history.silence_written(silence));
+                    }
                     // Catch up so that the next request to this node sees the change. The write has succeeded even if
                     // this read fails.
                     let _ = self.meta.read_silences().await;

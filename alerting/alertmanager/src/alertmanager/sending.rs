@@ -16,6 +16,11 @@ use crate::send::{FailureReason, SendResult, Sender};
 /// Maximum number of notifications that one integration sends concurrently. Further notifications wait.
 const CONCURRENT_MAX: usize = 16;
 
+/// Learns the outcome of each attempt of this node. It must not block.
+pub trait AttemptObserver: std::fmt::Debug + Send + Sync {
+    fn attempted(&self, attempt: &Attempt, is_delivered: bool);
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Receiver {
     sender: Arc<dyn Sender>,
@@ -58,6 +63,9 @@ impl Shared {
             None => SendResult::rejected(FailureReason::Other, "the integration is not configured any more"),
         };
         self.count_ended(&key, &attempt, &send_result);
+        if let Some(observer) = &self.observer {
+            observer.attempted(&attempt, send_result.failure().is_none());
+        }
         let commands = self.dispatcher.lock().attempted(&key, send_result, fastrand::f64(), &self.context());
         self.carry_out(commands);
         self.wake.notify_one();

@@ -112,7 +112,7 @@ fn start_delayed(
         external_url: "http://localhost".into(),
     };
     let metrics = Metrics::register(&Registry::new()).unwrap();
-    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800), start_delay };
+    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800), start_delay, observer: None };
     let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
     let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
     let peers = Arc::new(PeersOf(id, members, network.clone()));

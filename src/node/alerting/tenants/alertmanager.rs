@@ -26,6 +26,7 @@ use super::services::Service;
 use crate::flags::{AlertmanagerFlags, ServerFlags};
 use crate::node::Node;
 use crate::node::alerting::alertmanager::OwnAlertmanager;
+use crate::node::alerting::history::HistoryRecorder;
 use crate::node::alerting::instance::{AlertmanagerInstance, load_silences};
 use crate::node::silences::ClusterSilences;
 use crate::node::tenant_limits::Keys;
@@ -38,6 +39,7 @@ pub(super) struct Context {
     flags: AlertmanagerFlags,
     settings: Settings,
     sending: SenderOptions,
+    history: Option<HistoryRecorder>,
     storage_path: PathBuf,
 }
 
@@ -62,6 +64,7 @@ impl Context {
             flags: flags.alertmanager.clone(),
             settings,
             sending,
+            history: own.history.clone(),
             storage_path: flags.node.storage_path.clone(),
         }
     }
@@ -145,7 +148,7 @@ impl TenantAlertmanager {
         alertmanager.set_alert_limits(Limits { per_alertname: 0, total_bytes: limits.alerts_bytes_max() });
         let limits = SilenceLimits { silences: limits.alertmanager_max_silences_count.unwrap_or(0), ..flags.silences };
         let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), limits);
-        let silences = Arc::new(silences.of_tenant(self.tenant.clone()));
+        let silences = Arc::new(silences.of_tenant(self.tenant.clone()).with_history(self.history()));
         Ok(AlertmanagerInstance {
             alertmanager,
             silences,
@@ -161,7 +164,8 @@ impl TenantAlertmanager {
         Disk.create_dir_all(&dir)?;
         Disk.sync_dir(&storage_path.join(DIR))?;
         Disk.sync_dir(storage_path)?;
-        Alertmanager::open(node.id().0, &dir, settings.clone(), config, senders, peers, node.clock().clone())
+        let settings = Settings { observer: self.history().map(|history| Arc::new(history) as _), ..settings.clone() };
+        Alertmanager::open(node.id().0, &dir, settings, config, senders, peers, node.clock().clone())
     }
 
     fn run(&self, alertmanager: Alertmanager) -> AbortOnDropHandle<()> {
@@ -192,6 +196,10 @@ impl TenantAlertmanager {
             }
             _ => Ok(()),
         }
+    }
+
+    fn history(&self) -> Option<HistoryRecorder> {
+        self.context.history.as_ref().map(|history| history.of_tenant(self.tenant.clone()))
     }
 
     fn dir(&self) -> PathBuf {

@@ -1,0 +1,102 @@
+//! The encoding of notifications and silences as samples.
+
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{LabelSet, Sample, TimestampMs};
+
+use super::{NOTIFICATIONS, SILENCES};
+
+const NOTIFICATION_LABELS: [&str; 5] =
+    ["__notified_receiver", "__notified_integration", "__notified_group", "__notified_node", "__notified_status"];
+const SILENCE_LABELS: [&str; 5] = ["id", "matchers", "created_by", "comment", "starts_at_ms"];
+
+/// One alert in one attempt to notify a receiver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notification {
+    pub ts: TimestampMs,
+    pub alert: LabelSet,
+    pub receiver: String,
+    /// For example `webhook[0]`.
+    pub integration: String,
+    pub group_key: String,
+    /// The sender. With a series for each node, samples are in order whatever the clocks show.
+    pub node: String,
+    /// `firing` or `resolved`.
+    pub status: String,
+    pub is_delivered: bool,
+}
+
+/// A silence after it was created, changed or expired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SilenceVersion {
+    pub ts: TimestampMs,
+    pub id: String,
+    pub matchers: String,
+    pub created_by: String,
+    pub comment: String,
+    pub starts_at: TimestampMs,
+    pub ends_at: TimestampMs,
+}
+
+impl Notification {
+    pub fn encode(&self) -> (LabelSet, Sample) {
+        let mut series = self.alert.to_builder();
+        series.set(METRIC_NAME, NOTIFICATIONS);
+        let values = [&self.receiver, &self.integration, &self.group_key, &self.node, &self.status];
+        for (name, value) in NOTIFICATION_LABELS.into_iter().zip(values) {
+            series.set(name, value);
+        }
+        (series.build(), Sample { ts: self.ts, value: self.is_delivered.into() })
+    }
+
+    pub(super) fn decode(series: &LabelSet, Sample { ts, value }: Sample) -> Self {
+        let [receiver, integration, group_key, node, status] =
+            NOTIFICATION_LABELS.map(|name| series.get_or_empty(name).to_owned());
+        let alert = series.filter(|name| name != METRIC_NAME && !NOTIFICATION_LABELS.contains(&name));
+        Self { ts, alert, receiver, integration, group_key, node, status, is_delivered: value == 1.0 }
+    }
+}
+
+impl SilenceVersion {
+    pub fn encode(&self) -> (LabelSet, Sample) {
+        let starts_at = self.starts_at.to_string();
+        let values = [&*self.id, &self.matchers, &self.created_by, &self.comment, &starts_at];
+        let series = LabelSet::from_pairs(SILENCE_LABELS.into_iter().zip(values).chain([(METRIC_NAME, SILENCES)]));
+        (series, Sample { ts: self.ts, value: self.ends_at as f64 })
+    }
+
+    pub(super) fn decode(series: &LabelSet, Sample { ts, value }: Sample) -> Self {
+        let [id, matchers, created_by, comment, starts_at] =
+            SILENCE_LABELS.map(|name| series.get_or_empty(name).to_owned());
+        let starts_at = starts_at.parse().unwrap_or(ts);
+        Self { ts, id, matchers, created_by, comment, starts_at, ends_at: value as i64 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kept(line: usize) -> (LabelSet, Sample) {
+        let line = include_str!("../../testdata/alert-history-1.jsonl").lines().nth(line).unwrap();
+        let (labels, ts, value): (std::collections::BTreeMap<String, String>, _, _) =
+            serde_json::from_str(line).unwrap();
+        (LabelSet::from_pairs(labels), Sample { ts, value })
+    }
+
+    #[test]
+    fn events_of_format_1_are_read_and_written_unchanged() {
+        let (series, sample) = kept(0);
+        let notification = Notification::decode(&series, sample);
+        assert_eq!(notification.alert, LabelSet::from_pairs([("alertname", "Down"), ("receiver", "of the alert")]));
+        assert_eq!(
+            (&*notification.receiver, &*notification.status, notification.is_delivered),
+            ("team", "firing", true)
+        );
+        assert_eq!(notification.encode(), kept(0));
+
+        let (series, sample) = kept(1);
+        let silence = SilenceVersion::decode(&series, sample);
+        assert_eq!((&*silence.comment, silence.starts_at, silence.ends_at), ("planned", 2000, 9000));
+        assert_eq!(silence.encode(), kept(1));
+    }
+}

@@ -25,6 +25,7 @@ mod in_process;
 mod inline_shared;
 mod receive;
 mod remote;
+mod scope;
 mod trailer;
 mod worker;
 mod worker_request;

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, Once, RwLock};
-use pharos_model::{Clock, TenantId, TimestampMs};
+use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
 
@@ -132,6 +132,8 @@ pub struct QueryOptions {
     pub origin: Option<Arc<QueryOrigin>>,
     /// The chain of stores that the query has passed through by remote read. Only [`RemoteStores`] interprets it.
     pub read_path: String,
+    /// The series that the query reads, instead of all series of the tenant in whose queue it waits.
+    pub scope: Option<ReadScope>,
 }
 
 /// The evaluation times of a range query: every `step` (at least a millisecond) from `start_ms` to `end_ms`, both
@@ -390,7 +392,10 @@ impl Engine {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
-        let listed = self.active.add(tenant, text, times, &self.clock, options.origin.clone());
+        // The text of a cross-tenant query must not appear in the list of one of its tenants.
+        let shared = options.scope.as_ref().filter(|scope| scope.is_cross_tenant() && scope.first() == tenant);
+        let owner = shared.map_or_else(|| tenant.to_string(), ToString::to_string);
+        let listed = self.active.add(owner, text, times, &self.clock, options.origin.clone());
         let begun = RegisteredQuery {
             started,
             ends,

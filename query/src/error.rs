@@ -3,6 +3,7 @@
 use datafusion::common::DataFusionError;
 use pharos_storage::select::ReadError;
 
+use crate::fetch_limits::FetchLimitError;
 use crate::functions::FunctionError;
 use crate::placement::{NoReplica, WorkerId};
 
@@ -26,6 +27,9 @@ pub enum QueryError {
     TooManySamples { phase: &'static str },
     #[error("the query needs more than its memory limit of {limit_bytes} bytes (--query.max-memory)")]
     MemoryLimit { limit_bytes: usize },
+    /// The query selects more than its tenants allow. API error type `execution`.
+    #[error(transparent)]
+    FetchLimit(#[from] FetchLimitError),
     /// The memory budget shared by all queries is insufficient. API error type `execution` if the query can never fit,
     /// and otherwise `unavailable`.
     #[error(transparent)]

@@ -15,6 +15,7 @@ pub mod annotation;
 pub mod batch;
 pub mod distributed;
 pub mod exec;
+pub mod fetch_limits;
 pub mod functions;
 pub mod lower;
 pub mod memory;

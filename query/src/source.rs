@@ -4,7 +4,9 @@ mod gathered;
 mod in_memory;
 mod kept_readers;
 mod local;
+mod remote_scope;
 mod remote_stores;
+mod scoped;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +21,10 @@ pub use pharos_storage::select::{Estimate, PastRawSpan, ReadError, ResolutionRea
 pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
 pub use self::local::{Local, Readers};
+pub use self::remote_scope::RemoteScope;
+pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
+pub(crate) use self::scoped::{ScopedSource, scoped_requests};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
 
 /// A batch of selected series. Some may have no samples.

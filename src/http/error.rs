@@ -156,6 +156,7 @@ impl From<QueryError> for ApiError {
             QueryError::Execution(_)
             | QueryError::TooManySamples { .. }
             | QueryError::MemoryLimit { .. }
+            | QueryError::FetchLimit(_)
             | QueryError::Memory(MemoryError::TooMuch { .. }) => ErrorType::Execution,
         };
         Self::new(kind, error.to_string())

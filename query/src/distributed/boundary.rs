@@ -162,7 +162,8 @@ pub(crate) fn collect_at_coordinator(
 /// Adds a network boundary above a plan, so that the plan runs on workers and sends its rows to the coordinator.
 fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
     let shares = shares_below(plan)?;
-    let fragment = Arc::new(FragmentExec::new(Arc::clone(plan), Settings::of(query), query.resolution));
+    let fragment =
+        Arc::new(FragmentExec::new(Arc::clone(plan), Settings::of(query), query.resolution, query.scope().cloned()));
     let boundary = Arc::new(NetworkCoalesceExec::try_new(fragment, shares.len(), 1)?);
     Ok(together(&(Arc::new(ReceiveExec::new(boundary, shares.into())) as Arc<dyn ExecutionPlan>)))
 }

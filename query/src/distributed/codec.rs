@@ -6,6 +6,7 @@ use datafusion::common::{DataFusionError, Result, internal_err};
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
+use pharos_model::ReadScope;
 
 use super::fragment::{FragmentExec, Settings};
 use crate::batch::steps_of;
@@ -28,6 +29,8 @@ pub(super) enum Node {
     Fragment(Settings),
     /// The root of a plan fragment that may read downsampled data files. Added in protocol version 6.
     DownsampledFragment(Settings, Resolution),
+    /// The root of a plan fragment that reads the series of a scope. Added in protocol version 7.
+    ScopedFragment(Settings, Resolution, ReadScope),
 }
 
 /// The wire form of [`Resolution`], limited to the variants that every release can decode.
@@ -62,7 +65,12 @@ impl WireFormat for Resolution {
     }
 }
 
-wire_enum!(Node { 0 = Operator(operator), 1 = Fragment(settings), 2 = DownsampledFragment(settings, resolution) });
+wire_enum!(Node {
+    0 = Operator(operator),
+    1 = Fragment(settings),
+    2 = DownsampledFragment(settings, resolution),
+    3 = ScopedFragment(settings, resolution, scope),
+});
 wire_enum!(WireResolution { 0 = Raw, 1 = Auto, 2 = UpTo(resolution_ms) });
 wire_struct!(Operator { op, stage, grid, span, partitions, share });
 wire_enum!(Stage { 0 = Whole, 1 = Partial, 2 = Combine, 3 = Final });
@@ -84,8 +92,9 @@ impl PhysicalExtensionCodec for PlanCodec {
                 check(&operator, inputs)?;
                 Ok(Arc::new(OperatorExec::new(operator, inputs.to_vec())))
             }
-            Node::Fragment(settings) => fragment(settings, Resolution::Raw, inputs),
-            Node::DownsampledFragment(settings, resolution) => fragment(settings, resolution, inputs),
+            Node::Fragment(settings) => fragment(settings, Resolution::Raw, None, inputs),
+            Node::DownsampledFragment(settings, resolution) => fragment(settings, resolution, None, inputs),
+            Node::ScopedFragment(settings, resolution, scope) => fragment(settings, resolution, Some(scope), inputs),
         }
     }
 
@@ -98,9 +107,10 @@ impl PhysicalExtensionCodec for PlanCodec {
         let node = if let Some(operator) = node.downcast_ref::<OperatorExec>() {
             Node::Operator(operator.operator().clone())
         } else if let Some(fragment) = node.downcast_ref::<FragmentExec>() {
-            match (fragment.settings().clone(), fragment.resolution()) {
-                (settings, Resolution::Raw) => Node::Fragment(settings),
-                (settings, resolution) => Node::DownsampledFragment(settings, resolution),
+            match (fragment.settings().clone(), fragment.resolution(), fragment.scope()) {
+                (settings, resolution, Some(scope)) => Node::ScopedFragment(settings, resolution, scope.clone()),
+                (settings, Resolution::Raw, None) => Node::Fragment(settings),
+                (settings, resolution, None) => Node::DownsampledFragment(settings, resolution),
             }
         } else {
             return internal_err!("{} is not a PromQL plan node", node.name());
@@ -113,10 +123,11 @@ impl PhysicalExtensionCodec for PlanCodec {
 fn fragment(
     settings: Settings,
     resolution: Resolution,
+    scope: Option<ReadScope>,
     inputs: &[Arc<dyn ExecutionPlan>],
 ) -> Result<Arc<dyn ExecutionPlan>> {
     match inputs {
-        [input] => Ok(Arc::new(FragmentExec::new(Arc::clone(input), settings, resolution))),
+        [input] => Ok(Arc::new(FragmentExec::new(Arc::clone(input), settings, resolution, scope))),
         _ => internal_err!("a plan fragment must have one input, but has {}", inputs.len()),
     }
 }

@@ -17,7 +17,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::{StreamExt, TryStreamExt};
-use pharos_model::{Clock, TenantId};
+use pharos_model::{Clock, ReadScope, TenantId};
 
 use super::trailer::{Failure, StreamTrailer};
 use crate::batch::{steps_of, trailer_row};
@@ -119,6 +119,7 @@ pub(super) struct FragmentExec {
     input: Arc<dyn ExecutionPlan>,
     settings: Settings,
     resolution: Resolution,
+    scope: Option<ReadScope>,
     running: OnceLock<Arc<Running>>,
 }
 
@@ -151,12 +152,21 @@ struct ConsumerGuard {
 }
 
 impl FragmentExec {
-    pub(super) fn new(input: Arc<dyn ExecutionPlan>, settings: Settings, resolution: Resolution) -> Self {
-        Self { input, settings, resolution, running: OnceLock::new() }
+    pub(super) fn new(
+        input: Arc<dyn ExecutionPlan>,
+        settings: Settings,
+        resolution: Resolution,
+        scope: Option<ReadScope>,
+    ) -> Self {
+        Self { input, settings, resolution, scope, running: OnceLock::new() }
     }
 
     pub(super) fn resolution(&self) -> Resolution {
         self.resolution
+    }
+
+    pub(super) fn scope(&self) -> Option<&ReadScope> {
+        self.scope.as_ref()
     }
 
     pub(super) fn settings(&self) -> &Settings {
@@ -172,6 +182,9 @@ impl FragmentExec {
             worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
         let mut query = self.settings.context(&worker_context)?;
         query.resolution = self.resolution;
+        if let Some(scope) = &self.scope {
+            query.restrict(scope.clone());
+        }
         let query = Arc::new(query);
         let task = Arc::new(query_task(task.session_config(), &task.runtime_env(), Arc::clone(&query)));
         let open = AtomicUsize::new(self.input.output_partitioning().partition_count());
@@ -188,6 +201,14 @@ impl Partition {
         let Some(rows) = &mut self.rows else { return Ok(None) };
         let word = match rows.try_next().await {
             Ok(Some(batch)) => return Ok(Some(batch.into_record())),
+            Ok(None) if self.running.query.fetch_counter.is_limited() => {
+                let query = &self.running.query;
+                StreamTrailer::Counted(
+                    self.running.report(),
+                    query.coarsest_ms(),
+                    query.fetch_counter.take_unreported(),
+                )
+            }
             Ok(None) => match self.running.query.coarsest_ms() {
                 0 => StreamTrailer::Done(self.running.report()),
                 resolution_ms => StreamTrailer::Downsampled(self.running.report(), resolution_ms),
@@ -259,7 +280,9 @@ impl ExecutionPlan for FragmentExec {
 
     fn with_new_children(self: Arc<Self>, mut inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match (inputs.pop(), inputs.is_empty()) {
-            (Some(input), true) => Ok(Arc::new(Self::new(input, self.settings.clone(), self.resolution))),
+            (Some(input), true) => {
+                Ok(Arc::new(Self::new(input, self.settings.clone(), self.resolution, self.scope.clone())))
+            }
             _ => internal_err!("a plan fragment must have exactly one input"),
         }
     }

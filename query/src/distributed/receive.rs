@@ -84,11 +84,16 @@ impl Received {
         };
         self.records = None;
         let word = StreamTrailer::from_bytes(word).map_err(|error| self.lost(error.to_string()))?;
-        if let StreamTrailer::Downsampled(_, resolution_ms) = word {
+        if let StreamTrailer::Counted(_, _, fetched) = word {
+            self.query.fetch_counter.add(fetched).map_err(fail)?;
+        }
+        if let StreamTrailer::Downsampled(_, resolution_ms) | StreamTrailer::Counted(_, resolution_ms, _) = word {
             self.query.record_resolution(resolution_ms);
         }
         match word {
-            StreamTrailer::Done(mut report) | StreamTrailer::Downsampled(mut report, _) => {
+            StreamTrailer::Done(mut report)
+            | StreamTrailer::Downsampled(mut report, _)
+            | StreamTrailer::Counted(mut report, ..) => {
                 let operators = std::mem::take(&mut report.operators);
                 if !operators.is_empty() {
                     self.figures.lock()[self.task] = operators;

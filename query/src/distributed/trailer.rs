@@ -3,6 +3,7 @@
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
 use crate::exec::{OperatorStats, OperatorTotals, QueryReport};
+use crate::fetch_limits::{FetchLimitError, Fetched};
 use crate::memory::MemoryError;
 use crate::placement::{WorkerId, WorkerPartitions};
 use crate::plan::PlanEstimate;
@@ -16,6 +17,8 @@ pub(super) enum StreamTrailer {
     /// The stream is complete, and the second field is the resolution of the coarsest data file that was read. This
     /// variant is sent only to coordinators that allow downsampled reads.
     Downsampled(QueryReport, i64),
+    /// Like `Downsampled`, with what the fragment has fetched since its last trailer. Sent only if its scope limits that.
+    Counted(QueryReport, i64, Fetched),
 }
 
 /// The protocol version that added `Failure::Busy`. Until it is in effect, a worker that is out of memory reports
@@ -35,6 +38,8 @@ pub(super) enum Failure {
     /// Other queries have exhausted the worker's memory budget, whose size in bytes is given. Sent since protocol
     /// version [`BUSY_SINCE`].
     Busy(usize),
+    /// Sent only for a fragment with a scope.
+    FetchLimit(FetchLimitError),
 }
 
 /// The name of the query phase in which a timeout, a cancellation or a limit occurred. It is one of [`PHASES`].
@@ -52,6 +57,7 @@ impl Failure {
             QueryError::MemoryLimit { limit_bytes } => Self::MemoryLimit(limit_bytes),
             QueryError::Memory(MemoryError::Busy { limit_bytes }) if protocol >= BUSY_SINCE => Self::Busy(limit_bytes),
             QueryError::Memory(error @ MemoryError::TooMuch { .. }) => Self::Execution(error.to_string()),
+            QueryError::FetchLimit(error) => Self::FetchLimit(error),
             // All remaining errors are failures of the worker, not of the query.
             broken => Self::Broken(broken.to_string()),
         }
@@ -66,6 +72,7 @@ impl Failure {
             Self::Canceled(Phase(phase)) => QueryError::Canceled { phase },
             Self::TooManySamples(Phase(phase)) => QueryError::TooManySamples { phase },
             Self::MemoryLimit(limit_bytes) => QueryError::MemoryLimit { limit_bytes },
+            Self::FetchLimit(error) => error.into(),
             Self::Broken(reason) => QueryError::Worker { worker: worker.clone(), reason },
             Self::Busy(limit_bytes) => MemoryError::Busy { limit_bytes }.into(),
         }
@@ -76,7 +83,12 @@ wire_struct!(QueryReport { annotations, samples_read, samples_peak, samples_per_
 wire_struct!(OperatorStats { given, read });
 wire_struct!(OperatorTotals { figures, seconds });
 wire_struct!(PlanEstimate { series, samples, bytes });
-wire_enum!(StreamTrailer { 0 = Done(report), 1 = Failed(failure), 2 = Downsampled(report, resolution_ms) });
+wire_enum!(StreamTrailer {
+    0 = Done(report),
+    1 = Failed(failure),
+    2 = Downsampled(report, resolution_ms),
+    3 = Counted(report, resolution_ms, fetched),
+});
 wire_enum!(Failure {
     0 = Execution(text),
     1 = Timeout(phase),
@@ -85,6 +97,7 @@ wire_enum!(Failure {
     4 = MemoryLimit(limit_bytes),
     5 = Broken(reason),
     6 = Busy(limit_bytes),
+    7 = FetchLimit(error),
 });
 wire_struct!(WorkerPartitions { worker, partitions });
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_model::{Clock, TenantId, TimestampMs};
+use pharos_model::{Clock, TimestampMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -64,7 +64,7 @@ struct Entries {
 
 #[derive(Debug)]
 struct Entry {
-    tenant: TenantId,
+    tenant: String,
     query: String,
     times: Times,
     started: Duration,
@@ -88,14 +88,14 @@ pub(super) struct Listed {
 impl ActiveQueries {
     pub(super) fn add(
         &self,
-        tenant: &TenantId,
+        tenant: String,
         query: &str,
         times: Times,
         clock: &Arc<dyn Clock>,
         origin: Option<Arc<QueryOrigin>>,
     ) -> Listed {
         let entry = Arc::new(Entry {
-            tenant: tenant.clone(),
+            tenant,
             query: query.to_owned(),
             times,
             started: clock.monotonic(),
@@ -136,7 +136,7 @@ impl Entry {
         let Times { start_ms, end_ms, step_ms } = self.times;
         ActiveQuery {
             number,
-            tenant: self.tenant.as_str().to_owned(),
+            tenant: self.tenant.clone(),
             query: self.query.clone(),
             start_ms,
             end_ms,
@@ -216,7 +216,7 @@ mod tests {
     fn the_last_slow_queries_are_remembered_with_their_outcome() {
         let (all, clock) = (ActiveQueries::default(), Arc::new(ManualClock::default()));
         let run = |text: &str, took: Duration, outcome: Option<Result<u64, &QueryError>>| {
-            let listed = all.add(&TenantId::anonymous(), text, Times::instant(0), &(clock.clone() as _), None);
+            let listed = all.add("a".to_owned(), text, Times::instant(0), &(clock.clone() as _), None);
             clock.advance(took);
             outcome.into_iter().for_each(|outcome| listed.set_outcome(outcome));
         };

@@ -131,6 +131,7 @@ impl QueryRun<'_> {
         let settings = self.settings();
         let key = Key {
             tenant: self.tenant.clone(),
+            matchers: self.enforced_matchers(&reach, steps)?,
             expr: tree.to_string(),
             step_ms: steps.step_ms,
             phase_ms: steps.first_ms.rem_euclid(steps.step_ms),
@@ -138,6 +139,17 @@ impl QueryRun<'_> {
             subquery_step_ms: settings.subquery_step_ms,
         };
         Some(CacheableQuery { key, plan, reach, steps, until_ms, settled })
+    }
+
+    /// Returns the enforced matchers for the cache key, or `None` if results in the query's scope cannot be cached.
+    fn enforced_matchers(&self, reach: &InputRange, steps: Steps) -> Option<String> {
+        let Some(scope) = &self.options.scope else { return Some(String::new()) };
+        let [only] = scope.tenants() else { return None };
+        // The oldest readable sample moves with the clock, and so do the results of the steps that reach it.
+        let too_old = scope.limits.oldest_ms.map(|oldest_ms| TimeRange::new(TimestampMs::MIN, oldest_ms));
+        let is_cut = too_old.and_then(|old| reach.steps_of(old)).is_some_and(|cut| cut.overlaps(range_of(steps)));
+        let matchers: Vec<String> = only.matchers.iter().map(ToString::to_string).collect();
+        (only.tenant == *self.tenant && !is_cut).then(|| matchers.join(","))
     }
 
     async fn answer_with(
@@ -161,6 +173,7 @@ impl QueryRun<'_> {
         let mut computed = Vec::with_capacity(gaps.len());
         let mut sorting = Duration::ZERO;
         for gap in gaps {
+            context.fetch_counter.forget_series();
             let prepared = self.prepare_rows(plan.clone(), gap.grid(), true, context).await?;
             let (value, sorted_in) = self.value(&prepared, context).await?;
             let Value::Matrix(series) = value else { unreachable!("the answer of steps is a matrix") };

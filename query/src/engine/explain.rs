@@ -18,7 +18,7 @@ use crate::exec::{OperatorTotals, QueryContext, raw_request};
 use crate::lower::Lowered;
 use crate::memory::MemoryKind;
 use crate::plan::PlanEstimate;
-use crate::source::{Estimate, SelectRequest, estimate, partitions_of};
+use crate::source::{Estimate, SelectRequest, estimate, partitions_of, scoped_requests};
 use crate::value::{Series, Value};
 
 /// A request to explain a query.
@@ -161,6 +161,15 @@ impl QueryRun<'_> {
     }
 
     async fn estimate(&self, read: Read) -> Result<PlanEstimate, QueryError> {
+        let Some(scope) = self.scope() else { return self.estimate_of_tenant(read).await };
+        let mut sum = PlanEstimate::default();
+        for (_, request) in scoped_requests(scope, &read.request) {
+            sum = sum.plus(self.estimate_of_tenant(Read { request, share: read.share.clone() }).await?);
+        }
+        Ok(sum)
+    }
+
+    async fn estimate_of_tenant(&self, read: Read) -> Result<PlanEstimate, QueryError> {
         let Read { request, share } = read;
         let Estimate { series, samples, bytes } = match (share, &self.engine.workers) {
             (Some(share), Some(workers)) => estimate_on_worker(&*workers.channels, &share, request).await?,

@@ -7,7 +7,7 @@ use crate::distributed::{PlacementSnapshot, WorkerId};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::plan::{Op, Plan, Query, Scan, Selector};
-use crate::source::partitions_of_matchers;
+use crate::source::{ScopedSource, partitions_of_matchers};
 
 impl QueryRun<'_> {
     /// Returns the partitions that a query can read, in ascending order.
@@ -35,7 +35,11 @@ impl QueryRun<'_> {
     }
 
     fn partitions_of_selector(&self, selector: &Selector) -> std::ops::Range<usize> {
-        partitions_of_matchers(&*self.engine.source, self.tenant, &selector.matchers)
+        let (source, matchers) = (&self.engine.source, &selector.matchers);
+        match self.scope() {
+            Some(scope) => partitions_of_matchers(&ScopedSource::new(source, scope.clone()), self.tenant, matchers),
+            None => partitions_of_matchers(&**source, self.tenant, matchers),
+        }
     }
 
     /// Returns the workers of a query, or `None` if this node would read all of `partitions` anyway.

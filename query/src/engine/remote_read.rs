@@ -16,7 +16,7 @@ use crate::lower::Lowered;
 use crate::memory::AnswerMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
 use crate::source::{
-    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged,
+    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged, read_in_scope,
 };
 use crate::value::{Series, Value};
 
@@ -48,8 +48,10 @@ impl QueryRun<'_> {
         let prepared = self.prepare(lowered.query.clone(), &context).await?;
         let selectors = selectors(self.requests(&prepared, &context));
         let memory = RemoteMemory::new(context.reserve_result(), context.limits.memory_bytes_max);
-        let RemoteSeries { series, warnings } =
-            stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?;
+        let RemoteSeries { series, warnings } = match self.scope() {
+            Some(scope) => read_in_scope(stores, scope, &self.options.read_path, &selectors, &memory).await?,
+            None => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
+        };
         if series.iter().flatten().all(Vec::is_empty) {
             return Ok(RemoteOutcome { warnings, evaluated: None });
         }
@@ -83,7 +85,8 @@ impl QueryRun<'_> {
         let selector = Selector { matchers: selector.matchers.clone(), shift: TimeShift::default() };
         let query = Query::Raw { selector, range, span: Span { start: 0, end: 0 } };
         let lowered = Lowered { query, annotations: Vec::new() };
-        let options = QueryOptions { max_samples: Some(u64::MAX), ..QueryOptions::default() };
+        let options =
+            QueryOptions { max_samples: Some(u64::MAX), scope: self.options.scope.clone(), ..QueryOptions::default() };
         let run = QueryRun {
             engine: self.engine,
             tenant: self.tenant,

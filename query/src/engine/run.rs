@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
-use pharos_model::TenantId;
+use pharos_model::{ReadScope, TenantId};
 use pharos_promql::{Expr, Span};
 
 use super::metrics::QueryPhase;
@@ -97,6 +97,10 @@ impl QueryRun<'_> {
     /// Records which metrics an HTTP query names. Rule queries are skipped, because the rule expressions already show
     /// which metrics they use.
     fn record_usage(&self, tree: &Expr) {
+        // The record would show the query to readers of only one of its tenants.
+        if self.options.scope.as_ref().is_some_and(ReadScope::is_cross_tenant) {
+            return;
+        }
         if let Some(QueryOrigin::HttpRequest { client_ip, .. }) = self.options.origin.as_deref() {
             let Engine { usage, clock, metrics, .. } = self.engine;
             let evicted = usage.record(self.tenant, client_ip, self.expression.text, tree, clock.now_ms());
@@ -109,6 +113,11 @@ impl QueryRun<'_> {
             Some(tree) => Ok((Cow::Borrowed(tree), lower(tree, &self.settings())?)),
             None => self.parse().await.map(|(tree, lowered)| (Cow::Owned(tree), lowered)),
         }
+    }
+
+    /// Returns the scope of the query, unless it reads all of its tenant.
+    pub(super) fn scope(&self) -> Option<&ReadScope> {
+        self.options.scope.as_ref().filter(|scope| !scope.is_whole_tenant() || scope.first() != self.tenant)
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -145,6 +154,9 @@ impl QueryRun<'_> {
             self.options.shared_scans.as_ref().map_or_else(|| engine.view(), |shared| Arc::clone(&shared.source));
         let clock = Arc::clone(&engine.clock);
         let mut query = QueryContext::new(source, self.tenant.clone(), limits, clock, Arc::clone(&self.memory));
+        if let Some(scope) = self.scope() {
+            query.restrict(scope.clone());
+        }
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = engine.options.use_start_timestamps;
         query.resolution = self.options.resolution;

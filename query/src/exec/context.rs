@@ -10,18 +10,19 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
-use pharos_model::{Clock, Matcher, TenantId};
+use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
 use super::inline;
 use super::report::QueryReport;
 use super::shared_scans::SharedScans;
 use crate::annotation::Annotations;
 use crate::error::{QueryError, fail};
+use crate::fetch_limits::{FetchCounter, Fetched};
 use crate::functions::Grid;
 use crate::memory::{Account, AnswerMemory, QueryPool};
 use crate::placement::PlacementSnapshot;
 use crate::resolution::Resolution;
-use crate::source::SeriesSource;
+use crate::source::{ScopedSource, Selection, SeriesSource};
 
 /// The phase that Prometheus reports when a query exceeds its sample limit.
 const PHASE_EXECUTION: &str = "query execution";
@@ -48,6 +49,9 @@ pub struct Limits {
 pub struct QueryContext {
     pub source: Arc<dyn SeriesSource>,
     pub tenant: TenantId,
+    /// The scope that `source` applies, unless the query reads all of `tenant`.
+    scope: Option<ReadScope>,
+    pub(crate) fetch_counter: FetchCounter,
     pub annotations: Annotations,
     pub limits: Limits,
     pub type_and_unit_labels: bool,
@@ -91,6 +95,8 @@ impl QueryContext {
         Self {
             source,
             tenant,
+            scope: None,
+            fetch_counter: FetchCounter::default(),
             annotations: Annotations::default(),
             limits,
             type_and_unit_labels: false,
@@ -111,6 +117,30 @@ impl QueryContext {
             fetched: AtomicU64::new(0),
             per_step: None,
         }
+    }
+
+    /// Makes the query read the series of `scope` instead of those of its tenant, here and on workers. Call it once.
+    pub fn restrict(&mut self, scope: ReadScope) {
+        // Such a query costs nothing extra, and workers of older releases can run it.
+        if scope.is_whole_tenant() && *scope.first() == self.tenant {
+            return;
+        }
+        self.source = Arc::new(ScopedSource::new(&self.source, scope.clone()));
+        self.fetch_counter = FetchCounter::new(scope.limits);
+        self.scope = Some(scope);
+    }
+
+    pub fn scope(&self) -> Option<&ReadScope> {
+        self.scope.as_ref()
+    }
+
+    /// Counts a selection that is about to be read. Fails if the query then exceeds a limit of its scope.
+    pub fn count_selection(&self, selection: &dyn Selection) -> Result<()> {
+        if !self.fetch_counter.is_limited() {
+            return Ok(());
+        }
+        let chunk_bytes = if self.fetch_counter.limits_bytes() { selection.estimate().bytes } else { 0 };
+        self.fetch_counter.add(Fetched { series: selection.series_count() as u64, chunk_bytes }).map_err(fail)
     }
 
     pub fn clock(&self) -> &Arc<dyn Clock> {

@@ -28,6 +28,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     let Some(shared) = call.query.shared_scans.clone().filter(|_| is_complete(&call.op)) else { return read(call) };
     let key = ScanKey {
         tenant: call.query.tenant.clone(),
+        scope: call.query.scope().map(|scope| scope.tenants().to_vec()),
         op: call.op.without_positions(),
         grid: call.grid,
         partition: call.partition,

@@ -10,6 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::{Clock, Matcher};
 
 use super::context::QueryContext;
+use super::inline;
 use super::operator_context::OperatorContext;
 use super::operator_metrics::Counters;
 use crate::error::QueryError;
@@ -62,6 +63,10 @@ pub(super) fn selections(
             }
             // A selector for one host matches nothing in most partitions.
             selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
+            if query.fetch_counter.limits_bytes() {
+                // Counting bytes reads chunks.
+                inline::leave().await;
+            }
             let matchers: Arc<[Matcher]> = request.matchers.clone().into();
             let selected =
                 |selection| Selected::new(selection, &task, read.clone(), Arc::clone(&query), Arc::clone(&matchers));
@@ -114,6 +119,7 @@ impl Selected {
         query: Arc<QueryContext>,
         matchers: Arc<[Matcher]>,
     ) -> Result<Self> {
+        query.count_selection(&*selection)?;
         let memory = QueryContext::reserve(task, "scan");
         memory.try_grow(selection.memory_bytes())?;
         read.add_series(0, selection.memory_bytes());

@@ -15,7 +15,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
 use futures::{StreamExt, TryStreamExt};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use pharos_model::TenantId;
+use pharos_model::{TenantId, TenantScope};
 use prometheus::IntCounterVec;
 
 use super::RowStream;
@@ -39,6 +39,7 @@ pub struct SharedScans {
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct ScanKey {
     pub tenant: TenantId,
+    pub scope: Option<Vec<TenantScope>>,
     /// The operator with its text positions removed.
     pub op: Op,
     pub grid: Grid,

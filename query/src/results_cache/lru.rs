@@ -18,6 +18,8 @@ const ENTRY_SHARE: usize = 2;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
     pub tenant: TenantId,
+    /// The enforced matchers in their printed form.
+    pub matchers: String,
     /// The expression in its canonical printed form.
     pub expr: String,
     pub step_ms: i64,
@@ -111,7 +113,8 @@ impl ExtentLru {
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
     // The key is stored twice, in `entries` and in `by_use`.
-    let of_key = 2 * (size_of::<Key>() + key.expr.len() + key.tenant.as_str().len()) + size_of::<Slot>();
+    let of_key =
+        2 * (size_of::<Key>() + key.expr.len() + key.matchers.len() + key.tenant.as_str().len()) + size_of::<Slot>();
     of_key + entry.basis.memory_bytes() + entry.extents.iter().map(extent_bytes).sum::<usize>()
 }
 
@@ -148,7 +151,15 @@ mod tests {
     fn key(expr: &str) -> Key {
         let expr = expr.to_owned();
         let tenant = TenantId::anonymous();
-        Key { tenant, expr, step_ms: 10, phase_ms: 0, lookback_ms: 300_000, subquery_step_ms: 60_000 }
+        Key {
+            tenant,
+            matchers: String::new(),
+            expr,
+            step_ms: 10,
+            phase_ms: 0,
+            lookback_ms: 300_000,
+            subquery_step_ms: 60_000,
+        }
     }
 
     fn entry(samples: usize) -> Entry {

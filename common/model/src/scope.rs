@@ -1,0 +1,201 @@
+//! What a read may see: one or more tenants, each optionally restricted by label matchers.
+//!
+//! A scope turns what a caller asks for into requests to storage, and stored labels into those that the caller sees.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::labels::{LabelSet, iter_canonical, push_label};
+use crate::matcher::Matcher;
+use crate::tenant::TenantId;
+use crate::time::{TimeRange, TimestampMs};
+
+/// The label that names the tenant of a series in a cross-tenant read.
+pub const TENANT_LABEL: &str = "__tenant_id__";
+/// Maximum number of tenants in one read.
+pub const TENANTS_MAX: usize = 100;
+/// The prefix that moves a stored label out of the way of [`TENANT_LABEL`].
+const ORIGINAL: &str = "original_";
+
+/// The series of one tenant that satisfy all of `matchers`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TenantScope {
+    pub tenant: TenantId,
+    pub matchers: Vec<Matcher>,
+}
+
+/// Bounds on what one query fetches from storage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReadLimits {
+    pub series_max: Option<u64>,
+    pub chunk_bytes_max: Option<u64>,
+    /// Earlier samples are not read.
+    pub oldest_ms: Option<TimestampMs>,
+}
+
+/// The series that a read may see, and its limits. It is cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadScope {
+    /// Sorted, distinct and not empty.
+    tenants: Arc<[TenantScope]>,
+    pub limits: ReadLimits,
+}
+
+impl From<TenantId> for TenantScope {
+    fn from(tenant: TenantId) -> Self {
+        Self { tenant, matchers: Vec::new() }
+    }
+}
+
+impl ReadScope {
+    /// Returns the scope of all series of a tenant.
+    pub fn of(tenant: TenantId) -> Self {
+        Self { tenants: Arc::new([TenantScope::from(tenant)]), limits: ReadLimits::default() }
+    }
+
+    /// Returns `None` unless there are 1 to [`TENANTS_MAX`] tenants, sorted and distinct.
+    pub fn new(tenants: Vec<TenantScope>) -> Option<Self> {
+        let is_valid = (1..=TENANTS_MAX).contains(&tenants.len()) && tenants.is_sorted_by(|a, b| a.tenant < b.tenant);
+        is_valid.then(|| Self { tenants: tenants.into(), limits: ReadLimits::default() })
+    }
+
+    pub fn tenants(&self) -> &[TenantScope] {
+        &self.tenants
+    }
+
+    /// Returns the tenant in whose queue the read waits.
+    pub fn first(&self) -> &TenantId {
+        &self.tenants[0].tenant
+    }
+
+    pub fn is_cross_tenant(&self) -> bool {
+        self.tenants.len() > 1
+    }
+
+    /// Returns whether the scope is one tenant, without matchers and limits.
+    pub fn is_whole_tenant(&self) -> bool {
+        !self.is_cross_tenant() && self.tenants[0].matchers.is_empty() && self.limits == ReadLimits::default()
+    }
+
+    /// Returns the tenants that a selector reads, each with the matchers to send to storage.
+    pub fn requests<'a>(&'a self, asked: &'a [Matcher]) -> impl Iterator<Item = (&'a TenantId, Vec<Matcher>)> + 'a {
+        self.tenants.iter().filter_map(move |part| Some((&part.tenant, self.matchers(part, asked)?)))
+    }
+
+    /// Returns the matchers to send to one tenant's storage, or `None` if the selector excludes that tenant.
+    pub fn matchers(&self, part: &TenantScope, asked: &[Matcher]) -> Option<Vec<Matcher>> {
+        let mut stored = Vec::with_capacity(asked.len() + part.matchers.len());
+        for matcher in asked {
+            match self.stored_name(&matcher.name) {
+                Some(name) => {
+                    let mut renamed = matcher.clone();
+                    name.clone_into(&mut renamed.name);
+                    stored.push(renamed);
+                }
+                None if matcher.matches(part.tenant.as_str()) => {}
+                None => return None,
+            }
+        }
+        stored.extend_from_slice(&part.matchers);
+        Some(stored)
+    }
+
+    /// Returns the part of a time range that may be read, or `None` if all of it is too old.
+    pub fn range(&self, asked: TimeRange) -> Option<TimeRange> {
+        let oldest_ms = self.limits.oldest_ms.unwrap_or(TimestampMs::MIN);
+        (asked.end_ms >= oldest_ms).then(|| TimeRange::new(asked.start_ms.max(oldest_ms), asked.end_ms))
+    }
+
+    /// Returns the labels that the caller sees on a series of `tenant`.
+    pub fn labels(&self, tenant: &TenantId, stored: LabelSet) -> LabelSet {
+        if self.is_cross_tenant() { with_tenant(stored.as_bytes(), tenant) } else { stored }
+    }
+
+    /// Returns the name under which the caller sees a stored label.
+    pub fn shown_name<'a>(&self, stored: &'a str) -> Cow<'a, str> {
+        if self.is_cross_tenant() { renamed(stored) } else { Cow::Borrowed(stored) }
+    }
+
+    /// Reverses [`Self::shown_name`]. Returns `None` for the label that this scope adds.
+    pub fn stored_name<'a>(&self, shown: &'a str) -> Option<&'a str> {
+        if self.is_cross_tenant() && is_reserved(shown) { shown.strip_prefix(ORIGINAL) } else { Some(shown) }
+    }
+}
+
+/// Formats the tenants as in `X-Scope-OrgID`.
+impl fmt::Display for ReadScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.tenants.iter().map(|part| part.tenant.as_str()).collect();
+        f.write_str(&names.join("|"))
+    }
+}
+
+/// Parses the tenants of a read, and returns them sorted and distinct.
+pub fn parse_tenants<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<Vec<TenantId>, String> {
+    let tenants: Result<Vec<_>, _> = names.into_iter().take(TENANTS_MAX + 1).map(TenantId::new).collect();
+    let mut tenants = tenants.map_err(|error| error.to_string())?;
+    if tenants.len() > TENANTS_MAX {
+        return Err(format!("at most {TENANTS_MAX} tenants can be read together"));
+    }
+    tenants.sort_unstable();
+    tenants.dedup();
+    Ok(tenants)
+}
+
+/// Adds [`TENANT_LABEL`] to canonical label bytes.
+pub fn with_tenant(stored: &[u8], tenant: &TenantId) -> LabelSet {
+    let mut labels: Vec<_> = iter_canonical(stored).map(|label| (renamed(label.name), label.value)).collect();
+    labels.push((Cow::Borrowed(TENANT_LABEL), tenant.as_str()));
+    labels.sort_unstable();
+    let mut bytes = Vec::with_capacity(stored.len() + TENANT_LABEL.len() + tenant.as_str().len() + 2);
+    labels.iter().for_each(|(name, value)| push_label(&mut bytes, name, value));
+    LabelSet::from_canonical_trusted(&bytes)
+}
+
+fn renamed(stored: &str) -> Cow<'_, str> {
+    if is_reserved(stored) { Cow::Owned(format!("{ORIGINAL}{stored}")) } else { Cow::Borrowed(stored) }
+}
+
+/// A name that already has the prefix gets another one, so that two series never end up with the same labels.
+fn is_reserved(name: &str) -> bool {
+    name.trim_start_matches(ORIGINAL) == TENANT_LABEL
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::matcher::{MatchOp, all_match};
+
+    fn scope(header: &str) -> ReadScope {
+        ReadScope::new(parse_tenants(header.split('|')).unwrap().into_iter().map(Into::into).collect()).unwrap()
+    }
+
+    #[test]
+    fn a_matcher_selects_in_storage_what_it_matches_in_the_result() {
+        let names = [TENANT_LABEL, "original___tenant_id__", "original_original___tenant_id__", "original_job"];
+        let stored = LabelSet::from_pairs([(names[0], "b"), (names[1], "c"), (names[3], "a")]);
+        for scope in [scope("a"), scope("a|b")] {
+            let shown = scope.labels(scope.first(), stored.clone());
+            assert_eq!(shown.len(), stored.len() + usize::from(scope.is_cross_tenant()));
+            for (name, value) in names.into_iter().flat_map(|name| ["", "a", "b", "c"].map(|value| (name, value))) {
+                for op in [MatchOp::Equal, MatchOp::NotRegex] {
+                    let asked = [Matcher::new(op, name, value).unwrap()];
+                    let sent = scope.matchers(&scope.tenants()[0], &asked);
+                    let is_selected = sent.is_some_and(|sent| all_match(&sent, &stored));
+                    assert_eq!(is_selected, all_match(&asked, &shown), "{} in {scope}", asked[0]);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_list_of_tenants_is_normalized_and_bounded() {
+        assert_eq!(scope("b|a|b").to_string(), "a|b");
+        assert!(scope("a|a").is_whole_tenant());
+        assert!(parse_tenants(["a", ""]).is_err());
+        let names: Vec<String> = (0..=TENANTS_MAX).map(|number| format!("t{number}")).collect();
+        assert!(parse_tenants(names[1..].iter().map(String::as_str)).is_ok());
+        assert!(parse_tenants(names.iter().map(String::as_str)).is_err());
+    }
+}

@@ -1,0 +1,118 @@
+//! A source that shows only the series of a [`ReadScope`], whichever tenant a request names.
+//!
+//! The scope applies here, below the plan. Operators such as `absent` therefore never see an enforced matcher, and the
+//! series of several tenants are aggregated on the nodes that hold them.
+
+mod selection;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::future::try_join_all;
+use pharos_model::{ReadScope, TenantId};
+
+use self::selection::TenantSelections;
+use super::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, partitions_of};
+
+/// Number of tenants whose series are selected concurrently in one partition.
+const TENANTS_AT_ONCE: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct ScopedSource {
+    scope: ReadScope,
+    /// A source for each tenant of the scope, because a view keeps the manifests of only one.
+    sources: Vec<Arc<dyn SeriesSource>>,
+}
+
+/// Returns the requests to storage that `request` stands for, each with the position of its tenant in the scope.
+pub(crate) fn scoped_requests(scope: &ReadScope, request: &SelectRequest) -> Vec<(usize, SelectRequest)> {
+    let requests = scope.tenants().iter().enumerate().filter_map(|(at, part)| {
+        let (range, matchers) = (scope.range(request.range)?, scope.matchers(part, &request.matchers)?);
+        Some((at, SelectRequest { tenant: part.tenant.clone(), matchers, range, ..request.clone() }))
+    });
+    requests.collect()
+}
+
+impl ScopedSource {
+    pub(crate) fn new(source: &Arc<dyn SeriesSource>, scope: ReadScope) -> Self {
+        let view = || scope.is_cross_tenant().then(|| source.view()).flatten().unwrap_or_else(|| Arc::clone(source));
+        let sources = std::iter::repeat_with(view).take(scope.tenants().len()).collect();
+        Self { scope, sources }
+    }
+
+    /// Selects one tenant's series in the first of `partitions`, and prepares the others in the same round trip.
+    async fn select_first(
+        &self,
+        at: usize,
+        partitions: &[usize],
+        request: &SelectRequest,
+    ) -> Result<Option<(TenantId, Box<dyn Selection>)>, ReadError> {
+        let source = &*self.sources[at];
+        let may_match = partitions_of(source, request);
+        if !partitions.first().is_some_and(|first| may_match.contains(first)) {
+            return Ok(None);
+        }
+        let own: Vec<usize> = partitions.iter().copied().filter(|partition| may_match.contains(partition)).collect();
+        source.catch_up(&request.tenant, &own).await?;
+        let selection = source.select(&own[..1], request).await?.pop();
+        Ok(selection.map(|selection| (request.tenant.clone(), selection)))
+    }
+}
+
+#[async_trait]
+impl SeriesSource for ScopedSource {
+    fn partitions(&self) -> usize {
+        self.sources[0].partitions()
+    }
+
+    fn fetched_bytes_max(&self) -> u64 {
+        self.sources[0].fetched_bytes_max()
+    }
+
+    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
+        match scoped_requests(&self.scope, request).as_slice() {
+            [(at, only)] => self.sources[*at].partition_of(only),
+            _ => None,
+        }
+    }
+
+    async fn catch_up(&self, _: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
+        // Only a selector shows which of several tenants are read.
+        if self.scope.is_cross_tenant() {
+            return Ok(());
+        }
+        self.sources[0].catch_up(self.scope.first(), partitions).await
+    }
+
+    fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
+        let requests = scoped_requests(&self.scope, request);
+        requests.iter().map(|(at, request)| self.sources[*at].head_series_bound(request)).sum()
+    }
+
+    async fn select(
+        &self,
+        partitions: &[usize],
+        request: &SelectRequest,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let requests = scoped_requests(&self.scope, request);
+        if let ([source], [(_, only)]) = (self.sources.as_slice(), requests.as_slice()) {
+            return source.select(partitions, only).await;
+        }
+        // One partition at a time, because storage bounds the memory of only one tenant's selections.
+        let mut parts = Vec::new();
+        for requests in requests.chunks(TENANTS_AT_ONCE) {
+            let selects: Vec<_> =
+                requests.iter().map(|(at, request)| self.select_first(*at, partitions, request)).collect();
+            let selected = try_join_all(selects).await?;
+            parts.extend(selected.into_iter().flatten());
+        }
+        Ok(vec![Box::new(TenantSelections::new(parts)) as Box<dyn Selection>])
+    }
+
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        match self.sources.as_slice() {
+            [source] => source.track_changes(tracked, since).await,
+            _ => Err(ReadError::Stopped("the changes of several tenants cannot be tracked together".into())),
+        }
+    }
+}

@@ -22,6 +22,7 @@ pub mod paths;
 mod patterns;
 mod pushgateway;
 mod read_gate;
+mod read_scope;
 mod refusals;
 pub mod remote_read;
 mod request_line;

@@ -1,7 +1,7 @@
 //! Enforces `auth.yml` on every request.
 //!
 //! Invariant: under an enforced policy, a handler of tenant data finds a tenant in `X-Scope-OrgID` in which its caller
-//! has the role of the route.
+//! has the role of the route. On a route that reads several tenants or applies matchers, it finds a `ReadScope`.
 
 pub mod credentials;
 mod routes;
@@ -21,8 +21,8 @@ use super::HttpState;
 use super::error::ApiError;
 use super::refusals::Refused;
 use super::request_origin::ClientAddress;
-use super::tenant_header::{TENANT_HEADER, tenant_of};
-use crate::node::auth::{AuthState, Identity, Refusal, Requirement};
+use super::tenant_header::{TENANT_HEADER, tenant_of, tenants_of};
+use crate::node::auth::{Access, AuthState, Identity, Refusal, Requirement};
 
 /// A request extension with the caller's identity. It exists only under an enforced policy.
 #[derive(Clone, Debug)]
@@ -82,23 +82,32 @@ async fn admit(
         Ok(identity) => identity,
         Err(refusal) => return refuse("", refusal),
     };
-    let tenant = match asked_tenant(request).and_then(|asked| identity.authorize(requirement, asked)) {
-        Ok(tenant) => tenant,
+    let access = match asked_tenants(request).and_then(|asked| identity.access(requirement, asked)) {
+        Ok(access) => access,
         Err(refusal) => return refuse(&identity.name, refusal),
     };
     if is_enforced {
-        if let Some(tenant) = tenant {
-            let value = HeaderValue::from_str(tenant.as_str()).expect("a tenant id is printable ASCII");
-            request.headers.insert(TENANT_HEADER, value);
+        match access {
+            Access::NoTenant => {}
+            Access::Tenant(tenant) => set_tenants(request, tenant.as_str()),
+            Access::Scope(scope) => {
+                set_tenants(request, &scope.to_string());
+                request.extensions.insert(scope);
+            }
         }
         request.extensions.insert(Caller(identity));
     }
     Ok(())
 }
 
-fn asked_tenant(request: &Parts) -> Result<Option<TenantId>, Refusal> {
+fn set_tenants(request: &mut Parts, tenants: &str) {
+    request.headers.insert(TENANT_HEADER, HeaderValue::from_str(tenants).expect("a tenant id is printable ASCII"));
+}
+
+fn asked_tenants(request: &Parts) -> Result<Vec<TenantId>, Refusal> {
     let is_asked = request.headers.get_all(TENANT_HEADER).iter().any(|value| !value.is_empty());
-    is_asked.then(|| tenant_of(&request.headers)).transpose().map_err(|error| Refusal::InvalidTenant(error.message))
+    let asked = if is_asked { tenants_of(&request.headers) } else { Ok(Vec::new()) };
+    asked.map_err(|error| Refusal::InvalidTenant(error.message))
 }
 
 /// An extractor for the tenants whose queries a request may see and cancel.

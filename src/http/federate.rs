@@ -21,25 +21,36 @@ use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
 use super::patterns::parse_params;
-use super::tenant_header::tenant_of;
+use super::read_scope::Scope;
 use crate::node::{App, look_up};
 
 /// Serves `/federate`. Errors are plain text, which is easier to read in a scraper's log.
-pub async fn federate(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Response {
-    exposed(&app, &headers, &params).await.unwrap_or_else(ApiError::into_plain)
+pub async fn federate(
+    State(app): State<Arc<App>>,
+    scope: Result<Scope, ApiError>,
+    headers: HeaderMap,
+    params: Params,
+) -> Response {
+    exposed(&app, scope, &headers, &params).await.unwrap_or_else(ApiError::into_plain)
 }
 
-async fn exposed(app: &Arc<App>, headers: &HeaderMap, params: &Params) -> Result<Response, ApiError> {
+async fn exposed(
+    app: &Arc<App>,
+    scope: Result<Scope, ApiError>,
+    headers: &HeaderMap,
+    params: &Params,
+) -> Result<Response, ApiError> {
     let read = |app: &App, params: &Params| params.matcher_sets(&app.parser_options).map_err(ApiError::bad_data);
     let (matcher_sets, _patterns) = parse_params(app, params, read).await?;
-    let tenant = tenant_of(headers)?;
+    let Scope(scope) = scope?;
+    let index = app.node.scoped(&scope);
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.
     let range = TimeRange::new(now_ms - app.flags.query_lookback.as_millis() as i64 + 1, now_ms);
     let (found, memory) = look_up(app, |memory| {
-        let (tenant, matcher_sets) = (tenant.clone(), matcher_sets.clone());
+        let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
         let asked = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
-        async move { if asked.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { app.node.newest(asked).await } }
+        async move { if asked.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(asked).await } }
     })
     .await?;
     let names = Names::asked_for(headers);

@@ -71,7 +71,7 @@ fn reason(refusal: &Refusal) -> &'static str {
     let [credentials, role, tenant, no_policy, no_signing_key] = REASONS;
     match refusal {
         Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired | Refusal::InvalidJwt(_) => credentials,
-        Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous => role,
+        Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous | Refusal::Restricted(_) => role,
         Refusal::AmbiguousTenant(_) | Refusal::InvalidTenant(_) => tenant,
         Refusal::NoPolicy => no_policy,
         Refusal::NoSigningKey => no_signing_key,
@@ -86,7 +86,7 @@ impl IntoResponse for Refusal {
                 let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];
                 (challenge, ApiError::new(ErrorType::Unauthorized, text)).into_response()
             }
-            Self::NoGrant { .. } | Self::NoRole(_) | Self::OnlyAnonymous => {
+            Self::NoGrant { .. } | Self::NoRole(_) | Self::OnlyAnonymous | Self::Restricted(_) => {
                 ApiError::new(ErrorType::Forbidden, text).into_response()
             }
             Self::AmbiguousTenant(_) | Self::InvalidTenant(_) => ApiError::bad_data(text).into_response(),

@@ -16,7 +16,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::compression::snappy_block_bytes;
-use pharos_model::{LabelSet, TenantId};
+use pharos_model::{LabelSet, ReadScope};
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -26,7 +26,7 @@ use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::patterns;
-use super::tenant_header::tenant_of;
+use super::read_scope::Scope;
 use crate::http::HttpState;
 use crate::node::{App, look_up};
 use request::{AnswerType, BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, Selection};
@@ -60,9 +60,14 @@ impl IntoResponse for Rejection {
     }
 }
 
-pub async fn read(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+pub async fn read(
+    State(state): State<HttpState>,
+    scope: Result<Scope, ApiError>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
     let turn = state.reads.enter().await;
-    match answer(&state, &headers, body).await {
+    match answer(&state, scope, &headers, body).await {
         Ok(response) => until_sent(response, turn),
         Err(rejection) => rejection.into_response(),
     }
@@ -70,10 +75,11 @@ pub async fn read(State(state): State<HttpState>, headers: HeaderMap, body: Body
 
 async fn answer(
     HttpState { app, bodies, .. }: &HttpState,
+    scope: Result<Scope, ApiError>,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
-    let tenant = tenant_of(headers)?;
+    let Scope(scope) = scope?;
     let external = app.external_labels();
     let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
     // The decoded matchers take about as much as the decompressed message, and stay until the queries have run.
@@ -84,7 +90,7 @@ async fn answer(
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
-        outcomes.push(select(app, &tenant, read_path, selection).await?);
+        outcomes.push(select(app, &scope, read_path, selection).await?);
     }
     match request.answer_type {
         AnswerType::Samples => in_one_message(app, outcomes, &external),
@@ -98,25 +104,30 @@ struct Selected {
     memory: Box<dyn Send>,
 }
 
-async fn select(app: &App, tenant: &TenantId, read_path: &str, selection: Selection) -> Result<Selected, ApiError> {
+async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Selection) -> Result<Selected, ApiError> {
     let Selection { matchers, range, only_labels } = selection;
     if range.is_empty() {
         return Ok(Selected { series: Vec::new(), memory: Box::new(()) });
     }
     if only_labels {
         let asked = |memory| IndexRequest {
-            tenant: tenant.clone(),
+            tenant: scope.first().clone(),
             matcher_sets: vec![matchers.clone()],
             range,
             limit: usize::MAX,
             memory,
         };
-        let (found, memory) = look_up(app, |memory| app.node.series(asked(memory))).await?;
+        let (found, memory) = look_up(app, |memory| app.node.scoped(scope).series(asked(memory))).await?;
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }
-    let options = QueryOptions { read_path: read_path.to_owned(), ..QueryOptions::default() };
-    let QueryOutcome { value, memory, .. } = app.engine.samples(tenant, matchers, range, options).await?;
+    let options =
+        QueryOptions { read_path: read_path.to_owned(), scope: Some(scope.clone()), ..QueryOptions::default() };
+    let QueryOutcome { value, memory, .. } = app
+        .engine
+        .samples(scope.first(), matchers, range, options)
+        .await
+        .map_err(|it| app.node.limits().counted(it))?;
     let Value::Matrix(series) = value else { unreachable!("samples are a matrix") };
     Ok(Selected { series, memory: Box::new(memory) })
 }

@@ -20,7 +20,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-pub use identity::{Identity, Refusal, Requirement, Role};
+pub use identity::{Access, Identity, Refusal, Requirement, Role};
 use oidc::KeyFetcher;
 pub use oidc::is_jwt;
 pub use policy::{Mode, Policy};

@@ -12,3 +12,4 @@ pub mod lookup;
 pub mod query_log;
 pub mod query_threads;
 pub mod remote_read;
+pub mod scoped;

@@ -3,6 +3,7 @@
 mod alerting;
 mod document;
 mod rates;
+mod reads;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +70,11 @@ impl TenantLimits {
     ) -> prometheus::Result<Self> {
         let help = "Requests that were refused because they exceed a limit in limits.yml.";
         let refused = IntCounterVec::new(Opts::new("pharos_tenant_limit_refusals_total", help), &["limit"])?;
-        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE].into_iter().chain(alerting::KEYS) {
+        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE]
+            .into_iter()
+            .chain(alerting::KEYS)
+            .chain(reads::KEYS)
+        {
             refused.with_label_values(&[key]).reset();
         }
         Ok(Self {

@@ -19,10 +19,15 @@ use super::super::json::data_body;
 use super::super::params::Params;
 use super::json_response;
 use super::query::{options, resolution, steps};
-use crate::http::tenant_header::tenant_of;
+use crate::http::read_scope::Scope;
 use crate::node::App;
 
-pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
+pub async fn explain(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<Response, ApiError> {
     let is_range = ["start", "end", "step"].iter().any(|name| params.get(name).is_some());
     let times = match is_range {
         true => ExplainTimes::Range(steps(&params)?),
@@ -30,15 +35,15 @@ pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Pa
     };
     let analyze = params.flag("analyze")?;
     let (options, _) = options(&params, &headers)?;
-    let options = QueryOptions { resolution: resolution(&app, &params)?, ..options };
-    let tenant = tenant_of(&headers)?;
+    let options = QueryOptions { scope: Some(scope.clone()), resolution: resolution(&app, &params)?, ..options };
     let length_ms = match &times {
         ExplainTimes::Range(range) => range.end_ms.saturating_sub(range.start_ms),
         ExplainTimes::Instant(_) => 0,
     };
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
-    app.node.limits().check_query(&tenant, request.text, length_ms)?;
-    let explanation = app.engine.explain(&tenant, request, options).await?;
+    app.node.limits().check_scoped_query(&scope, request.text, length_ms)?;
+    let explanation =
+        app.engine.explain(scope.first(), request, options).await.map_err(|it| app.node.limits().counted(it))?;
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
     Ok(json_response(data_body(&plan, &explanation.warnings, &explanation.infos)))
 }

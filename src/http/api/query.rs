@@ -20,7 +20,7 @@ use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success};
-use crate::http::tenant_header::tenant_of;
+use crate::http::read_scope::Scope;
 use crate::json::StatsDetail;
 use crate::node::{App, IndexRequest, look_up};
 
@@ -29,6 +29,7 @@ const POINTS_MAX: i64 = 11_000;
 
 pub async fn instant(
     State(app): State<Arc<App>>,
+    Scope(scope): Scope,
     headers: HeaderMap,
     RequestOrigin(origin): RequestOrigin,
     params: Params,
@@ -36,16 +37,22 @@ pub async fn instant(
     let limit = params.limit()?;
     let ts = params.time_or("time", app.clock.now_ms())?;
     let (options, stats) = options(&params, &headers)?;
-    let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
-    let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
-    app.node.limits().check_query(&tenant, query, 0)?;
-    let outcome = app.engine.instant(&tenant, query, ts, options).await?;
-    Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
+    let options = QueryOptions {
+        origin: Some(origin),
+        scope: Some(scope.clone()),
+        resolution: resolution(&app, &params)?,
+        ..options
+    };
+    app.node.limits().check_scoped_query(&scope, query, 0)?;
+    let outcome =
+        app.engine.instant(scope.first(), query, ts, options).await.map_err(|it| app.node.limits().counted(it))?;
+    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
 }
 
 pub async fn range(
     State(app): State<Arc<App>>,
+    Scope(scope): Scope,
     headers: HeaderMap,
     RequestOrigin(origin): RequestOrigin,
     params: Params,
@@ -53,12 +60,17 @@ pub async fn range(
     let limit = params.limit()?;
     let range = steps(&params)?;
     let (options, stats) = options(&params, &headers)?;
-    let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
-    let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
-    app.node.limits().check_query(&tenant, query, range.end_ms.saturating_sub(range.start_ms))?;
-    let outcome = app.engine.range(&tenant, query, range, options).await?;
-    Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
+    let options = QueryOptions {
+        origin: Some(origin),
+        scope: Some(scope.clone()),
+        resolution: resolution(&app, &params)?,
+        ..options
+    };
+    app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
+    let outcome =
+        app.engine.range(scope.first(), query, range, options).await.map_err(|it| app.node.limits().counted(it))?;
+    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
 }
 
 /// Parses and validates the start, end and step of a range query.
@@ -154,21 +166,20 @@ fn parsed(app: &App, params: &Params) -> Result<Expr, ApiError> {
         .map_err(|error| ApiError::invalid_parameter("query", error))
 }
 
-pub async fn exemplars(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
+pub async fn exemplars(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Result<Response, ApiError> {
     let range = params.range()?;
     if range.is_empty() {
         return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
     }
-    let tenant = tenant_of(&headers)?;
     let mut selectors = Vec::new();
     let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
     collect_selectors(&tree, &mut selectors);
     let asked = |memory| {
-        let (tenant, matcher_sets) = (tenant.clone(), selectors.clone());
+        let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
     };
-    let (found, memory) = look_up(&app, |memory| app.node.exemplars(asked(memory))).await?;
-    let annotation = if found.is_empty() { empty_tenant_annotation(&app, &tenant) } else { None };
+    let (found, memory) = look_up(&app, |memory| app.node.scoped(&scope).exemplars(asked(memory))).await?;
+    let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_model::labels::quote;
-use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
+use pharos_model::{LabelSet, Matcher, ReadScope, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
 use pharos_query::source::RemoteSelector;
@@ -18,15 +17,16 @@ use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, truncate};
-use crate::http::tenant_header::tenant_of;
+use crate::http::read_scope::Scope;
 use crate::node::{App, IndexRequest, look_up};
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).
 const ESCAPED_PREFIX: &str = "U__";
 
-pub async fn labels(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
-    let asked = SeriesRequest::of(&app, &headers, &params).await?;
-    let (mut names, memory) = look_up(&app, |memory| app.node.label_names(asked.paid_by(memory))).await?;
+pub async fn labels(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Result<Response, ApiError> {
+    let asked = SeriesRequest::of(&app, scope, &params).await?;
+    let (mut names, memory) =
+        look_up(&app, |memory| app.node.scoped(&asked.scope).label_names(asked.paid_by(memory))).await?;
     let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
     Ok(asked.answer(&app, names, warnings, memory))
@@ -35,25 +35,26 @@ pub async fn labels(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
 pub async fn label_values(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    headers: HeaderMap,
+    Scope(scope): Scope,
     params: Params,
 ) -> Result<Response, ApiError> {
     let name = unescape_name(&name);
     if name.is_empty() {
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
-    let asked = SeriesRequest::of(&app, &headers, &params).await?;
-    let (mut values, memory) = look_up(&app, |memory| app.node.label_values(&name, asked.paid_by(memory))).await?;
+    let asked = SeriesRequest::of(&app, scope, &params).await?;
+    let (mut values, memory) =
+        look_up(&app, |memory| app.node.scoped(&asked.scope).label_values(&name, asked.paid_by(memory))).await?;
     let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
     Ok(asked.answer(&app, values, warnings, memory))
 }
 
-pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
+pub async fn series(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Result<Response, ApiError> {
     if params.all("match[]").next().is_none() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
-    let asked = SeriesRequest::of(&app, &headers, &params).await?;
+    let asked = SeriesRequest::of(&app, scope, &params).await?;
     let ((mut found, elsewhere), memory) = look_up(&app, |memory| asked.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
@@ -62,7 +63,7 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
 
 /// The parameters that the three endpoints share.
 struct SeriesRequest {
-    tenant: TenantId,
+    scope: ReadScope,
     matcher_sets: Vec<Vec<Matcher>>,
     range: TimeRange,
     limit: Option<usize>,
@@ -70,11 +71,11 @@ struct SeriesRequest {
 }
 
 impl SeriesRequest {
-    async fn of(app: &Arc<App>, headers: &HeaderMap, params: &Params) -> Result<Self, ApiError> {
+    async fn of(app: &Arc<App>, scope: ReadScope, params: &Params) -> Result<Self, ApiError> {
         let (limit, range) = (params.limit()?, params.range()?);
         let (matcher_sets, _patterns) =
             parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
-        Ok(Self { tenant: tenant_of(headers)?, matcher_sets, range, limit, _patterns })
+        Ok(Self { scope, matcher_sets, range, limit, _patterns })
     }
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those
@@ -82,8 +83,8 @@ impl SeriesRequest {
     async fn series(&self, app: &App, memory: Arc<Account>) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
         let selector = |matchers: &Vec<Matcher>| RemoteSelector { matchers: matchers.clone(), range: self.range };
         let selectors: Vec<_> = self.matcher_sets.iter().map(selector).collect();
-        let (more, warnings) = app.remote_read_clients.series(&self.tenant, &selectors, &memory).await?;
-        let mut found = app.node.series(self.paid_by(memory)).await?;
+        let (more, warnings) = app.remote_read_clients.series(&self.scope, &selectors, &memory).await?;
+        let mut found = app.node.scoped(&self.scope).series(self.paid_by(memory)).await?;
         if !more.is_empty() {
             found.extend(more);
             found.sort_unstable();
@@ -95,18 +96,18 @@ impl SeriesRequest {
     /// Returns a warning if remote read endpoints may have more labels, because the remote read protocol cannot query
     /// labels.
     async fn labels_elsewhere(&self, app: &App) -> Result<Option<String>, ApiError> {
-        let may_be = app.remote_read_clients.may_have(&self.tenant, self.range).await?;
+        let may_be = app.remote_read_clients.may_have(&self.scope, self.range).await?;
         Ok(may_be.then(|| "the result does not include labels from remote_read endpoints".to_owned()))
     }
 
     /// Builds the response, which stays charged to `memory` until it is sent.
     fn answer(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
-        let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.tenant) } else { None };
+        let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
         until_sent(json_response(json::list_answer(list, warnings, annotation.into_iter().collect())), memory)
     }
 
     fn paid_by(&self, memory: Arc<Account>) -> IndexRequest {
-        let (tenant, matcher_sets) = (self.tenant.clone(), self.matcher_sets.clone());
+        let (tenant, matcher_sets) = (self.scope.first().clone(), self.matcher_sets.clone());
         // Fetch one more than the limit, to detect truncation.
         let limit = self.limit.map_or(usize::MAX, |limit| limit.saturating_add(1));
         IndexRequest { tenant, matcher_sets, range: self.range, limit, memory }

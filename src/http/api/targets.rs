@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
-use http::HeaderMap;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
 use pharos_model::{Metadata, TenantId, duration};
 use serde_json::{Map, Value, json};
@@ -17,7 +16,7 @@ use super::super::patterns::parse_params;
 use super::query::label_map;
 use super::{success, warned};
 use crate::http::authorization::TargetTenant;
-use crate::http::tenant_header::tenant_of;
+use crate::http::read_scope::Scope;
 use crate::node::{App, look_up};
 
 /// Go's zero time, reported for an event that has not happened.
@@ -120,15 +119,18 @@ fn target_metadata_data(gathered: &[TargetMetadata], with_names: bool) -> Vec<Va
     families.map(entry).collect()
 }
 
-pub async fn metadata(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
+pub async fn metadata(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Result<Response, ApiError> {
     let limit = params.count("limit")?.unwrap_or(usize::MAX);
     let per_metric = params.count("limit_per_metric")?.filter(|limit| *limit > 0);
     let metric = params.get("metric");
     let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
-    let tenant = tenant_of(&headers)?;
-    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.families(&tenant, metric).await) }).await?;
-    for Family { name, metadata } in gathered.merged {
-        families.entry(name).or_default().insert(metadata);
+    let mut warnings = BTreeSet::new();
+    for part in scope.tenants() {
+        let (gathered, _) = look_up(&app, |_| async { Ok(app.node.families(&part.tenant, metric).await) }).await?;
+        for Family { name, metadata } in gathered.merged {
+            families.entry(name).or_default().insert(metadata);
+        }
+        warnings.extend(gathered.warnings);
     }
     let data: Map<String, Value> = families
         .into_iter()
@@ -142,7 +144,7 @@ pub async fn metadata(State(app): State<Arc<App>>, headers: HeaderMap, params: P
             (family, entries.collect())
         })
         .collect();
-    Ok(warned(&data, &gathered.warnings))
+    Ok(warned(&data, &Vec::from_iter(warnings)))
 }
 
 fn fill(entry: &mut Value, metadata: &Metadata) {

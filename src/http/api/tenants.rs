@@ -1,28 +1,29 @@
 //! Annotates an empty result with its tenant when the tenant is the likely cause. A user who sends `X-Scope-OrgID`
 //! unintentionally would otherwise look for the fault elsewhere.
 
-use pharos_model::TenantId;
+use pharos_model::{ReadScope, TenantId};
 use pharos_query::{QueryOutcome, Value};
 
 use crate::node::App;
 
 /// Adds an info annotation if the result is empty and the tenant has no series while other tenants do.
-pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> QueryOutcome {
+pub fn annotated(app: &App, scope: &ReadScope, mut outcome: QueryOutcome) -> QueryOutcome {
     let is_empty = match &outcome.value {
         Value::Vector(elements) => elements.is_empty(),
         Value::Matrix(series) => series.is_empty(),
         Value::Scalar(_) | Value::String { .. } => false,
     };
     if is_empty {
-        outcome.infos.extend(empty_tenant_annotation(app, tenant));
+        outcome.infos.extend(empty_tenant_annotation(app, scope));
     }
     outcome
 }
 
 /// Returns the annotation for an empty result, if one applies.
-pub fn empty_tenant_annotation(app: &App, tenant: &TenantId) -> Option<String> {
+pub fn empty_tenant_annotation(app: &App, scope: &ReadScope) -> Option<String> {
+    let tenant = scope.first();
     // The annotation reveals that other tenants exist.
-    if app.node.has_series(tenant) || app.auth.state().is_enforced() {
+    if scope.is_cross_tenant() || app.node.has_series(tenant) || app.auth.state().is_enforced() {
         None
     } else {
         annotation(tenant, app.node.has_any_series())

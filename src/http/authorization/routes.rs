@@ -1,9 +1,13 @@
 //! The requirement of each route. A route that is not listed requires the role `operator`.
+//!
+//! Only a route whose handler reads through the `Scope` extractor may be `Scoped`. All others refuse grants with matchers.
 
 use http::Method;
 
 use crate::http::pages;
-use crate::node::auth::Requirement::{self, Anonymous, Identity, Nothing, Operator, Tenant, TenantOrOperator};
+use crate::node::auth::Requirement::{
+    self, Anonymous, Identity, Nothing, Operator, Scoped, Tenant, TenantOrOperator, Tenants,
+};
 use crate::node::auth::Role::{Admin, Read, Write};
 
 /// Returns the requirement of a route, given its pattern without the route prefix.
@@ -20,7 +24,7 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         "/assets/{name}" => Nothing,
         path if pages::is_static(path) => Nothing,
         "/version" | "/api/v2/{*path}" => Identity,
-        "/federate" => Tenant(Read),
+        "/federate" => Scoped,
         "/otlp/v1/metrics" => Tenant(Write),
         "/pushgateway/metrics" | "/pushgateway/api/v1/metrics" => Anonymous(Read),
         "/pushgateway/metrics/{*group}" => Anonymous(Write),
@@ -58,8 +62,10 @@ fn of_api(route: &str) -> Requirement {
     match route {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
         "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
-        "query" | "query_range" | "query_exemplars" | "explain" | "read" => Tenant(Read),
-        "labels" | "label/{name}/values" | "series" | "metadata" | "user_limits" => Tenant(Read),
+        "query" | "query_range" | "query_exemplars" | "explain" | "read" => Scoped,
+        "labels" | "label/{name}/values" | "series" => Scoped,
+        "metadata" => Tenants,
+        "user_limits" => Tenant(Read),
         "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),
         "write" | "push" | "otlp/v1/metrics" | "import" => Tenant(Write),
         "admin/tsdb/delete_series" | "admin/tsdb/clean_tombstones" => Tenant(Admin),

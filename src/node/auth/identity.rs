@@ -1,9 +1,9 @@
 //! Decides whether an identity may make a request, and for which tenant.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{Matcher, ReadScope, TenantId, TenantScope, TimestampMs};
 use serde::Deserialize;
 
 /// A set of routes. No role implies another one.
@@ -35,11 +35,23 @@ pub enum Requirement {
     Identity,
     /// A role in the tenant of the request.
     Tenant(Role),
+    /// The role `read` in each of the tenants of the request.
+    Tenants,
+    /// Like `Tenants`, but a grant with matchers is enough, because the route applies them.
+    Scoped,
     /// A role in the tenant `anonymous`, which is the only one that the route serves.
     Anonymous(Role),
     /// A role in the tenant of the request, or the role `operator`, which reaches all tenants on this route.
     TenantOrOperator(Role),
     Operator,
+}
+
+/// What an allowed request is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    NoTenant,
+    Tenant(TenantId),
+    Scope(ReadScope),
 }
 
 /// The reason why a request is refused.
@@ -57,6 +69,8 @@ pub enum Refusal {
     NoGrant { role: Role, tenant: TenantId },
     #[error("this request needs the role {0}")]
     NoRole(Role),
+    #[error("this identity may read only some series of the tenant {0}, and this request cannot be limited to them")]
+    Restricted(TenantId),
     #[error("this route serves only the tenant anonymous")]
     OnlyAnonymous,
     #[error("this identity has the role {0} in several tenants: select one with the X-Scope-OrgID header")]
@@ -82,13 +96,16 @@ pub struct Identity {
     pub name: String,
     pub(super) expires_ms: Option<TimestampMs>,
     pub(super) grants: BTreeSet<Grant>,
+    /// The read grants that have matchers, by tenant. They are kept apart, so that no other check mistakes one for the
+    /// role `read`.
+    pub(super) restricted: BTreeMap<Option<TenantId>, Vec<Matcher>>,
 }
 
 impl Identity {
     /// Returns an identity that has only the role `operator`.
     pub(super) fn operator(name: &str) -> Self {
         let grants = BTreeSet::from([Grant { role: Role::Operator, tenant: None }]);
-        Self { name: name.to_owned(), expires_ms: None, grants }
+        Self { name: name.to_owned(), expires_ms: None, grants, restricted: BTreeMap::new() }
     }
 
     /// Returns each role with the tenant in which it applies. `None` stands for all tenants.
@@ -109,6 +126,32 @@ impl Identity {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 
+    /// Checks a request whose header names the tenants `asked`, which are sorted and distinct.
+    pub fn access(&self, requirement: Requirement, mut asked: Vec<TenantId>) -> Result<Access, Refusal> {
+        if matches!(requirement, Requirement::Tenants | Requirement::Scoped) {
+            return self.scope(requirement, asked).map(Access::Scope);
+        }
+        match self.authorize(requirement, asked.pop())? {
+            None => Ok(Access::NoTenant),
+            Some(tenant) if asked.is_empty() => Ok(Access::Tenant(tenant)),
+            Some(_) => Err(Refusal::InvalidTenant("X-Scope-OrgID: this route serves one tenant at a time".to_owned())),
+        }
+    }
+
+    fn scope(&self, requirement: Requirement, mut asked: Vec<TenantId>) -> Result<ReadScope, Refusal> {
+        if asked.is_empty() {
+            asked.push(self.default_tenant(Role::Read)?);
+        }
+        let part = |tenant: TenantId| match self.matchers(Role::Read, &tenant) {
+            Some(matchers) if requirement == Requirement::Scoped => {
+                Ok(TenantScope { tenant, matchers: matchers.to_vec() })
+            }
+            _ => self.check(Role::Read, tenant).map(TenantScope::from),
+        };
+        let parts = asked.into_iter().map(part).collect::<Result<_, _>>()?;
+        Ok(ReadScope::new(parts).expect("the tenants have been validated"))
+    }
+
     /// Checks a request whose header names the tenant `asked`, if any. Returns the tenant that the request is for.
     pub fn authorize(&self, requirement: Requirement, asked: Option<TenantId>) -> Result<Option<TenantId>, Refusal> {
         let (role, tenant) = match requirement {
@@ -119,19 +162,41 @@ impl Identity {
                 return Err(Refusal::OnlyAnonymous);
             }
             Requirement::Anonymous(role) => (role, TenantId::anonymous()),
+            Requirement::Tenants | Requirement::Scoped => {
+                return self.authorize(Requirement::Tenant(Role::Read), asked);
+            }
             Requirement::Tenant(role) | Requirement::TenantOrOperator(role) => {
                 (role, asked.map_or_else(|| self.default_tenant(role), Ok)?)
             }
         };
-        if self.may(role, &tenant) { Ok(Some(tenant)) } else { Err(Refusal::NoGrant { role, tenant }) }
+        self.check(role, tenant).map(Some)
+    }
+
+    /// Returns the tenant if this identity has the role for all of its series.
+    fn check(&self, role: Role, tenant: TenantId) -> Result<TenantId, Refusal> {
+        if self.may(role, &tenant) {
+            Ok(tenant)
+        } else if self.matchers(role, &tenant).is_some() {
+            Err(Refusal::Restricted(tenant))
+        } else {
+            Err(Refusal::NoGrant { role, tenant })
+        }
+    }
+
+    /// Returns the enforced matchers, if this identity has the role for only some series of the tenant.
+    fn matchers(&self, role: Role, tenant: &TenantId) -> Option<&[Matcher]> {
+        let matchers = self.restricted.get(&None).or_else(|| self.restricted.get(&Some(tenant.clone())))?;
+        (role == Role::Read && !self.may(role, tenant)).then_some(matchers.as_slice())
     }
 
     /// Returns the tenant of a request without a header: `anonymous` if it is granted, and otherwise the only one that is.
     fn default_tenant(&self, role: Role) -> Result<TenantId, Refusal> {
-        if self.may(role, &TenantId::anonymous()) {
-            return Ok(TenantId::anonymous());
+        let anonymous = TenantId::anonymous();
+        if self.may(role, &anonymous) || self.matchers(role, &anonymous).is_some() {
+            return Ok(anonymous);
         }
-        let mut granted = self.grants.iter().filter(|grant| grant.role == role).filter_map(|it| it.tenant.as_ref());
+        let whole = self.grants.iter().filter(|grant| grant.role == role).map(|grant| &grant.tenant);
+        let mut granted = whole.chain(self.restricted.keys().filter(|_| role == Role::Read)).flatten();
         match (granted.next(), granted.next()) {
             (Some(only), None) => Ok(only.clone()),
             (Some(_), Some(_)) => Err(Refusal::AmbiguousTenant(role)),
@@ -158,7 +223,7 @@ mod tests {
 
     fn identity(grants: &[(Role, &str)]) -> Identity {
         let grants = grants.iter().map(|(role, name)| Grant { role: *role, tenant: tenant(name) }).collect();
-        Identity { name: "test".to_owned(), expires_ms: None, grants }
+        Identity { name: "test".to_owned(), expires_ms: None, grants, restricted: BTreeMap::new() }
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! Parses and validates the document `auth.yml`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use chrono::DateTime;
 use pharos_config::load::parse;
-use pharos_model::TenantId;
-use serde::Deserialize;
+use pharos_model::scope::TENANT_LABEL;
+use pharos_model::{Matcher, TenantId};
+use pharos_promql::{ParserOptions, parse_metric_selector};
+use serde::{Deserialize, Deserializer};
 
 use super::identity::{Grant, Identity, Role};
 use super::oidc::{ProviderEntry, Providers};
@@ -62,6 +64,14 @@ struct IdentityEntry {
 struct GrantEntry {
     roles: Vec<Role>,
     tenants: Vec<String>,
+    /// A series selector.
+    #[serde(deserialize_with = "present")]
+    matchers: Option<String>,
+}
+
+/// Reads a key without a value as an empty string, so that it cannot grant more than intended.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Some(Option::<String>::deserialize(deserializer)?.unwrap_or_default()))
 }
 
 impl Policy {
@@ -92,11 +102,12 @@ impl Policy {
         let expires = entry.expires.as_deref().map(DateTime::parse_from_rfc3339).transpose();
         let expires = expires.map_err(|_| "expires must be a time such as 2030-01-01T00:00:00Z")?;
         let mut grants = BTreeSet::new();
-        for grant in &entry.grants {
+        for grant in entry.grants.iter().filter(|grant| grant.matchers.is_none()) {
             grants.extend(grant.expand()?);
         }
+        let restricted = restricted_grants(&entry.grants, &grants)?;
         let expires_ms = expires.map(|time| time.timestamp_millis());
-        let identity = Arc::new(Identity { name: entry.name.clone(), expires_ms, grants });
+        let identity = Arc::new(Identity { name: entry.name.clone(), expires_ms, grants, restricted });
         let other = match (&entry.token_sha256, &entry.user, &entry.certificate_san) {
             (Some(hex), None, None) => {
                 let hash = TokenHash::parse(hex).ok_or("token_sha256 must be 64 hexadecimal digits, not the token")?;
@@ -110,7 +121,41 @@ impl Policy {
     }
 }
 
+/// Returns the matchers of an identity by tenant. `whole` has its grants without matchers.
+fn restricted_grants(
+    entries: &[GrantEntry],
+    whole: &BTreeSet<Grant>,
+) -> Result<BTreeMap<Option<TenantId>, Vec<Matcher>>, String> {
+    let mut restricted = BTreeMap::new();
+    for entry in entries {
+        let Some(matchers) = entry.parse_matchers()? else { continue };
+        for grant in entry.expand()? {
+            if whole.contains(&grant) || whole.contains(&Grant { role: Role::Read, tenant: None }) {
+                return Err("the matchers have no effect, because another grant reads the whole tenant".to_owned());
+            }
+            let is_repeated = restricted.insert(grant.tenant, matchers.clone()).is_some();
+            if is_repeated || (restricted.len() > 1 && restricted.contains_key(&None)) {
+                return Err("a tenant can have only one grant with matchers".to_owned());
+            }
+        }
+    }
+    Ok(restricted)
+}
+
 impl GrantEntry {
+    fn parse_matchers(&self) -> Result<Option<Vec<Matcher>>, String> {
+        let Some(selector) = &self.matchers else { return Ok(None) };
+        if self.roles != [Role::Read] {
+            return Err("a grant with matchers can have only the role read".to_owned());
+        }
+        let matchers = parse_metric_selector(selector, &ParserOptions::default());
+        let matchers = matchers.map_err(|error| format!("matchers must be a series selector: {error}"))?;
+        if matchers.is_empty() || matchers.iter().any(|matcher| matcher.name == TENANT_LABEL) {
+            return Err(format!("matchers needs at least one matcher, and none on {TENANT_LABEL}"));
+        }
+        Ok(Some(matchers))
+    }
+
     fn expand(&self) -> Result<Vec<Grant>, String> {
         if self.roles == [Role::Operator] && self.tenants.is_empty() {
             return Ok(vec![Grant { role: Role::Operator, tenant: None }]);
@@ -159,6 +204,27 @@ mod tests {
         ] {
             let error = Policy::read(&format!("identities: [{identities}]")).unwrap_err();
             assert!(error.contains(expected), "{identities}: {error}");
+        }
+    }
+
+    #[test]
+    fn matchers_that_would_not_restrict_as_written_are_rejected() {
+        let read = |grants: &str| Policy::read(&format!("identities: [{{name: a, user: u, grants: [{grants}]}}]"));
+        let grant = |tenant: &str, rest: &str| format!("{{roles: [read], tenants: ['{tenant}']{rest}}},");
+        let some = ", matchers: up";
+        assert!(read(&(grant("*", some) + &grant("t", ""))).is_ok());
+        for (grants, expected) in [
+            (grant("t", ", matchers: null"), "must be a series selector"),
+            (grant("t", ", matchers: 'sum(up)'"), "must be a series selector"),
+            (grant("t", ", matchers: '{}'"), "at least one matcher"),
+            (grant("t", r#", matchers: '{__tenant_id__!="u"}'"#), "none on __tenant_id__"),
+            (grant("t", some).replace("read", "read, write"), "only the role read"),
+            (grant("t", some) + &grant("*", ""), "no effect"),
+            (grant("t", some) + &grant("t", some), "only one grant"),
+            (grant("t", some) + &grant("*", some), "only one grant"),
+        ] {
+            let error = read(&grants).unwrap_err();
+            assert!(error.contains(expected), "{grants}: {error}");
         }
     }
 }

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use pharos_model::{Clock, LabelSet, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Clock, LabelSet, ReadScope, TenantId, TimeRange, TimestampMs};
 use pharos_query::memory::Account;
-use pharos_query::source::{ReadError as SourceError, RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
+use pharos_query::source::{
+    ReadError as SourceError, RemoteMemory, RemoteScope, RemoteSelector, RemoteSeries, RemoteStores,
+};
 use pharos_query::value::Series;
 use pharos_query::{HistogramSample, QueryError};
 use pharos_remote_read::{Memory, ReadError, RemoteRead, Store, StoreQuery};
@@ -65,22 +67,26 @@ impl RemoteReadClients {
     /// Returns the labels of the matching series, and warnings.
     pub async fn series(
         &self,
-        tenant: &TenantId,
+        scope: &ReadScope,
         selectors: &[RemoteSelector],
         memory: &Account,
     ) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
+        let Some(remote) = of_anonymous(scope) else { return Ok(Default::default()) };
+        let selectors: Vec<_> = selectors.iter().filter_map(|asked| remote.selector(asked)).collect();
         let only_labels = |query: &StoreQuery| query.clone().without_samples();
-        let (series, warnings) = self.ask(tenant, selectors, only_labels, &OfLookup(memory)).await?;
-        Ok((series.into_iter().flatten().flatten().map(|series| series.labels).collect(), warnings))
+        let (series, warnings) = self.ask(&remote.part.tenant, &selectors, only_labels, &OfLookup(memory)).await?;
+        Ok((
+            series.into_iter().flatten().flatten().filter_map(|series| remote.labels(series.labels)).collect(),
+            warnings,
+        ))
     }
 
-    /// Returns whether an endpoint may have data of the tenant in `range`. The remote read protocol cannot query label
+    /// Returns whether an endpoint may have data of the scope in `range`. The remote read protocol cannot query label
     /// names or values.
-    pub async fn may_have(&self, tenant: &TenantId, range: TimeRange) -> Result<bool, QueryError> {
+    pub async fn may_have(&self, scope: &ReadScope, range: TimeRange) -> Result<bool, QueryError> {
         let stores = self.stores.stores();
-        if *tenant != TenantId::anonymous() || stores.is_empty() {
-            return Ok(false);
-        }
+        let Some(remote) = of_anonymous(scope).filter(|_| !stores.is_empty()) else { return Ok(false) };
+        let tenant = &remote.part.tenant;
         Ok(stores.iter().any(Store::reads_recent) || range.start_ms <= self.stored_from(tenant).await?)
     }
 
@@ -129,6 +135,11 @@ impl RemoteReadClients {
         let oldest = manifests.iter().filter_map(|manifest| manifest.files.first()).map(|file| file.start_ms).min();
         Ok(oldest.unwrap_or_else(|| self.clock.now_ms()).saturating_add(START_MARGIN.as_millis() as i64))
     }
+}
+
+fn of_anonymous(scope: &ReadScope) -> Option<RemoteScope<'_>> {
+    let part = scope.tenants().iter().find(|part| part.tenant == TenantId::anonymous())?;
+    Some(RemoteScope { scope, part })
 }
 
 /// Returns the query to send to an endpoint for each selector, limited to samples up to `until`.

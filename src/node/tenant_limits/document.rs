@@ -37,6 +37,9 @@ pub struct Keys {
     ingestion_burst_size: Option<f64>,
     request_rate: Option<f64>,
     request_burst_size: Option<f64>,
+    pub max_fetched_series_per_query: Option<u64>,
+    pub max_fetched_chunk_bytes_per_query: Option<u64>,
+    pub max_query_lookback: Option<PromDuration>,
     pub max_total_query_length: Option<PromDuration>,
     pub max_query_expression_size_bytes: Option<usize>,
     pub ruler_max_rules_per_rule_group: Option<usize>,
@@ -90,6 +93,11 @@ impl Keys {
             ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
             request_rate: self.request_rate.or(default.request_rate),
             request_burst_size: self.request_burst_size.or(default.request_burst_size),
+            max_fetched_series_per_query: self.max_fetched_series_per_query.or(default.max_fetched_series_per_query),
+            max_fetched_chunk_bytes_per_query: self
+                .max_fetched_chunk_bytes_per_query
+                .or(default.max_fetched_chunk_bytes_per_query),
+            max_query_lookback: self.max_query_lookback.or(default.max_query_lookback),
             max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
             max_query_expression_size_bytes: self
                 .max_query_expression_size_bytes

@@ -58,7 +58,12 @@ impl ClaimRules {
         for tenant in values(claims, &self.tenants_claim).into_iter().filter_map(|name| TenantId::new(name).ok()) {
             grants.extend(roles.iter().map(|role| Grant { role: *role, tenant: Some(tenant.clone()) }));
         }
-        Identity { name: format!("oidc:{}", claims["sub"].as_str().unwrap_or_default()), expires_ms: None, grants }
+        Identity {
+            name: format!("oidc:{}", claims["sub"].as_str().unwrap_or_default()),
+            expires_ms: None,
+            grants,
+            restricted: Default::default(),
+        }
     }
 }
 

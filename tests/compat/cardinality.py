@@ -46,7 +46,7 @@ def send(nodes: list[Server], turn: int, request: bytes) -> tuple[int, bytes]:
     raise SystemExit("no node has taken a request for 120 s")
 
 
-def start_cluster(group: Servers, program: str, limit_mib: int, config: str = "") -> list[Server]:
+def start_cluster(group: Servers, program: str, limit_mib: int, config: str = "", *flags: str) -> list[Server]:
     peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     shared = [
         f"--memory.limit={limit_mib}MB",
@@ -54,6 +54,7 @@ def start_cluster(group: Servers, program: str, limit_mib: int, config: str = ""
         f"--cluster.initial-nodes={','.join(peers)}",
         "--cluster.name=cardinality",
         "--web.enable-admin-api",
+        *flags,
     ]
     nodes = [group.pharos(program, *shared, f"--cluster.listen-address={peer}", config=config) for peer in peers]
     return [node.ready() for node in nodes]

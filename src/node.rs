@@ -66,7 +66,8 @@ pub use replicas::ownership::OwnedPartitions;
 use write::guard::MemoryGuard;
 pub use write::import::{ImportRefused, ImportState};
 pub use write::pushgateway::PushError;
-pub use write::router::{SeriesLimits, WriteRouter};
+pub use write::router::{SeriesLimits, WriteLimits, WriteRouter};
+pub use write::series_limit::GlobalLimits;
 pub use write::targets::LocalScrapes;
 
 use parking_lot::RwLock;
@@ -118,6 +119,7 @@ pub struct Node {
     /// The task that renews the plan of the memory guard.
     measuring: AbortOnDropHandle<()>,
     limits: Arc<TenantLimits>,
+    usage: write::usage::UsageSource,
     /// The task that reports the usage of rate limits to the other nodes.
     reporting: AbortOnDropHandle<()>,
     source: Arc<dyn SeriesSource>,

@@ -22,6 +22,7 @@ mod shipping;
 pub mod status;
 pub mod store;
 pub mod targets;
+mod tenant_usage;
 pub mod tenants;
 mod user_limits;
 
@@ -73,6 +74,8 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/self_metrics", get(self_metrics::self_metrics))
         .route("/status/walreplay", get(status::wal_replay))
         .route("/user_limits", get(user_limits::user_limits))
+        .route("/user_stats", get(tenant_usage::user_stats))
+        .route("/status/tenants", get(tenant_usage::list))
         .route("/features", get(features::features))
         .route("/notifications", get(status::notifications))
         .route("/notifications/live", get(status::live_notifications))

@@ -49,6 +49,7 @@ use crate::node::restore::{self, Restore};
 use crate::node::write::guard::MemoryGuard;
 use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
+use crate::node::write::usage::UsageSource;
 use crate::node::{Node, OpenError, TenantLimits, disk_space, random_bytes};
 
 /// The directories in the storage path.
@@ -119,7 +120,10 @@ impl Node {
         let limits = Arc::new(TenantLimits::new(config.series_limit, clock.clone(), &registry)?);
         let (reported, peers) = (limits.clone(), locator.clone());
         let reporting = supervisor.run("rates", Need::Optional, move || reported.clone().report(peers.clone()));
+        let usage =
+            UsageSource { local: local.clone(), limits: limits.clone(), rates: Arc::default(), clock: clock.clone() };
         peer_api.open(PeerApiState {
+            usage: usage.clone(),
             limits: limits.clone(),
             local: local.clone(),
             worker: worker.clone(),
@@ -133,6 +137,7 @@ impl Node {
             tenants_max: config.tenants_max,
             start_timestamps: config.start_timestamps,
             guard: Some(guard.clone()),
+            rates: usage.rates.clone(),
         };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let maintenance = Maintenance {
@@ -158,6 +163,7 @@ impl Node {
             guard,
             measuring: AbortOnDropHandle::new(tokio::spawn(measuring)),
             limits,
+            usage,
             reporting: AbortOnDropHandle::new(tokio::spawn(reporting)),
             tasks,
             store_monitor,

@@ -31,8 +31,9 @@ use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesRespo
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::{active_queries, index_query};
 use crate::node::replicas::local_partitions::LocalPartitions;
-use crate::node::write::guard::{MemoryGuard, existing};
+use crate::node::write::guard::{MemoryGuard, counts, existing};
 use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
+use crate::node::write::usage::UsageSource;
 use crate::node::write::{import, pushgateway};
 
 /// Number of response pieces that are produced ahead of the reader.
@@ -62,6 +63,7 @@ pub(crate) struct PeerApiState {
     pub worker: Worker,
     pub guard: Arc<MemoryGuard>,
     pub limits: Arc<TenantLimits>,
+    pub usage: UsageSource,
     /// The memory budget that lookups for other nodes are charged to.
     pub memory: MemoryBudget,
     /// The runtime for query fragments, which also runs whole queries.
@@ -212,6 +214,7 @@ impl Service for PeerApi {
                 serving.limits.receive(decode(&body)?);
                 Ok(Bytes::new())
             }
+            method::COUNT_SERIES => Ok(encode(&counts::answer(&serving.local, decode(&body)?).await)),
             method::HAS_SERIES => existing::answer(&serving.local, body).await,
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
@@ -255,6 +258,7 @@ impl Service for PeerApi {
                 let groups = pushgateway::current(&serving.local).await.map_err(rejected)?;
                 Ok(to_stream(groups.encode().into()))
             }
+            method::TENANT_USAGE => Ok(to_stream(encode(&serving.usage.clone().report(decode(&header)?).await))),
             method::SHIPPING => Ok(to_stream(encode(&shipping::report(&serving.local)))),
             method::RULES => Ok(to_stream(encode(&self.rules()))),
             method::TENANT_RULES => Ok(to_stream(encode(&self.tenants()?.evaluated_here(&decode::<String>(&header)?)))),

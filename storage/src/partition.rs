@@ -9,6 +9,7 @@
 
 mod checkpoint;
 mod checkpoint_store;
+mod counts;
 mod export;
 mod import;
 mod late;

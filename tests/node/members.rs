@@ -16,6 +16,7 @@ mod remote_write;
 mod restore;
 mod rules;
 mod scrape_tenants;
+mod series_limits;
 mod shipping;
 mod silences;
 mod tenant_alerting;

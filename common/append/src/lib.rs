@@ -160,6 +160,8 @@ pub struct AppendOutcome {
     pub rejected: Vec<(SamplePosition, RejectReason)>,
     /// For samples rejected with [`RejectReason::MemoryLimit`], a sentence that says which series are refused and why.
     pub memory_refusal: Option<String>,
+    /// For samples that a cluster-wide series limit has rejected, a sentence with the limit and the usage.
+    pub limit_refusal: Option<String>,
     /// The number of samples that already existed with the same value. They count as stored.
     pub duplicates: usize,
 }

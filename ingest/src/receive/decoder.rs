@@ -311,6 +311,8 @@ impl Decoder {
         // This replaces any earlier reason, because it is the one that names what the sender has to fix.
         if let Some(refusal) = &outcome.memory_refusal {
             rejections.first = Some(format!("{}: {refusal}", pharos_append::RejectReason::MemoryLimit));
+        } else if let Some(refusal) = &outcome.limit_refusal {
+            rejections.first = Some(refusal.clone());
         }
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::HeaderMap;
+use pharos_config::PromDuration;
 use serde_json::json;
 
 use super::super::error::ApiError;
@@ -13,10 +14,14 @@ use crate::http::tenant_header::tenant_of;
 use crate::node::App;
 
 pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let keys = app.node.limits().of(&tenant_of(&headers)?);
+    let tenant = tenant_of(&headers)?;
+    let keys = app.node.limits().of(&tenant);
     let rates = keys.rates();
     let limits = json!({
         "series_limit": keys.series_limit.unwrap_or(0),
+        "max_global_series_per_user": keys.max_global_series_per_user.unwrap_or(0),
+        "max_global_series_per_metric": keys.max_global_series_per_metric.unwrap_or(0),
+        "out_of_order_time_window": PromDuration(app.node.router().window_ms_of(&tenant)).to_string(),
         "ingestion_rate": rates.samples.map_or(0.0, |rate| rate.per_second),
         "ingestion_burst_size": rates.samples.map_or(0, |rate| rate.burst as u64),
         "request_rate": rates.requests.map_or(0.0, |rate| rate.per_second),

@@ -66,7 +66,7 @@ fn of_api(route: &str) -> Requirement {
         "labels" | "label/{name}/values" | "series" => Scoped,
         "metadata" => Tenants,
         "user_limits" => Tenant(Read),
-        "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),
+        "user_stats" | "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),
         "write" | "push" | "otlp/v1/metrics" | "import" => Tenant(Write),
         "admin/tsdb/delete_series" | "admin/tsdb/clean_tombstones" => Tenant(Admin),
         "status/active_queries" | "status/slow_queries" => TenantOrOperator(Read),

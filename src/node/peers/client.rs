@@ -53,6 +53,10 @@ pub(crate) mod method {
     pub(crate) const RATES: Method = Method(0x115);
     /// A call: returns which of the given series exist in a partition.
     pub(crate) const HAS_SERIES: Method = Method(0x10d);
+    /// A call: counts the series of a tenant in some partitions.
+    pub(crate) const COUNT_SERIES: Method = Method(0x128);
+    /// A download: the series and the ingestion rates of tenants.
+    pub(crate) const TENANT_USAGE: Method = Method(0x129);
     /// A download: the state of WAL shipping in the partitions that the node leads.
     pub(crate) const SHIPPING: Method = Method(0x110);
 }

@@ -51,6 +51,10 @@ impl Stores {
         Self { options, open: RwLock::default() }
     }
 
+    pub fn metrics(&self) -> &partition::Metrics {
+        &self.options.metrics
+    }
+
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Partition>> {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.store))
     }

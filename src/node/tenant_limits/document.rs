@@ -9,7 +9,7 @@ use pharos_model::TenantId;
 use serde::Deserialize;
 
 use super::rates::{Rate, Rates};
-use crate::node::SeriesLimits;
+use crate::node::{GlobalLimits, SeriesLimits, WriteLimits};
 
 /// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
 const INGESTION_BURST_DEFAULT: f64 = 200_000.0;
@@ -33,6 +33,10 @@ struct Document {
 pub struct Keys {
     /// Maximum number of active series in one partition.
     pub series_limit: Option<u32>,
+    pub max_global_series_per_user: Option<u64>,
+    pub max_global_series_per_metric: Option<u64>,
+    /// Here 0 means that no sample may be out of order.
+    out_of_order_time_window: Option<PromDuration>,
     ingestion_rate: Option<f64>,
     ingestion_burst_size: Option<f64>,
     request_rate: Option<f64>,
@@ -86,9 +90,20 @@ impl Keys {
         }
     }
 
+    fn write_limits(&self) -> WriteLimits {
+        let global = GlobalLimits {
+            series: self.max_global_series_per_user.filter(|limit| *limit > 0),
+            series_per_metric: self.max_global_series_per_metric.filter(|limit| *limit > 0),
+        };
+        WriteLimits { global, out_of_order_window_ms: self.out_of_order_time_window.map(|window| window.0) }
+    }
+
     fn or(self, default: Self) -> Self {
         Self {
             series_limit: self.series_limit.or(default.series_limit),
+            max_global_series_per_user: self.max_global_series_per_user.or(default.max_global_series_per_user),
+            max_global_series_per_metric: self.max_global_series_per_metric.or(default.max_global_series_per_metric),
+            out_of_order_time_window: self.out_of_order_time_window.or(default.out_of_order_time_window),
             ingestion_rate: self.ingestion_rate.or(default.ingestion_rate),
             ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
             request_rate: self.request_rate.or(default.request_rate),
@@ -172,7 +187,13 @@ impl Limits {
     pub(super) fn series(&self) -> SeriesLimits {
         let limit = |keys: &Keys| keys.series_limit.filter(|limit| *limit > 0);
         let tenants = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), limit(keys))).collect();
-        SeriesLimits { default: limit(&self.default), tenants }
+        let write_limits = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), keys.write_limits())).collect();
+        SeriesLimits {
+            default: limit(&self.default),
+            tenants,
+            default_write_limits: self.default.write_limits(),
+            write_limits,
+        }
     }
 }
 

@@ -5,9 +5,11 @@
 //! - `offenders` decides which metrics and tenants grow too fast.
 //! - `plan` turns the reports into refusals and a ceiling for each partition.
 //! - `existing` tells new series from existing ones, which are never refused.
+//! - `counts` counts a tenant's series for its limits, which the router applies together with the plan.
 //!
 //! Invariant: nothing here changes a head. A series is refused before it is proposed, or by the ceiling in its record.
 
+pub mod counts;
 mod exchange;
 pub mod existing;
 mod metrics;

@@ -2,6 +2,7 @@
 
 mod admission;
 mod generations;
+mod global_limits;
 mod limits;
 mod reference;
 mod split;
@@ -16,20 +17,23 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_cluster::generation::Generation;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{Clock, PartitionId, TimestampMs};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
 use crate::node::replicas::stores::Stores;
 use crate::node::tenant_ids;
 use crate::node::write::append_health::AppendHealth;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
+use crate::node::write::series_limit::Ledger;
+use crate::node::write::usage::WriteRates;
 use generations::Generations;
-pub use limits::SeriesLimits;
+pub use limits::{SeriesLimits, WriteLimits};
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
 
@@ -62,6 +66,8 @@ pub struct WriteRouter {
     out_of_order_window_ms: AtomicI64,
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
+    ledger: Mutex<Ledger>,
+    rates: Arc<WriteRates>,
     tenants: TenantLimit,
     guard: Option<Arc<MemoryGuard>>,
 }
@@ -77,6 +83,8 @@ pub struct WriteRules {
     pub start_timestamps: StartTimestampMode,
     /// Decides which new series fit into memory. Without it, all do.
     pub guard: Option<Arc<MemoryGuard>>,
+    /// Counts the stored samples.
+    pub rates: Arc<WriteRates>,
 }
 
 impl WriteRouter {
@@ -97,6 +105,8 @@ impl WriteRouter {
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
             guard: write_rules.guard,
+            ledger: Mutex::default(),
+            rates: write_rules.rates,
         }
     }
 
@@ -118,6 +128,11 @@ impl WriteRouter {
         self.out_of_order_window_ms.load(Ordering::Relaxed)
     }
 
+    /// Returns the out-of-order window of a tenant.
+    pub fn window_ms_of(&self, tenant: &TenantId) -> i64 {
+        self.limits.load().write_limits(tenant).out_of_order_window_ms.unwrap_or_else(|| self.out_of_order_window_ms())
+    }
+
     /// Returns the part of the out-of-order window for which sealing has to wait. Late heads make that unnecessary.
     pub fn sealing_window_ms(&self) -> i64 {
         if self.cluster.protocol() >= VERSION_7_RULES_SINCE { 0 } else { self.out_of_order_window_ms() }
@@ -126,7 +141,7 @@ impl WriteRouter {
     /// Returns the rules by which the samples of a batch are accepted or rejected.
     fn terms_of(&self, batch: &SampleBatch) -> RecordRules {
         let limits = AppendLimits {
-            out_of_order_window_ms: if batch.in_order_only { 0 } else { self.out_of_order_window_ms() },
+            out_of_order_window_ms: if batch.in_order_only { 0 } else { self.window_ms_of(&batch.tenant) },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant),
         };
@@ -161,11 +176,12 @@ impl WriteRouter {
             return Err(self.failed(full.partition, AppendError::DiskFull { reason, retry_after: RETRY_AFTER }));
         }
         let mut delayed = Vec::new();
+        let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
         let send = |parts: PartitionParts| {
             let generation = generations.get(parts.partition);
-            self.send(parts, generation, batch.linger)
+            self.send(parts, generation, linger)
         };
         for answered in join_all(partitions.into_iter().map(send)).await {
             for PartResponse { partition, positions, answer } in answered? {
@@ -271,6 +287,9 @@ impl Sink for WriteRouter {
             None => drop(self.propose(&batch, &generations, Selection::default(), &mut outcome).await?),
         }
         generations.stamp(&mut outcome.handles);
+        let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
+        let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
+        self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
         Ok(outcome)
     }
 }

@@ -34,6 +34,22 @@ pub struct IndexStats {
 }
 
 impl Index {
+    pub(crate) fn series_of_metric(&self, metric: &str) -> u64 {
+        self.pairs.find(METRIC_NAME, metric).map_or(0, |pair| self.postings[pair.0 as usize].len())
+    }
+
+    /// Returns the `limit` metrics with the most series, largest first.
+    pub(crate) fn largest_metrics(&self, limit: usize) -> Vec<NamedCount> {
+        let mut largest = Vec::new();
+        for &pair in self.pairs.of_name(METRIC_NAME) {
+            let series = self.postings[pair as usize].len();
+            if series > 0 {
+                insert_if_larger(&mut largest, limit, series, || self.pairs.value(PairId(pair)).to_owned());
+            }
+        }
+        largest
+    }
+
     /// Returns the statistics, with the `limit` largest entries in each list.
     pub(crate) fn stats(&self, limit: usize) -> IndexStats {
         let mut stats = IndexStats { series: self.len(), ..IndexStats::default() };

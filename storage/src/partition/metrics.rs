@@ -154,6 +154,11 @@ impl Metrics {
         heads.iter().map(series).sum()
     }
 
+    /// Counts samples that a series limit has refused before they reached a partition.
+    pub fn count_over_series_limit(&self, samples: usize) {
+        self.0.over_series_limit.inc_by(samples as u64);
+    }
+
     pub(super) fn count_append(&self, answer: &AppendResponse, counts: &AppendCounts) {
         let own = &self.0;
         own.samples.inc_by(counts.samples);

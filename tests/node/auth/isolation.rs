@@ -24,7 +24,7 @@ const ANY_IDENTITY: &str = "GET /version|\
 const READ: &str = "GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
     targets|targets/metadata|scrape_pools|\
-    metadata|user_limits|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
+    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = "(POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\

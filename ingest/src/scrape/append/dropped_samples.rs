@@ -49,6 +49,8 @@ pub(super) struct DroppedSamples {
     by_store: HashMap<RejectReason, usize>,
     /// The store's explanation of why it has no memory for new series.
     memory_refusal: Option<String>,
+    /// The store's explanation of which series limit is reached.
+    limit_refusal: Option<String>,
     /// Whether a report series already had a sample at this time or later, which indicates another scraper.
     pub(super) has_rival: bool,
 }
@@ -66,6 +68,7 @@ impl DroppedSamples {
 
     pub(super) fn add(&mut self, outcome: &AppendOutcome, is_line: impl Fn(SamplePosition) -> bool) {
         self.memory_refusal = self.memory_refusal.take().or_else(|| outcome.memory_refusal.clone());
+        self.limit_refusal = self.limit_refusal.take().or_else(|| outcome.limit_refusal.clone());
         for (position, refusal) in &outcome.rejected {
             if is_line(*position) {
                 *self.by_store.entry(*refusal).or_default() += 1;
@@ -89,6 +92,11 @@ impl DroppedSamples {
             metrics.exceeded_series_size.inc_by(self.too_large as u64);
             let num_dropped = self.too_large;
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples of series with too many or too long labels");
+        }
+        if let Some(reason) = &self.limit_refusal {
+            let num_dropped = self.by_store.remove(&RejectReason::SeriesLimit).unwrap_or_default();
+            metrics.exceeded_series_limit.inc_by(num_dropped as u64);
+            warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples beyond the limit of active series");
         }
         let refused = |refusal| self.by_store.get(&refusal).copied().unwrap_or_default();
         if let Some(reason) = &self.memory_refusal {

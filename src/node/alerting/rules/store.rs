@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
+use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
@@ -137,9 +137,12 @@ impl ClusterStore {
             batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
         }
         let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        let stored = indices.len().saturating_sub(outcome.rejected.len());
+        self.node.usage.rates.of_rules.add(&self.tenant, stored, self.node.clock().monotonic());
         rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {
             SamplePosition::Fresh(index) => {
-                Some(RejectedSample { position: indices[index], reason: refusal.to_string() })
+                let limit = outcome.limit_refusal.clone().filter(|_| refusal == RejectReason::SeriesLimit);
+                Some(RejectedSample { position: indices[index], reason: limit.unwrap_or_else(|| refusal.to_string()) })
             }
             SamplePosition::Known(_) => None,
         }));

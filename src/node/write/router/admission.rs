@@ -1,4 +1,4 @@
-//! Appends a batch that may create series, under the plan of the memory guard.
+//! Appends a batch that may create series, under the plan of the memory guard and the tenant's series limits.
 //!
 //! New series that the plan refuses are never proposed, so they cost neither WAL nor replication. The others are
 //! proposed with a ceiling. Reaching a ceiling only means that memory must be measured again, so the samples that it
@@ -12,15 +12,17 @@ use std::time::Duration;
 use futures::future::join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
 use pharos_model::{PartitionId, partition};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::generations::Generations;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
 use crate::node::write::guard::{Ceiling, MemoryGuard, Plan, Scope};
 
-/// Maximum time for which a batch waits for higher ceilings. The sender is then asked to retry.
+/// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry.
 const DELAY_MAX: Duration = Duration::from_secs(10);
+/// The pause of a batch while other writes hold all of this node's share of the headroom.
+const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
 
 /// The adjacent fresh samples of a series that is refused unless it exists.
 #[derive(Debug)]
@@ -43,19 +45,29 @@ impl WriteRouter {
             let plan = guard.plan();
             let refused = self.find_refused(guard, &plan, batch, &pending).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
+            let mut admitted = self.apply_global_limits(guard, batch, &mut pending, outcome).await?;
+            let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
             let ceilings = self.ceilings(&plan, batch);
             let delayed = self
                 .propose(batch, generations, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome)
                 .await?;
+            drop(admitted);
             record_refused(guard, &plan, batch, &refused, outcome);
-            if delayed.is_empty() {
+            if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
             }
-            if timeout_at(deadline, guard.next_plan(delayed.len())).await.is_err() {
+            let next_round = async {
+                if !delayed.is_empty() {
+                    guard.next_plan(delayed.len()).await;
+                } else if !has_progress {
+                    sleep(HEADROOM_PAUSE).await;
+                }
+            };
+            if Instant::now() >= deadline || timeout_at(deadline, next_round).await.is_err() {
                 return Err(AppendError::Overloaded { limit: "creation of new series", retry_after: RETRY_AFTER });
             }
             (pending, is_repeat) = (vec![false; batch.fresh.len()], true);
-            delayed.into_iter().for_each(|at| pending[at] = true);
+            delayed.into_iter().chain(waiting).for_each(|at| pending[at] = true);
         }
     }
 

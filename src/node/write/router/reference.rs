@@ -26,7 +26,7 @@ impl WriteRouter {
         generations: &Generations,
     ) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
-        let is_needed = request.has_several_parts() || outruns_itself(batch, self.out_of_order_window_ms());
+        let is_needed = request.has_several_parts() || outruns_itself(batch, self.window_ms_of(&batch.tenant));
         if !is_needed || self.cluster.protocol() < VERSION_7_RULES_SINCE {
             return Ok(());
         }

@@ -1,0 +1,48 @@
+use std::iter::repeat_n;
+
+use super::Verdict::{Admit, Refuse, Wait};
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn usage(series: u64, nodes: u64, counted_at: Duration) -> Usage {
+    let limits = GlobalLimits { series: Some(1000), series_per_metric: None };
+    Usage { limits, counts: Counts { series, ..Counts::default() }, counted_at, nodes }
+}
+
+/// Offers 2,000 new series, and returns how many are admitted and how many are refused.
+fn offer(ledger: &Ledger, usage: &Usage, now: Duration) -> [usize; 2] {
+    let (verdicts, _) = ledger.decide(&TenantId::anonymous(), usage, repeat_n("m", 2000), now);
+    [Admit, Refuse].map(|kind| verdicts.iter().filter(|verdict| **verdict == kind).count())
+}
+
+#[test]
+fn a_node_takes_its_share_of_the_headroom_and_refuses_only_at_the_limit() {
+    let offered = [(0, 1), (100, 3), (985, 3), (999, 3), (1000, 3), (1200, 3)]
+        .map(|(series, nodes)| offer(&Ledger::default(), &usage(series, nodes, SECOND), SECOND));
+    assert_eq!(offered, [[1000, 0], [300, 0], [10, 0], [1, 0], [0, 2000], [0, 2000]]);
+}
+
+#[test]
+fn a_grant_takes_up_headroom_until_a_count_begins_after_its_end() {
+    let mut ledger = Ledger::default();
+    let grant = ledger.grant(&TenantId::anonymous(), Counts { series: 600, ..Counts::default() }, SECOND);
+    assert_eq!(offer(&ledger, &usage(600, 1, 2 * SECOND), 2 * SECOND), [0, 0]);
+    grant.ended_at.set(3 * SECOND).unwrap();
+    assert_eq!(offer(&ledger, &usage(0, 1, 2 * SECOND), 4 * SECOND), [400, 0]);
+    assert_eq!(offer(&ledger, &usage(600, 1, 4 * SECOND), 4 * SECOND), [400, 0]);
+
+    ledger.grant(&TenantId::new("other").unwrap(), Counts::default(), 60 * SECOND);
+    assert_eq!(ledger.grants.len(), 1, "an idle tenant is forgotten");
+    assert_eq!(offer(&ledger, &usage(0, 1, 2 * SECOND), 60 * SECOND), [0, 0], "the count is too old");
+}
+
+#[test]
+fn each_metric_is_judged_by_its_own_count() {
+    let mut usage = usage(9, 1, SECOND);
+    usage.limits.series_per_metric = Some(5);
+    usage.counts.metrics = [("full".to_owned(), 5), ("nearly".to_owned(), 4)].into();
+    let series = ["full", "nearly", "nearly", "uncounted"].into_iter();
+    let (verdicts, _) = Ledger::default().decide(&TenantId::anonymous(), &usage, series, SECOND);
+    assert_eq!(verdicts, [Refuse, Admit, Wait, Wait]);
+}

@@ -1,0 +1,20 @@
+//! Counts the series of tenants and of their metrics, for limits and usage reports. Late heads do not count.
+
+use pharos_model::TenantId;
+
+use super::Partition;
+
+impl Partition {
+    /// Returns the number of series in the tenant's head, and adds those of each metric to its entry in `metrics`.
+    pub fn count_series<'a>(&self, tenant: &TenantId, metrics: impl Iterator<Item = (&'a String, &'a mut u64)>) -> u64 {
+        let state = self.state.read();
+        let Some(head) = state.head(tenant) else { return 0 };
+        metrics.for_each(|(name, series)| *series += head.index().series_of_metric(name));
+        head.index().len() as u64
+    }
+
+    /// Returns up to `max` metrics of the tenant's head with their numbers of series, largest first.
+    pub fn largest_metrics(&self, tenant: &TenantId, max: usize) -> Vec<(String, u64)> {
+        self.state.read().head(tenant).map_or_else(Vec::new, |head| head.index().largest_metrics(max))
+    }
+}

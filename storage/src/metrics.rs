@@ -70,7 +70,7 @@ pub struct StorageMetrics {
 }
 
 /// The totals of the data files in one manifest.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileTotals {
     pub files: i64,
     pub bytes: i64,
@@ -244,7 +244,9 @@ impl StorageMetrics {
     /// Updates the file gauges with the current totals of one tenant's manifest in one partition.
     pub fn observe(&self, tenant: &TenantId, partition: PartitionId, now: FileTotals) {
         let before = self.manifests.lock().insert((partition, tenant.clone()), now.clone());
-        self.add(tenant, &now.since(&before.unwrap_or_default()));
+        if before.as_ref() != Some(&now) {
+            self.add(tenant, &now.since(&before.unwrap_or_default()));
+        }
     }
 
     /// Sets the number of one tenant's files in one partition that await compaction.

@@ -13,6 +13,7 @@ mod encode;
 mod error;
 mod late;
 mod sealer;
+mod work;
 
 pub use encode::{BlockFile, OnDamage};
 pub use error::{HeadLogError, SealError};
@@ -20,6 +21,7 @@ pub(crate) use late::LateFiles;
 pub use late::LateFlusher;
 pub(crate) use sealer::file_entry;
 pub use sealer::{HeadLog, SealReport, Sealer};
+pub use work::SealWork;
 
 use pharos_model::{BlockSpan, TimestampMs};
 

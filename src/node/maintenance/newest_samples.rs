@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use parking_lot::Mutex;
 use pharos_model::{Clock, TenantId, TimestampMs};
 use pharos_storage::manifest::Catalog;
 use pharos_storage::retention::tenant_newest_ms;
@@ -11,26 +12,27 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 /// The newest samples that one pass over the partitions has looked up. A value that is out of date only delays
 /// retention.
 #[derive(Debug, Default)]
-pub(super) struct NewestSamples(HashMap<TenantId, Option<TimestampMs>>);
+pub(super) struct NewestSamples(Mutex<HashMap<TenantId, Option<TimestampMs>>>);
 
 impl NewestSamples {
     /// Returns the timestamp of the tenant's newest sample in the heads on this node and in the data files of all
     /// partitions.
     pub(super) async fn of(
-        &mut self,
+        &self,
         tenant: &TenantId,
         local: &LocalPartitions,
         clock: &dyn Clock,
     ) -> Option<TimestampMs> {
-        if let Some(known) = self.0.get(tenant) {
-            return *known;
+        let known = self.0.lock().get(tenant).copied();
+        if let Some(known) = known {
+            return known;
         }
         let catalogs: Vec<_> = local.catalogs.iter().collect();
         // An unreadable manifest is reported where its partition is sealed. Until it is repaired, only the heads count.
         let manifests = Catalog::current_of(&catalogs, tenant).await.unwrap_or_default();
         let in_heads = local.stores.all().into_iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = tenant_newest_ms(in_heads, &manifests, clock.settled_ms());
-        self.0.insert(tenant.clone(), newest_ms);
+        self.0.lock().insert(tenant.clone(), newest_ms);
         newest_ms
     }
 }

@@ -4,8 +4,8 @@
 mod compaction;
 mod damage;
 mod late;
+mod sealing;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +17,11 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, PartitionId, Supervisor, TenantId, TimestampMs};
-use pharos_storage::head::SealRule;
-use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
+use pharos_storage::manifest::{Catalog, PointerError};
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::Bucket;
-use pharos_storage::retention::{self, Keep, Notice, SeriesExpiry, Verdict};
-use pharos_storage::seal::{HeadLog, HeadLogError, OnDamage, Sealer};
+use pharos_storage::retention::{self, Notice, SeriesExpiry, Verdict};
+use pharos_storage::seal::{HeadLog, HeadLogError};
 use pharos_storage::select::PartitionReader;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +29,7 @@ use tracing::{debug, warn};
 
 pub(crate) use self::compaction::has_downsampled;
 pub(crate) use self::damage::Damage;
+use self::sealing::IdleTimes;
 use super::newest_samples::NewestSamples;
 use super::restart::restart_loop;
 use crate::flags::node_config::Downsampling;
@@ -45,21 +45,16 @@ use crate::node::replicas::local_partitions::LocalPartitions;
 const SEAL_LOOKS_PER_BLOCK: u32 = 60;
 const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
 const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
+/// Up to this many series, sealing or compacting a tenant mostly waits for the object store and takes little memory, so
+/// several such tenants are handled at once.
+const SMALL_SERIES_MAX: usize = 2_000;
+
 /// Interval between attempts to write chunks that are held in memory because the disk was full.
 const FLUSH_RETRY: Duration = Duration::from_secs(1);
 /// Interval between searches for abandoned uploads.
 const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Timeout of a maintenance command, including a possible change of leader.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
-
-/// All partitions' blocks end at the same time. Their sealing is spread over this fraction of the block duration, so
-/// that the nodes do not all write to the object store at once.
-const SEAL_SPREAD_PARTS: i64 = 24;
-
-/// Returns how much later than the first partition this partition is sealed.
-fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
-    block_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
-}
 
 /// The parts of the node that maintenance uses.
 #[derive(Debug)]
@@ -76,21 +71,6 @@ pub(crate) struct Maintenance {
     pub clock_file: ClockFile,
     pub damage: Damage,
     pub expiry: SeriesExpiry,
-}
-
-/// The time since which the newest sample of each head has not changed. A restart resets it, which only delays a seal.
-#[derive(Debug, Default)]
-pub(crate) struct IdleTimes(HashMap<(PartitionId, TenantId), (Option<TimestampMs>, Duration)>);
-
-impl IdleTimes {
-    /// Returns how long `max_ts` has been unchanged at the monotonic time `now`.
-    fn unchanged_for(&mut self, head: (PartitionId, TenantId), max_ts: Option<TimestampMs>, now: Duration) -> Duration {
-        let (seen, since) = self.0.entry(head).or_insert((max_ts, now));
-        if *seen != max_ts {
-            (*seen, *since) = (max_ts, now);
-        }
-        now.saturating_sub(*since)
-    }
 }
 
 /// The running maintenance tasks. When they are cancelled, they stop between two steps.
@@ -115,7 +95,8 @@ impl Tasks {
         let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
-        let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
+        let sealing =
+            supervisor.run("seal", Need::Optional, move || sealing::seal_loop(sealing.0.clone(), sealing.1.clone()));
         let flushing =
             supervisor.run("flush", Need::Optional, move || flush_loop(flushing.0.clone(), flushing.1.clone()));
         let compacting = supervisor.run("compact", Need::Optional, move || {
@@ -173,26 +154,6 @@ impl Tasks {
 /// Returns the interval between checks for work that each new block causes.
 fn look_pause(seal_interval: Duration) -> Duration {
     (seal_interval / SEAL_LOOKS_PER_BLOCK).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
-}
-
-async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    let pause = look_pause(maintenance.seal_interval);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
-        maintenance.resign();
-        let after_ms = maintenance.expired_by_size_until().await;
-        maintenance.local.report_damage();
-        let mut newest = NewestSamples::default();
-        for (reader, owner) in maintenance.local.led_partitions() {
-            if stop.is_cancelled() {
-                return;
-            }
-            maintenance.seal(&reader, owner, after_ms, &mut newest).await;
-        }
-    }
 }
 
 /// Periodically persists the node's clock state, and once more on shutdown.
@@ -288,62 +249,6 @@ impl Maintenance {
         }
         None
     }
-
-    /// Seals the blocks that are ready in a partition that this node leads, and deletes the files that end at or before
-    /// `after_ms`. A failure is logged and retried at the next check.
-    async fn seal(
-        &self,
-        reader: &PartitionReader,
-        owner: WriterTerm,
-        after_ms: Option<TimestampMs>,
-        newest: &mut NewestSamples,
-    ) {
-        let (block_ms, partition) = (self.seal_interval.as_millis() as i64, reader.catalog().partition());
-        let rule = SealRule::default();
-        let delay_ms = seal_delay_ms(block_ms, partition, self.local.cluster.cluster().partitions);
-        let mut sealer = Sealer {
-            partition: reader.partition().clone(),
-            catalog: reader.catalog().clone(),
-            cache: self.local.cache.clone(),
-            log: Arc::new(RaftHeadLog(self.local.cluster.clone())),
-            metrics: self.metrics.clone(),
-            rule: SealRule {
-                block_ms,
-                grace_ms: rule.grace_ms + delay_ms,
-                out_of_order_window_ms: self.router.sealing_window_ms(),
-                settled_ms: self.clock.settled_ms(),
-                ..rule
-            },
-            retention: Keep { after_ms, downsampled_ms: self.downsampling.keep_ms, ..Keep::default() },
-            damage: OnDamage::Fail,
-        };
-        let tenants = match tenants(reader).await {
-            Ok(tenants) => tenants,
-            Err(error) => {
-                return warn!(%error, %partition, "cannot write data files yet, retrying: samples stay in memory and in the WAL");
-            }
-        };
-        for tenant in tenants {
-            let max_ts = reader.partition().extent(&tenant).and_then(|extent| extent.max_ts);
-            let (head, now) = ((partition, tenant.clone()), self.clock.monotonic());
-            let quiet = self.idle.lock().unchanged_for(head.clone(), max_ts, now);
-            sealer.rule.idle = quiet.as_millis() as i64 >= sealer.rule.idle_seal_delay_ms();
-            sealer.damage = self.damage.verdict(&head, now);
-            // Retention by series is enforced together with compaction, not here.
-            let is_alike = self.retention.of_series(&tenant).is_none();
-            sealer.retention.time_ms = self.retention.rule().time_ms.filter(|_| is_alike);
-            sealer.retention.tenant_newest_ms = match sealer.retention.time_ms {
-                Some(_) => newest.of(&tenant, &self.local, &*self.clock).await,
-                None => None,
-            };
-            let sealed = sealer.run(&tenant, owner, self.clock.now_ms()).await;
-            self.damage.note(head, &sealed, now);
-            if let Err(error) = sealed {
-                let error = &error as &dyn std::error::Error;
-                warn!(error, %tenant, %partition, "cannot write data files, retrying: samples stay in memory and in the WAL");
-            }
-        }
-    }
 }
 
 /// Returns the tenants that have a head or only data files in the partition.
@@ -383,13 +288,6 @@ mod tests {
     use super::wrong_clock_tests::{Cluster, HOUR_MS};
     use super::*;
 
-    #[test]
-    fn partitions_seal_a_block_one_after_another() {
-        let delays: Vec<i64> = (0..24).map(|at| seal_delay_ms(7_200_000, PartitionId(at), 24)).collect();
-        assert!(delays.windows(2).all(|pair| pair[1] - pair[0] == 12_500), "{delays:?}");
-        assert_eq!(delays[0], 0);
-    }
-
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_size_that_was_taken_back_gives_a_days_notice_again() {
         let mut cluster = Cluster::of(1).await;
@@ -400,15 +298,5 @@ mod tests {
             cluster.clocks[0].0.advance(Duration::from_secs(24 * 3600));
         }
         assert!(cluster.first.expired_by_size_until().await.is_some());
-    }
-
-    #[test]
-    fn a_head_is_idle_from_its_last_change_on() {
-        let mut idle = IdleTimes::default();
-        let mut at = |max_ts, secs| {
-            idle.unchanged_for((PartitionId(0), TenantId::anonymous()), Some(max_ts), Duration::from_secs(secs))
-                .as_secs()
-        };
-        assert_eq!((at(1, 10), at(1, 15), at(2, 20), at(2, 90)), (0, 5, 0, 70));
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, st
             if let Err(error) = follow(&local).await {
                 warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch indexes on demand");
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(local.pass_pause(pause)).await;
         }
         std::future::pending().await
     };

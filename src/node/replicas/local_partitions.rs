@@ -27,6 +27,10 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(10);
 /// replica is read instead.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
+/// The pause between passes over all tenants grows by this much for each head, up to the maximum.
+const PAUSE_PER_HEAD: Duration = Duration::from_millis(1);
+const PAUSE_FOR_HEADS_MAX: Duration = Duration::from_secs(60);
+
 /// This node's partitions. There is a catalog for every partition of the cluster, because a replica may be added at any
 /// time.
 #[derive(Debug)]
@@ -56,6 +60,12 @@ impl LocalPartitions {
     pub(crate) async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
         let tenants = try_join_all(self.catalogs.iter().map(|catalog| catalog.tenants())).await?;
         Ok(tenants.into_iter().flatten().collect())
+    }
+
+    /// Returns the pause between two passes over all tenants, which is at least `pause_min`.
+    pub(crate) fn pass_pause(&self, pause_min: Duration) -> Duration {
+        let heads: usize = self.stores.all().iter().map(|(_, store)| store.tenant_count()).sum();
+        (PAUSE_PER_HEAD * heads as u32).min(PAUSE_FOR_HEADS_MAX).max(pause_min)
     }
 
     /// Returns the disk usage of the heads and the WAL, in bytes.

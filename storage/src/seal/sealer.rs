@@ -42,7 +42,7 @@ pub struct SealReport {
     pub expired: usize,
 }
 
-/// Seals the blocks of one partition. Only the partition's leader runs one, one run at a time.
+/// Seals the blocks of one partition. Only the partition's leader runs one, one run at a time for each tenant.
 #[derive(Debug)]
 pub struct Sealer {
     pub partition: Arc<Partition>,

@@ -155,9 +155,7 @@ impl Cluster {
             self.compare();
             self.append("scraped", &[clock.now_ms()]).await;
             self.push(&clock).await;
-            for (reader, owner) in self.first.local.led_partitions() {
-                self.first.seal(&reader, owner, None, &mut NewestSamples::default()).await;
-            }
+            self.first.seal(&CancellationToken::new()).await;
             self.first.compact().await;
         }
     }

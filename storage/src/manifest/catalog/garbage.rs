@@ -105,10 +105,13 @@ impl Garbage {
         let retired = manifest.retired.iter().filter(|retired| now_ms.saturating_sub(retired.since_ms) >= grace_ms);
         let retired =
             retired.map(|retired| retired.key.clone()).filter(|key| !deleted.contains(key) && !in_use.contains(key));
-        let named: HashSet<_> = manifest.data_keys().collect();
         let leftovers = self.leftovers.lock().get(tenant).cloned().unwrap_or_default();
-        let due = retired.chain(leftovers).filter(|key| !named.contains(key));
-        due.filter(|key| self.undeletable.is_due(key, now_ms)).collect()
+        let mut due: Vec<_> = retired.chain(leftovers).filter(|key| self.undeletable.is_due(key, now_ms)).collect();
+        if !due.is_empty() {
+            let named: HashSet<_> = manifest.data_keys().collect();
+            due.retain(|key| !named.contains(key));
+        }
+        due
     }
 
     pub(super) fn resign(&self) {
@@ -137,6 +140,11 @@ impl Catalog {
                 && now_ms.saturating_sub(retired.since_ms) < self.retired_grace_ms
         };
         manifest.retired.iter().filter(is_kept).count()
+    }
+
+    /// Returns whether [`Self::collect_garbage`] would delete anything.
+    pub(crate) fn has_garbage(&self, tenant: &TenantId, manifest: &Manifest, now_ms: TimestampMs) -> bool {
+        !self.garbage.due(tenant, manifest, self.retired_grace_ms, now_ms).is_empty()
     }
 
     /// Deletes the objects that are no longer listed or read. They leave the retired list with the next commit, so that

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use pharos_model::{TenantId, TimestampMs};
 use tracing::{info, warn};
 
-use super::{Change, CommitError};
+use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of};
-use crate::manifest::{Edit, WriterTerm};
+use crate::manifest::{Edit, Manifest, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 
@@ -48,6 +48,10 @@ impl Leadership {
         self.unlisted.clear();
     }
 
+    fn get(&self, tenant: &TenantId) -> WriterState {
+        self.tenants.lock().get(tenant).copied().unwrap_or_default()
+    }
+
     fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut WriterState)) -> WriterState {
         let mut tenants = self.tenants.lock();
         let writer = tenants.entry(tenant.clone()).or_default();
@@ -74,6 +78,23 @@ impl Leadership {
     }
 }
 
+impl Catalog {
+    /// Returns whether the manifest names another leader than `owner`, and remembers to sweep if it may have orphans.
+    pub(crate) fn check_leader(&self, tenant: &TenantId, manifest: &Manifest, owner: WriterTerm) -> bool {
+        // There is nothing to fence before the first file, and writing a manifest for every tenant would be wasteful.
+        let is_new = manifest.version > 0 && manifest.leader != Some(owner);
+        // An earlier leader may have written a first file without committing it. The sweep waits for the first commit.
+        self.leadership.update(tenant, |writer| writer.unswept |= is_new || manifest.version == 0);
+        is_new
+    }
+
+    /// Returns whether [`Change::fence_older_leaders`] has work although the manifest names this leader.
+    pub(crate) fn has_unfinished_fence(&self, tenant: &TenantId, manifest: &Manifest, now_ms: TimestampMs) -> bool {
+        let writer = self.leadership.get(tenant);
+        writer.in_doubt || (writer.unswept && manifest.version > 0 && self.leadership.unlisted.is_due(tenant, now_ms))
+    }
+}
+
 impl Change<'_> {
     /// Records `owner` as the leader in the manifest if necessary, and schedules the orphans of earlier leaders for
     /// deletion. Repeated calls are cheap.
@@ -86,10 +107,8 @@ impl Change<'_> {
             }
             read => read?,
         };
-        // There is nothing to fence before the first file, and writing a manifest for every tenant would be wasteful.
-        let is_new = manifest.version > 0 && manifest.leader != Some(owner);
-        // An earlier leader may have written a first file without committing it. The sweep waits for the first commit.
-        let writer = leadership.update(tenant, |writer| writer.unswept |= is_new || manifest.version == 0);
+        let is_new = self.catalog.check_leader(tenant, &manifest, owner);
+        let writer = leadership.get(tenant);
         if is_new || writer.in_doubt {
             self.commit(&Edit::Fence, owner, now_ms).await?;
         }

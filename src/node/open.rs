@@ -33,7 +33,7 @@ use crate::node::maintenance::retention::Retention;
 use crate::node::maintenance::snapshot::SnapshotDir;
 use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::store_monitor::{StoreMonitor, open_bucket};
-use crate::node::maintenance::tasks::{Damage, Maintenance, RaftHeadLog, Tasks};
+use crate::node::maintenance::tasks::{Damage, Maintenance, RaftHeadLog, Tasks, merges_at_once};
 use crate::node::memory_budget::MemoryShares;
 use crate::node::peer_api::{PeerApi, PeerApiState};
 use crate::node::peers::load;
@@ -140,6 +140,7 @@ impl Node {
             rates: usage.rates.clone(),
         };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let maintenance = Maintenance {
             local: local.clone(),
             metrics: local.metrics.clone(),
@@ -148,6 +149,7 @@ impl Node {
             seal_interval: config.seal_interval,
             retention: retention.clone(),
             downsampling: config.downsampling,
+            merges_at_once: merges_at_once(cores, shares.limit as u64),
             idle: Mutex::default(),
             notice: Mutex::default(),
             clock_file,

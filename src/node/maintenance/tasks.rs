@@ -27,7 +27,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-pub(crate) use self::compaction::has_downsampled;
+pub(crate) use self::compaction::{has_downsampled, merges_at_once};
 pub(crate) use self::damage::Damage;
 use self::sealing::IdleTimes;
 use super::newest_samples::NewestSamples;
@@ -66,6 +66,7 @@ pub(crate) struct Maintenance {
     pub seal_interval: Duration,
     pub retention: Retention,
     pub downsampling: Downsampling,
+    pub merges_at_once: usize,
     pub idle: Mutex<IdleTimes>,
     pub notice: Mutex<Notice>,
     pub clock_file: ClockFile,

@@ -23,7 +23,7 @@ use crate::select::{SelectedFile, SeriesInOrder, open_files};
 /// Otherwise every few days of an import would end up in a separate file permanently.
 const IMPORT_QUIET_PARTS: i64 = 24;
 
-/// Compacts data files of one partition. Only the partition's leader runs one, one run at a time.
+/// Compacts data files of one partition. Only the partition's leader runs one, one run at a time for each tenant.
 #[derive(Debug)]
 pub struct Compactor {
     pub catalog: Arc<Catalog>,
@@ -70,10 +70,7 @@ impl Compactor {
         closed_until_ms: TimestampMs,
     ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
-        // A file can appear in merges of several levels, so count it only once.
-        let due = merges(&known.files, closed_until_ms, &self.rule);
-        let pending: HashSet<usize> = due.into_iter().flat_map(|merge| merge.files).collect();
-        self.metrics.set_pending_files(tenant, self.catalog.partition(), pending.len());
+        self.count_pending_files(tenant, &known, closed_until_ms);
         let mut with_deleted = None;
         if self.plan(&known, closed_until_ms, None).is_none() {
             with_deleted = self.next_with_deleted(tenant, &known, owner).await?;
@@ -107,6 +104,21 @@ impl Compactor {
                 Err(error)
             }
         }
+    }
+
+    /// Returns, without any request, whether a run might find work in `manifest`. Updates the gauge of pending files.
+    pub fn has_work(&self, tenant: &TenantId, manifest: &Manifest, closed_until_ms: TimestampMs) -> bool {
+        self.count_pending_files(tenant, manifest, closed_until_ms) > 0
+            || manifest.all_files().any(|file| manifest.has_tombstone_for(file))
+            || self.retention.as_ref().is_some_and(|retention| !retention.rewrite.is_empty())
+    }
+
+    fn count_pending_files(&self, tenant: &TenantId, manifest: &Manifest, closed_until_ms: TimestampMs) -> usize {
+        // A file can appear in merges of several levels, so count it only once.
+        let due = merges(&manifest.files, closed_until_ms, &self.rule);
+        let pending: HashSet<usize> = due.into_iter().flat_map(|merge| merge.files).collect();
+        self.metrics.set_pending_files(tenant, self.catalog.partition(), pending.len());
+        pending.len()
     }
 
     /// Returns the files and level of the most urgent merge that has not failed recently. `with_deleted` is the key of

@@ -135,8 +135,10 @@ impl SeriesExpiry {
     }
 
     /// Drops the state of partitions that this node no longer leads.
-    pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool) {
-        self.0.lock().retain(|(partition, _), _| is_leader(*partition));
+    pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool, metrics: &StorageMetrics) {
+        let mut all = self.0.lock();
+        all.retain(|(partition, _), _| is_leader(*partition));
+        metrics.rules_notice_bytes.set(all.values().map(|known| known.notice_bytes as i64).sum());
     }
 
     /// Returns the breakdown of each file by rule. Omits files whose indexes are left for a later pass.
@@ -198,8 +200,10 @@ impl SeriesExpiry {
             let mut all = self.0.lock();
             let known = all.entry((partition, tenant.clone())).or_default();
             let verdict = known.notice.verdict(bytes, manifest.bytes(), clock.monotonic());
-            known.notice_bytes = if verdict == Verdict::Delete { 0 } else { bytes };
-            metrics.rules_notice_bytes.set(all.values().map(|known| known.notice_bytes as i64).sum());
+            let notice_bytes = if verdict == Verdict::Delete { 0 } else { bytes };
+            if std::mem::replace(&mut known.notice_bytes, notice_bytes) != notice_bytes {
+                metrics.rules_notice_bytes.set(all.values().map(|known| known.notice_bytes as i64).sum());
+            }
             verdict
         };
         if verdict == (Verdict::Keep { is_new: true }) {

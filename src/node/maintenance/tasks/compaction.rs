@@ -1,8 +1,9 @@
-//! Compacts the data files of the partitions that this node leads. One merge runs at a time, concurrently with sealing,
-//! which does not wait for it.
+//! Compacts the data files of the partitions that this node leads. Each manifest has at most one merge at a time.
+//! Sealing runs concurrently and does not wait for them.
 
 use std::sync::Arc;
 
+use futures::{StreamExt, stream};
 use pharos_model::{TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
 use pharos_storage::downsample::RESOLUTIONS_MS;
@@ -14,7 +15,7 @@ use pharos_storage::select::PartitionReader;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{Maintenance, NewestSamples, look_pause, tenants};
+use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
 
 /// The first peer protocol version in which files are compacted. An older leader would not recognize that a block is
 /// part of a compacted file.
@@ -29,6 +30,32 @@ const RETENTION_PARTS: i64 = 10;
 /// inputs any more, and so does the data of the previous merge.
 const SPACE_PARTS: u64 = 4;
 
+/// Each concurrent merge needs this many of the node's cores and this much of its memory, of which it uses the reserve.
+const CORES_PER_MERGE: usize = 4;
+const MEMORY_BYTES_PER_MERGE: u64 = 8 << 30;
+const MERGES_AT_ONCE_MAX: usize = 8;
+/// This many merges of small tenants run in place of one large merge.
+const SMALL_MERGES_PER_MERGE: usize = 4;
+/// A tenant with a larger data file is not small, however few series it has.
+const SMALL_FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Returns how many large merges a node may run at the same time.
+pub(crate) fn merges_at_once(cores: usize, memory_bytes: u64) -> usize {
+    (cores / CORES_PER_MERGE).min((memory_bytes / MEMORY_BYTES_PER_MERGE) as usize).clamp(1, MERGES_AT_ONCE_MAX)
+}
+
+/// A tenant of a partition that may have files to compact or to expire.
+struct Candidate {
+    reader: PartitionReader,
+    tenant: TenantId,
+    /// See [`merge_rule`].
+    shares: u64,
+}
+
+fn closed_until_ms(reader: &PartitionReader, tenant: &TenantId) -> TimestampMs {
+    reader.partition().extent(tenant).map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms)
+}
+
 /// Returns whether nodes with this protocol version support downsampled files.
 pub(crate) fn has_downsampled(protocol: u32) -> bool {
     protocol >= DOWNSAMPLED_FILES_SINCE
@@ -40,7 +67,7 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: Cancellati
     let work = async {
         let mut had_space = true;
         loop {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(maintenance.local.pass_pause(pause)).await;
             let has_space = maintenance.retention.available_bytes() != Some(0);
             maintenance.metrics.compaction_paused.set(i64::from(!has_space));
             if had_space && !has_space {
@@ -75,7 +102,7 @@ impl Maintenance {
     /// Compacts until no work is left, round-robin over all partitions and tenants. It sleeps for as long as it works,
     /// because the backlog may span years of data.
     pub(super) async fn compact(&self) {
-        self.expiry.retain(|partition| self.local.owner(partition).is_some());
+        self.expiry.retain(|partition| self.local.owner(partition).is_some(), &self.metrics);
         while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
@@ -87,60 +114,84 @@ impl Maintenance {
 
     /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
     async fn compact_in_turn(&self) -> usize {
-        let (mut compacted, mut newest) = (0, NewestSamples::default());
+        let (mut large, mut small) = (Vec::new(), Vec::new());
+        let (retention, available_bytes) = (self.retention.rule(), self.retention.available_bytes());
         for (reader, _) in self.local.led_partitions() {
-            // If the tenants cannot be listed, sealing logs the error.
-            let tenants = tenants(&reader).await.unwrap_or_default();
-            let shares = tenants.len() as u64 * u64::from(self.local.cluster.cluster().partitions);
-            for tenant in tenants {
-                // Check leadership again, because the previous merge may have outlasted it.
-                let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
-                compacted += usize::from(self.compact_one(&reader, &tenant, shares, owner, &mut newest).await);
+            // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
+            let versions = reader.catalog().versions().await.unwrap_or_default();
+            let tenants = versions.len().max(reader.partition().tenant_count());
+            let shares = tenants as u64 * u64::from(self.local.cluster.cluster().partitions);
+            let compactor = self.compactor(&reader, &retention, shares, available_bytes);
+            for (tenant, version) in versions {
+                tokio::task::coop::consume_budget().await;
+                let Ok(manifest) = reader.catalog().listed(&tenant, version).await else { continue };
+                // Retention by series is always evaluated, because it times the notice before a large deletion.
+                if self.retention.of_series(&tenant).is_some()
+                    || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
+                {
+                    let is_small = manifest
+                        .all_files()
+                        .all(|file| file.rows <= SMALL_SERIES_MAX as u64 && file.bytes <= SMALL_FILE_BYTES_MAX);
+                    let candidates = if is_small { &mut small } else { &mut large };
+                    candidates.push(Candidate { reader: reader.clone(), tenant, shares });
+                }
             }
         }
-        compacted
+        self.compact_all(large, self.merges_at_once).await
+            + self.compact_all(small, self.merges_at_once * SMALL_MERGES_PER_MERGE).await
     }
 
-    async fn compact_one(
-        &self,
-        reader: &PartitionReader,
-        tenant: &TenantId,
-        shares: u64,
-        owner: WriterTerm,
-        newest: &mut NewestSamples,
-    ) -> bool {
-        let block_ms = self.seal_interval.as_millis() as i64;
-        let extent = reader.partition().extent(tenant);
+    async fn compact_all(&self, candidates: Vec<Candidate>, at_once: usize) -> usize {
+        let newest = NewestSamples::default();
+        let merges = stream::iter(candidates).map(|candidate| self.compact_one(candidate, &newest));
+        let merged: Vec<bool> = merges.buffer_unordered(at_once).collect().await;
+        merged.into_iter().map(usize::from).sum()
+    }
+
+    async fn compact_one(&self, candidate: Candidate, newest: &NewestSamples) -> bool {
+        let Candidate { reader, tenant, shares } = &candidate;
+        // Check leadership again, because the previous merge may have outlasted it.
+        let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
         let (left_out, default_ms) = match self.retention.of_series(tenant) {
             None => (None, self.retention.rule().time_ms),
             Some(rules) => {
                 let default_ms = rules.default_ms;
-                let in_head_ms = extent.as_ref().and_then(|extent| extent.max_ts);
+                let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
                 let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
                 (self.expire_series(reader, tenant, rules, owner, newest_sample_ms).await, default_ms)
             }
         };
         let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
+        let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
+        compactor.retention = left_out;
+        // A failure has already been logged and is retried later.
+        matches!(compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await, Ok(Some(_)))
+    }
+
+    fn compactor(
+        &self,
+        reader: &PartitionReader,
+        retention: &RetentionRule,
+        shares: u64,
+        available_bytes: Option<u64>,
+    ) -> Compactor {
+        let block_ms = self.seal_interval.as_millis() as i64;
+        let available_bytes = available_bytes.map(|bytes| bytes / self.merges_at_once as u64);
         let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some());
-        let compactor = Compactor {
+        Compactor {
             catalog: reader.catalog().clone(),
             cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: merge_rule(block_ms, &retention, shares, self.retention.available_bytes()),
-            retention: left_out,
+            rule: merge_rule(block_ms, retention, shares, available_bytes),
+            retention: None,
             resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
                 true => RESOLUTIONS_MS.to_vec(),
                 false => Vec::new(),
             },
-        };
-        let closed_until_ms = extent.map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms);
-        // A failure has already been logged and is retried later.
-        matches!(compactor.run(tenant, owner, closed_until_ms).await, Ok(Some(_)))
+        }
     }
-}
 
-impl Maintenance {
     /// Drops the files whose series have all expired. Returns the data to omit from newly written files, or `None` if
     /// nothing is to be omitted for now.
     async fn expire_series(
@@ -208,5 +259,11 @@ mod tests {
         let compacted = manifest.files.iter().filter(|file| file.level == 1).count();
         assert!(compacted >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);
         cluster.has_all("pushed", 50).await;
+    }
+
+    #[test]
+    fn concurrent_merges_need_both_cores_and_memory() {
+        let at_once = |(cores, gib): (usize, u64)| merges_at_once(cores, gib << 30);
+        assert_eq!([(2, 64), (64, 4), (16, 64), (16, 16), (128, 512)].map(at_once), [1, 1, 4, 2, 8]);
     }
 }

@@ -4,6 +4,7 @@
 
 pub mod deletion;
 mod disk_counter;
+pub mod file_sizes;
 mod newest_samples;
 pub mod repair;
 pub mod restart;

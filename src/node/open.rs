@@ -143,6 +143,7 @@ impl Node {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let maintenance = Maintenance {
             local: local.clone(),
+            peers: local.is_clustered.then(|| locator.liveness.clone()),
             metrics: local.metrics.clone(),
             router: router.clone(),
             clock: clock.clone(),

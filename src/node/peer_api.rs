@@ -25,7 +25,7 @@ use crate::node::alerting::tenants::Tenants;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
-use crate::node::maintenance::{deletion, repair, shipping};
+use crate::node::maintenance::{deletion, file_sizes, repair, shipping};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
 use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
 use crate::node::read::index_query::WireRequest;
@@ -209,6 +209,7 @@ impl Service for PeerApi {
                 let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.answer(&body).await }));
                 answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
+            method::FILE_SIZES => file_sizes::answer(&serving.local, decode(&body)?).await,
             method::MEMORY => Arc::clone(&serving.guard).answer_report().await,
             method::RATES => {
                 serving.limits.receive(decode(&body)?);

@@ -6,6 +6,7 @@
 mod by_series;
 mod expiry;
 mod notice;
+mod size;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::manifest::{FileEntry, Manifest};
 pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention};
 pub use self::expiry::{ExpiryContext, ExpiryPlan, READS_MAX, RetainedFile, SeriesExpiry};
 pub use self::notice::{Notice, Verdict};
+pub use self::size::{Excess, FileSizes};
 
 /// The retention limits. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,38 +74,6 @@ impl Keep {
 /// Returns the entry of [`Keep::downsampled_ms`] for the resolution of a file, or `None` if there is none.
 fn own_retention_ms(downsampled_ms: &[Option<i64>; RESOLUTIONS_MS.len()], file: &FileEntry) -> Option<i64> {
     downsampled_ms[RESOLUTIONS_MS.iter().position(|resolution_ms| *resolution_ms == file.resolution_ms)?]
-}
-
-/// The data files that exceed the retention size.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Excess {
-    /// The start of the oldest of these files.
-    pub from_ms: TimestampMs,
-    /// The files that end at or before this time are in excess.
-    pub until_ms: TimestampMs,
-    pub bytes: u64,
-}
-
-/// Returns the files to delete so that the rest, plus `other_bytes`, fit into `bytes_max`. Returns `None` if everything
-/// fits.
-///
-/// `manifests` covers all tenants and partitions, because the limit is global and the oldest files are deleted first
-/// wherever they are. Once one file does not fit, all older files are deleted too, so the data never has a gap.
-pub fn excess(manifests: &[Arc<Manifest>], bytes_max: u64, other_bytes: u64) -> Option<Excess> {
-    let mut newest_first: Vec<_> = manifests.iter().flat_map(|manifest| manifest.all_files()).collect();
-    newest_first.sort_by_key(|file| Reverse(file.end_ms));
-    let mut bytes = other_bytes;
-    let too_much = newest_first.iter().find(|file| {
-        bytes = bytes.saturating_add(file.bytes + file.index_bytes);
-        bytes > bytes_max
-    });
-    let until_ms = too_much?.end_ms;
-    let gone = || newest_first.iter().filter(|file| file.end_ms <= until_ms);
-    Some(Excess {
-        from_ms: gone().map(|file| file.start_ms).min()?,
-        until_ms,
-        bytes: gone().map(|file| file.bytes + file.index_bytes).sum(),
-    })
 }
 
 /// Returns the reference time from which the age of a tenant's data files is measured.

@@ -14,13 +14,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_cluster::agreed_clock::ClockFile;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::liveness::Liveness;
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, PartitionId, Supervisor, TenantId, TimestampMs};
-use pharos_storage::manifest::{Catalog, PointerError};
+use pharos_storage::manifest::PointerError;
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::Bucket;
-use pharos_storage::retention::{self, Notice, SeriesExpiry, Verdict};
+use pharos_storage::retention::{Notice, SeriesExpiry, Verdict};
 use pharos_storage::seal::{HeadLog, HeadLogError};
 use pharos_storage::select::PartitionReader;
 use tokio::task::JoinHandle;
@@ -30,6 +31,7 @@ use tracing::{debug, warn};
 pub(crate) use self::compaction::{has_downsampled, merges_at_once};
 pub(crate) use self::damage::Damage;
 use self::sealing::IdleTimes;
+use super::file_sizes;
 use super::newest_samples::NewestSamples;
 use super::restart::restart_loop;
 use crate::flags::node_config::Downsampling;
@@ -60,6 +62,8 @@ const COMMAND_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Maintenance {
     pub local: Arc<LocalPartitions>,
+    /// `None` on a standalone node.
+    pub peers: Option<Liveness>,
     pub metrics: StorageMetrics,
     pub router: Arc<WriteRouter>,
     pub clock: Arc<dyn Clock>,
@@ -221,18 +225,11 @@ impl Maintenance {
             self.metrics.notice_bytes.set(0);
             return None;
         };
-        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
-        let tenants = self.local.tenants_with_files().await;
-        let tenants = tenants
+        let sizes = file_sizes::collect(&self.local, self.peers.as_ref()).await;
+        let sizes = sizes
             .inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused"))
             .ok()?;
-        let mut manifests = Vec::new();
-        for tenant in tenants {
-            // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files
-            // are not counted.
-            manifests.extend(Catalog::current_of(&catalogs, &tenant).await.into_iter().flatten());
-        }
-        let excess = retention::excess(&manifests, bytes_max, self.local.bytes());
+        let excess = sizes.excess(bytes_max, self.local.bytes());
         let bytes = excess.map_or(0, |excess| excess.bytes);
         let verdict = self.notice.lock().verdict(bytes, bytes_max, self.clock.monotonic());
         self.metrics.notice_bytes.set(if verdict == Verdict::Delete { 0 } else { bytes as i64 });

@@ -59,6 +59,8 @@ pub(crate) mod method {
     pub(crate) const TENANT_USAGE: Method = Method(0x129);
     /// A download: the state of WAL shipping in the partitions that the node leads.
     pub(crate) const SHIPPING: Method = Method(0x110);
+    /// A call: returns the total sizes of the data files of a partition.
+    pub(crate) const FILE_SIZES: Method = Method(0x116);
 }
 
 /// Timeout of a call.

@@ -9,11 +9,11 @@ use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, PartitionId, TenantId, TimestampMs, partition};
 use pharos_rpc::peers::{ByteStream, CallError};
 use pharos_storage::import::Importer;
-use pharos_storage::manifest::{Catalog, CommitError, Manifest};
-use pharos_storage::retention;
+use pharos_storage::manifest::{CommitError, Manifest};
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
+use crate::node::maintenance::file_sizes;
 use crate::node::peers::client;
 use crate::node::peers::client::{method, rejected};
 use crate::node::replicas::local_partitions::LocalPartitions;
@@ -124,12 +124,8 @@ impl Node {
         let time_ms = self.retention.of_series(tenant).map_or(rule.time_ms, |rules| rules.longest_ms());
         let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
         let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
-        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
-        let mut all = Vec::new();
-        for tenant in self.local.tenants_with_files().await? {
-            all.extend(Catalog::current_of(&catalogs, &tenant).await?);
-        }
-        let excess = retention::excess(&all, bytes_max, self.local.bytes().saturating_add(bytes));
+        let sizes = file_sizes::collect(&self.local, Some(&self.locator.liveness)).await?;
+        let excess = sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes));
         Ok(by_time.max(excess.map(|excess| excess.until_ms)))
     }
 

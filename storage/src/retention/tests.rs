@@ -4,6 +4,17 @@ use super::*;
 use crate::manifest::{Edit, FileEntry, WriterTerm};
 use crate::test_node::{BLOCK_MS, TestNode, labels, owner, tenant};
 
+/// Computes the excess as if each manifest had been summed up by another node.
+fn excess(manifests: &[Arc<Manifest>], bytes_max: u64, other_bytes: u64) -> Option<Excess> {
+    let mut all = FileSizes::default();
+    for manifest in manifests {
+        let mut sizes = FileSizes::default();
+        sizes.add_manifest(manifest);
+        all.merge(serde_json::from_slice(&serde_json::to_vec(&sizes).unwrap()).unwrap());
+    }
+    all.excess(bytes_max, other_bytes)
+}
+
 /// Returns a manifest with consecutive files of 100 ms and 10 bytes each, starting at 0.
 fn manifest(files: i64) -> Manifest {
     let empty = Manifest::empty(&TenantId::anonymous(), PartitionId(0));

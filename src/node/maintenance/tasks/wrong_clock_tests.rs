@@ -112,6 +112,7 @@ impl Cluster {
             seal_interval: Duration::from_secs(7200),
             retention: Retention::of(Some(RETENTION), None),
             downsampling: Downsampling { is_on: true, ..Downsampling::default() },
+            peers: None,
             merges_at_once: 1,
             idle: Mutex::default(),
             notice: Mutex::default(),

@@ -14,6 +14,7 @@ mod recovery;
 mod remote_read;
 mod remote_write;
 mod restore;
+mod retention_size;
 mod rules;
 mod scrape_tenants;
 mod series_limits;

@@ -15,9 +15,10 @@ use tracing::{info, warn};
 
 use crate::flags::ServerFlags;
 
-/// More memory than this does not help request bodies or the series cache, which then holds seven million series.
+/// More memory than this does not help request bodies.
 const REQUEST_BODIES_BYTES_MAX: usize = 256 << 20;
-const SERIES_CACHE_BYTES_MAX: usize = 256 << 20;
+/// Beyond this size, which holds seven million series, the series cache gets a smaller share.
+const SERIES_CACHE_LARGE_BYTES: usize = 256 << 20;
 const SHIPPING_BUFFER_BYTES_MAX: usize = 64 << 20;
 const PAGE_CACHE_BYTES_MAX: usize = 256 << 20;
 /// The WAL caches at most this much of each partition.
@@ -69,7 +70,7 @@ impl MemoryShares {
             queries: 0,
             request_bodies: (limit / 16).min(REQUEST_BODIES_BYTES_MAX),
             scrape_bodies: (limit / 16).min(SCRAPE_BODIES_BYTES_MAX),
-            series_cache: (limit / 25).min(SERIES_CACHE_BYTES_MAX),
+            series_cache: (limit / 25).min(SERIES_CACHE_LARGE_BYTES).max(limit / 50),
             file_cache: (limit / 25).min(FILE_CACHE_BYTES_MAX + PAGE_CACHE_BYTES_MAX),
             wal_cache: (limit / 50).min(usize::from(partitions) * WAL_CACHE_PARTITION_BYTES_MAX),
             shipping_buffer: (limit / 32).min(SHIPPING_BUFFER_BYTES_MAX),
@@ -187,5 +188,11 @@ mod tests {
     fn an_explicit_limit_for_one_query_raises_the_budget_to_fit_two() {
         let one_query = |bytes| percent(Requested { one_query: Some(bytes), ..Requested::default() });
         assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 28), (35, 50), (35, 75)]);
+    }
+
+    #[test]
+    fn the_series_cache_grows_with_a_large_node() {
+        let cache = |gib: usize| MemoryShares::divide(gib * GIB, 24, Requested::default()).series_cache;
+        assert_eq!([1, 8, 100].map(cache), [GIB / 25, GIB / 4, 2 * GIB]);
     }
 }

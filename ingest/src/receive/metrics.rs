@@ -1,6 +1,6 @@
 //! The receiver's own metrics.
 
-use pharos_model::metrics;
+use pharos_model::{TenantId, metrics};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
 /// The receiver metrics, which are registered once per node.
@@ -13,6 +13,7 @@ pub struct Metrics {
     pub(super) invalid_labels: IntCounter,
     pub(super) fresh: IntCounter,
     pub(super) stale: IntCounter,
+    pub(super) dropped_metadata: IntCounter,
     pub(super) in_flight: IntGauge,
     pub(super) cache_bytes: IntGauge,
 }
@@ -55,6 +56,10 @@ impl Metrics {
                 "pharos_remote_write_stale_handles_total",
                 "Samples resent to the store with labels because their series handle was stale.",
             )?,
+            dropped_metadata: counter(
+                "pharos_remote_write_dropped_metadata_total",
+                "Entries of metric metadata that were dropped because they exceed a limit.",
+            )?,
             in_flight: gauge(
                 "pharos_remote_write_in_flight_requests",
                 "Remote-write and OTLP requests that are being served.",
@@ -64,5 +69,16 @@ impl Metrics {
                 "Memory used by the cache that maps raw label bytes to series handles.",
             )?,
         })
+    }
+
+    /// Only the first drop is logged, because senders repeat their metadata every minute.
+    pub(super) fn count_dropped_metadata(&self, tenant: &TenantId, entries: usize) {
+        if entries == 0 {
+            return;
+        }
+        if self.dropped_metadata.get() == 0 {
+            tracing::warn!(%tenant, entries, "dropped metric metadata that exceeds a limit");
+        }
+        self.dropped_metadata.inc_by(entries as u64);
     }
 }

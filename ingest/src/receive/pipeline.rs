@@ -225,7 +225,7 @@ impl Receiver {
     ) -> Result<WriteSummary, WriteError> {
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
         let (is_delta, request) = (batch.is_delta, batch.request.clone());
-        self.metadata.put(tenant, metadata);
+        self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary = WriteSummary { samples, histograms, duplicates: 0, exemplars: batch.exemplars.len() };
         let ahead = RejectReason::TooFarAhead.reason();

@@ -73,6 +73,7 @@ pub fn router(state: HttpState) -> Router {
             .route("/favicon.svg", get(pages::icon))
             .route("/favicon.ico", get(pages::icon))
             .route("/alertmanager-discovery", get(pages::to_notifications_page))
+            .route("/distributor/ha_tracker", get(api::ha_tracker::elections))
             .route("/federate", get(federate::federate))
             .route("/metrics", get(metrics::exposition))
             .route("/otlp/v1/metrics", post(otlp::export))

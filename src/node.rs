@@ -45,6 +45,7 @@ pub use alerting::{cluster_move, silences, tenants};
 pub use open_error::OpenError;
 use pharos_cluster::member::Member;
 use pharos_cluster::node as cluster;
+use pharos_ingest::ha::Tracker;
 use pharos_ingest::scrape::{Ownership, OwnsAll};
 use pharos_model::{Clock, NodeId, Supervisor, TenantId};
 use pharos_query::distributed::{Channels, Placement, Worker};
@@ -269,6 +270,7 @@ pub struct App {
     lookups: LookupGate,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,
+    pub ha_tracker: Arc<Tracker>,
     pub rules: Rules,
     /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,

@@ -6,6 +6,7 @@ pub mod scrape;
 
 pub mod compression;
 pub mod exposition;
+pub mod ha;
 pub mod otlp;
 pub mod receive;
 pub mod remote_write;

@@ -10,6 +10,7 @@
 
 mod decode;
 mod decoder;
+mod deduplicate;
 mod histogram;
 mod in_flight;
 pub(crate) mod labels;
@@ -23,6 +24,7 @@ pub(crate) mod request;
 mod response;
 mod senders;
 mod submitted;
+mod tenant_rules;
 
 pub(crate) use decode::INLINE_BODY_BYTES_MAX;
 pub use decode::{Decode, DecodeOptions};
@@ -36,5 +38,6 @@ pub use metrics::Metrics;
 pub(crate) use pipeline::RequestPermit;
 pub use pipeline::{Receiver, ReceiverConfig};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
-pub use response::{NeedsTooMuchMemory, WriteError, WriteSummary};
+pub use response::{Deduplicated, NeedsTooMuchMemory, WriteError, WriteSummary};
 pub use submitted::SubmittedSamples;
+pub use tenant_rules::{HaRules, TenantLabelLimits, TenantRules};

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod documents;
 pub mod explain;
 pub mod features;
+pub mod ha_tracker;
 mod identity;
 pub mod import;
 pub mod metric_usage;

@@ -57,6 +57,7 @@ async fn store(
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::new(&app.receiver, &tenant, about, app.otlp_settings()).map_err(Rejection::Export)?;
     app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
+    let admission = admission.with_rules(app.tenant_rules(&tenant));
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
     let charge = RateCharge::new(app.node.limits(), &tenant, admission.submitted());

@@ -29,6 +29,7 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
     let (version, written) = write(&state, &headers, body).await;
     let stored = stored(&written).unwrap_or_default();
     let mut response = match written {
+        Ok(summary) if summary.is_wholly_deduplicated() => StatusCode::ACCEPTED.into_response(),
         Ok(_) => StatusCode::NO_CONTENT.into_response(),
         Err(rejection) => rejection.into_response(),
     };
@@ -46,12 +47,13 @@ fn stored(written: &Result<WriteSummary, WriteRejection>) -> Option<WriteSummary
     }
 }
 
-/// Adds the counts of written data, which remote write 2.0 requires in every response.
+/// Adds the counts of written data, which remote write 2.0 requires in every response. They include the duplicates of
+/// an HA pair, which the standby would otherwise report as failures.
 fn put_counts(headers: &mut HeaderMap, stored: WriteSummary) {
     for (name, count) in [
-        ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms),
-        ("x-prometheus-remote-write-histograms-written", stored.histograms),
-        ("x-prometheus-remote-write-exemplars-written", stored.exemplars),
+        ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms + stored.deduplicated.floats),
+        ("x-prometheus-remote-write-histograms-written", stored.histograms + stored.deduplicated.histograms),
+        ("x-prometheus-remote-write-exemplars-written", stored.exemplars + stored.deduplicated.exemplars),
     ] {
         headers.insert(name, HeaderValue::from(count));
     }
@@ -96,6 +98,7 @@ fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteR
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::new(&app.receiver, &tenant, about).map_err(WriteRejection::Write)?;
     app.node.limits().admit_write(&tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
+    let admission = admission.with_rules(app.tenant_rules(&tenant));
     Ok((tenant, admission))
 }
 

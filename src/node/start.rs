@@ -10,6 +10,7 @@ use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
 use pharos_cluster::member::Phase;
 use pharos_config::Loaded;
+use pharos_ingest::ha::Tracker;
 use pharos_ingest::receive::{self, MetadataStore, Receiver, ReceiverConfig};
 use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
@@ -37,6 +38,7 @@ use crate::node::read::lookup::LookupGate;
 use crate::node::read::query_log::QueryLogs;
 use crate::node::read::query_threads::QueryThreads;
 use crate::node::start_error::StartError;
+use crate::node::write::ha_log::HomePartitions;
 use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
 use crate::node::write::{otlp, scraping};
@@ -139,6 +141,7 @@ pub async fn open(
         clock.clone(),
         receive::Metrics::register(&registry)?,
     );
+    let ha_tracker = Arc::new(Tracker::new(Arc::new(HomePartitions(node.cluster.clone())), clock.clone(), &registry)?);
     let led = node.led(TenantId::anonymous());
     let context = ScrapingContext {
         ownership: node.ownership(&led),
@@ -230,6 +233,7 @@ pub async fn open(
         lookups,
         _query_threads: query_threads,
         receiver,
+        ha_tracker,
         rules,
         alertmanagers,
         alertmanager,

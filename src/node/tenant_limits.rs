@@ -4,6 +4,7 @@ mod alerting;
 mod document;
 mod rates;
 mod reads;
+mod receiving;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,6 +4,7 @@
 
 pub mod append_health;
 pub mod guard;
+pub mod ha_log;
 pub mod import;
 pub mod import_part;
 pub mod otlp;

@@ -4,6 +4,7 @@
 mod auth;
 mod bad_day;
 mod deltas;
+mod ha_pairs;
 mod late_samples;
 mod memory;
 mod notifications;

@@ -13,8 +13,8 @@ use super::translation::Translation;
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
-    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, SubmittedSamples, WriteError,
-    WriteSummary,
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, SubmittedSamples,
+    TenantRules, WriteError, WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
@@ -121,6 +121,11 @@ impl Admission {
     /// Charges the decompressed and decoded request to `memory`.
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;
+        self
+    }
+
+    pub fn with_rules(mut self, rules: TenantRules) -> Self {
+        self.permit.rules = rules;
         self
     }
 

@@ -15,7 +15,7 @@ use super::histogram::Histograms;
 use super::labels::{self, LabelsError, SeriesError};
 use super::rejections::{HISTOGRAM, Rejections};
 use super::request::{RequestField, RequestMetadata, RequestReader, Series};
-use super::{Decode, DecodeOptions, RequestLimits, RequestMemory, WriteError};
+use super::{Decode, DecodeOptions, RequestLimits, RequestMemory, TenantLabelLimits, WriteError};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -52,6 +52,8 @@ pub struct Scratch {
     handles: Vec<Option<SeriesHandle>>,
     /// The budget of the request that is using the buffers.
     pub(super) memory: RequestMemory,
+    /// The limits of that request's tenant.
+    pub(super) label_limits: TenantLabelLimits,
 }
 
 /// The position of a series, as recorded by the first pass.
@@ -159,6 +161,10 @@ impl Decoder {
         self.limits.body
     }
 
+    pub(super) fn options<'a>(&'a self, memory: &'a RequestMemory) -> DecodeOptions<'a> {
+        DecodeOptions { limits: &self.limits, memory, metadata_labels: self.metadata_labels }
+    }
+
     /// Decodes the next part of a request. Samples with a timestamp after `ts_max` are rejected.
     pub fn decode(
         &self,
@@ -169,9 +175,7 @@ impl Decoder {
     ) -> Result<Decoded, WriteError> {
         let (mut buffer, mut rejections) = (std::mem::take(&mut scratch.body), Rejections::default());
         let is_delta = request.is_delta();
-        let options =
-            DecodeOptions { limits: &self.limits, memory: &scratch.memory, metadata_labels: self.metadata_labels };
-        let body = request.decode(options, &mut buffer, &mut rejections);
+        let body = request.decode(self.options(&scratch.memory), &mut buffer, &mut rejections);
         let decoded = body.and_then(|body| self.decode_body(tenant, body, rejections, ts_max, scratch));
         scratch.body = buffer;
         let mut decoded = decoded?;
@@ -209,7 +213,7 @@ impl Decoder {
         scratch: &mut Scratch,
         rejections: &mut Rejections,
     ) -> Result<Vec<(String, Metadata)>, WriteError> {
-        let tenant_key = self.hasher.hash(tenant.as_str().as_bytes());
+        let tenant_key = self.hasher.hash(tenant.as_str().as_bytes()) ^ scratch.label_limits.cache_key(&self.hasher);
         let RequestLimits { series_max, samples_max, exemplars_max, .. } = self.limits;
         let too_many = |what, max| Err(WriteError::TooMany { what, max });
         let (mut metadata, mut exemplars) = (Vec::new(), 0);

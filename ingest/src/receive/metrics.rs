@@ -14,6 +14,7 @@ pub struct Metrics {
     pub(super) fresh: IntCounter,
     pub(super) stale: IntCounter,
     pub(super) dropped_metadata: IntCounter,
+    pub(super) deduplicated: IntCounter,
     pub(super) in_flight: IntGauge,
     pub(super) cache_bytes: IntGauge,
 }
@@ -59,6 +60,10 @@ impl Metrics {
             dropped_metadata: counter(
                 "pharos_remote_write_dropped_metadata_total",
                 "Entries of metric metadata that were dropped because they exceed a limit.",
+            )?,
+            deduplicated: counter(
+                "pharos_ha_deduplicated_samples_total",
+                "Samples that were dropped because the other server of their HA pair owns their time.",
             )?,
             in_flight: gauge(
                 "pharos_remote_write_in_flight_requests",

@@ -3,6 +3,8 @@
 //! It decodes the request, appends the batch, caches the returned handles, and resends the samples with stale handles
 //! by their labels. Large bodies are decoded off the async threads.
 
+mod ha;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +21,7 @@ use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{Decode, MetadataStore, Metrics, RequestMemory, SubmittedSamples, WriteError, WriteSummary};
+use super::{Decode, MetadataStore, Metrics, RequestMemory, SubmittedSamples, TenantRules, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -140,13 +142,14 @@ impl Receiver {
             receiver: self.clone(),
             memory: RequestMemory::default(),
             submitted: SubmittedSamples::default(),
+            rules: TenantRules::default(),
             tenant: tenant.clone(),
         })
     }
 
     /// Counts a request that was rejected as a whole.
     pub fn count_refused(&self, error: &WriteError) {
-        if !matches!(error, WriteError::PartlyRejected { .. }) {
+        if !matches!(error, WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. }) {
             self.metrics.refused_requests.with_label_values(&[error.status().as_str()]).inc();
         }
     }
@@ -158,17 +161,22 @@ impl Receiver {
 
     async fn write<D: Decode + Send + 'static>(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        permit: &RequestPermit,
         mut request: D,
-        mut memory: RequestMemory,
-        submitted: &SubmittedSamples,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
-        let (mut total, mut shared) = (Total::default(), None);
+        let RequestPermit { tenant, submitted, rules, .. } = permit;
+        let (mut total, mut shared, mut memory) = (Total::default(), None, permit.memory.clone());
         loop {
-            let (decoded, scratch);
             // Only the first part is charged, because the later parts reuse its memory.
-            (request, decoded, scratch) = self.decode(tenant, request, std::mem::take(&mut memory)).await?;
+            let memory = std::mem::take(&mut memory);
+            let ts_max = self.clock.now_ms().saturating_add(self.ahead_ms);
+            let (decoded, scratch);
+            (request, decoded, scratch) = match &rules.ha {
+                None => self.decode(permit, request, memory, ts_max).await?,
+                // Boxed, so that the futures of other tenants do not grow.
+                Some(ha) => Box::pin(self.decode_ha(permit, ha, request, memory, ts_max, &mut total)).await?,
+            };
             match decoded {
                 Ok(mut decoded) => {
                     let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
@@ -189,14 +197,14 @@ impl Receiver {
 
     async fn decode<D: Decode + Send + 'static>(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        permit: &RequestPermit,
         mut request: D,
         memory: RequestMemory,
+        ts_max: TimestampMs,
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
-        let ts_max = self.clock.now_ms().saturating_add(self.ahead_ms);
         let mut scratch = self.scratches.lock().pop().unwrap_or_default();
-        scratch.memory = memory;
-        let (receiver, tenant, is_long) = (self.clone(), tenant.clone(), request.is_long());
+        (scratch.memory, scratch.label_limits) = (memory, permit.rules.labels);
+        let (receiver, tenant, is_long) = (self.clone(), permit.tenant.clone(), request.is_long());
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);
             (request, decoded, scratch)
@@ -227,7 +235,8 @@ impl Receiver {
         let (is_delta, request) = (batch.is_delta, batch.request.clone());
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
-        let mut summary = WriteSummary { samples, histograms, duplicates: 0, exemplars: batch.exemplars.len() };
+        let mut summary =
+            WriteSummary { samples, histograms, exemplars: batch.exemplars.len(), ..WriteSummary::default() };
         let ahead = RejectReason::TooFarAhead.reason();
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
@@ -350,6 +359,7 @@ pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
     pub(crate) memory: RequestMemory,
     pub(crate) submitted: SubmittedSamples,
+    pub(crate) rules: TenantRules,
     pub(crate) tenant: TenantId,
 }
 
@@ -361,7 +371,7 @@ impl RequestPermit {
     /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
     /// whole request and is counted in the metrics.
     pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
-        let written = self.receiver.write(&self.tenant, request, self.memory.clone(), &self.submitted).await;
+        let written = self.receiver.write(self, request).await;
         written.inspect_err(|error| self.receiver.count_refused(error))
     }
 }

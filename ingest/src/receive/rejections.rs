@@ -26,6 +26,8 @@ pub struct Rejections {
 
 /// Reasons in addition to those of [`RejectReason::reason`].
 pub(crate) const INVALID_LABELS: &str = "invalid_labels";
+pub(crate) const LABEL_LIMIT: &str = "label_limit";
+pub(crate) const HA_CLUSTER: &str = "ha_cluster";
 pub(crate) const HISTOGRAM: &str = "histogram";
 /// The reason for a series without samples. Its count is always 0.
 pub(crate) const NO_SAMPLES: &str = "no_samples";

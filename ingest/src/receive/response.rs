@@ -18,6 +18,21 @@ pub struct WriteSummary {
     /// How many of `samples` were already stored with the same value.
     pub duplicates: usize,
     pub exemplars: usize,
+    pub deduplicated: Deduplicated,
+}
+
+/// What was dropped because the other server of an HA pair owns its time. The other counts do not include it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deduplicated {
+    pub floats: usize,
+    pub histograms: usize,
+    pub exemplars: usize,
+}
+
+impl WriteSummary {
+    pub fn is_wholly_deduplicated(&self) -> bool {
+        self.samples + self.exemplars == 0 && self.deduplicated != Deduplicated::default()
+    }
 }
 
 /// The running totals over the parts of a request.
@@ -50,6 +65,12 @@ impl Total {
         self.summary.duplicates += stored.duplicates;
         self.summary.exemplars += stored.exemplars;
         Ok(())
+    }
+
+    pub(super) fn add_deduplicated(&mut self, dropped: Deduplicated) {
+        self.summary.deduplicated.floats += dropped.floats;
+        self.summary.deduplicated.histograms += dropped.histograms;
+        self.summary.deduplicated.exemplars += dropped.exemplars;
     }
 
     pub(crate) fn answer(self) -> Result<WriteSummary, WriteError> {
@@ -87,6 +108,9 @@ pub enum WriteError {
     /// loop.
     #[error("this request comes from this cluster's own remote_write: its configured url points back to this cluster")]
     OwnSender,
+    /// The standby of an HA pair has to keep its samples, because they are needed if it gets elected.
+    #[error("the elected server of HA cluster {cluster:?} is behind this one and may have failed: retry later")]
+    AwaitsElection { cluster: String },
     /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]
     Busy { max: usize },
@@ -129,7 +153,7 @@ impl WriteError {
             | Self::Append(AppendError::TooLarge { .. }) => StatusCode::BAD_REQUEST,
             // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
-            Self::Busy { .. } | Self::NoMemory | Self::Ahead { .. } | Self::Append(_) => {
+            Self::Busy { .. } | Self::NoMemory | Self::Ahead { .. } | Self::AwaitsElection { .. } | Self::Append(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
         }
@@ -141,6 +165,7 @@ impl WriteError {
         let wait = match self {
             Self::Busy { .. }
             | Self::NoMemory
+            | Self::AwaitsElection { .. }
             | Self::Append(AppendError::Timeout(_) | AppendError::TooManyTenants { .. }) => RETRY_AFTER,
             Self::Ahead { .. } => CLOCK_RETRY_AFTER,
             Self::OwnSender => CONFIG_RETRY_AFTER,

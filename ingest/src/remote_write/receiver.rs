@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
-use crate::receive::{Receiver, RequestMemory, RequestPermit, SubmittedSamples, WriteError, WriteSummary};
+use crate::receive::{Receiver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary};
 
 /// A write request that has been admitted.
 #[derive(Debug)]
@@ -25,6 +25,11 @@ impl Admission {
     /// Charges the decompressed and decoded request to `memory`.
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;
+        self
+    }
+
+    pub fn with_rules(mut self, rules: TenantRules) -> Self {
+        self.permit.rules = rules;
         self
     }
 

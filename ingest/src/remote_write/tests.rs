@@ -20,6 +20,7 @@ use crate::receive::labels::{self, LabelsError};
 use crate::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteError, WriteSummary};
 
 mod proto;
+mod tenant_rules;
 mod version2;
 mod walker;
 

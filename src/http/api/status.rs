@@ -85,7 +85,7 @@ pub async fn runtime_info(State(app): State<Arc<App>>) -> Response {
     }))
 }
 
-fn rfc3339(ms: TimestampMs) -> String {
+pub(super) fn rfc3339(ms: TimestampMs) -> String {
     DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 

@@ -25,6 +25,7 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         path if pages::is_static(path) => Nothing,
         "/version" | "/api/v2/{*path}" => Identity,
         "/federate" => Scoped,
+        "/distributor/ha_tracker" => Tenant(Read),
         "/otlp/v1/metrics" => Tenant(Write),
         "/pushgateway/metrics" | "/pushgateway/api/v1/metrics" => Anonymous(Read),
         "/pushgateway/metrics/{*group}" => Anonymous(Write),

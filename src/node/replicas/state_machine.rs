@@ -1,5 +1,6 @@
 //! The state machine of a partition's Raft group. It replicates the samples, the state of the partition's rule groups,
-//! the positions of remote write destinations and, in one partition, the metrics that batch jobs have pushed.
+//! the positions of remote write destinations, the elections of HA pairs and, in one partition, the metrics that batch
+//! jobs have pushed.
 
 mod auxiliary;
 
@@ -7,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+use pharos_ingest::ha::{Elections, RECORD_KIND as HA_RECORD};
 use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
 use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
 use pharos_rules::record::RECORD_KIND as RULE_RECORD;
@@ -16,14 +18,14 @@ use pharos_storage::partition::{self, Partition};
 pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
-/// Dispatches each committed command by its first byte to the store, the rule groups, the remote write positions or the
-/// pushed metrics.
+/// Dispatches each committed command by its first byte to the store or to a part of the auxiliary state.
 #[derive(Debug)]
 pub(crate) struct PartitionStateMachine {
     partition: Arc<Partition>,
     rules: Arc<ReplicatedGroups>,
     sent: Arc<Positions>,
     pushed: Arc<Groups>,
+    elections: Elections,
 }
 
 impl PartitionStateMachine {
@@ -32,12 +34,12 @@ impl PartitionStateMachine {
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
     ) -> Result<(Self, Option<Bytes>), Malformed> {
-        let (AuxiliaryState { rules, sent, pushed }, raft_state) = match checkpoint {
+        let (AuxiliaryState { rules, sent, pushed, elections }, raft_state) = match checkpoint {
             Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
             None => (AuxiliaryState::default(), None),
         };
         let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
-        Ok((Self { partition, rules, sent, pushed }, raft_state))
+        Ok((Self { partition, rules, sent, pushed, elections }, raft_state))
     }
 
     /// Returns a live handle to the state of the rule groups.
@@ -67,7 +69,7 @@ impl PartitionStateMachine {
 
     /// Encodes the part of a checkpoint that is not samples.
     fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
-        with_raft_state(auxiliary::encode(&self.rules, &self.sent, &self.pushed), raft_state)
+        with_raft_state(auxiliary::encode(&self.rules, &self.sent, &self.pushed, &self.elections), raft_state)
     }
 }
 
@@ -86,6 +88,7 @@ impl StateMachine for PartitionStateMachine {
         let apply = |command: &Bytes| match command.first() {
             Some(&RULE_RECORD) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
             Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
+            Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
             Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
             _ => Bytes::from(self.apply_samples(command)),
         };
@@ -117,7 +120,7 @@ impl StateMachine for PartitionStateMachine {
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
         // The Raft group's own state is sent separately from the export.
         Ok(Box::new(Outgoing {
-            beside: Bytes::from(auxiliary::encode(&self.rules, &self.sent, &self.pushed)),
+            beside: Bytes::from(auxiliary::encode(&self.rules, &self.sent, &self.pushed, &self.elections)),
             samples: self.partition.export(),
         }))
     }
@@ -175,12 +178,13 @@ impl Import for Incoming {
     }
 
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
-        let Self { machine, beside: AuxiliaryState { rules, sent, pushed }, samples, .. } = *self;
-        let state = with_raft_state(auxiliary::encode(&rules, &sent, &pushed), &raft_state);
+        let Self { machine, beside: AuxiliaryState { rules, sent, pushed, elections }, samples, .. } = *self;
+        let state = with_raft_state(auxiliary::encode(&rules, &sent, &pushed, &elections), &raft_state);
         machine.partition.install(samples, &state).map_err(store_error)?;
         machine.rules.replace(rules);
         machine.sent.replace(sent);
         machine.pushed.replace(pushed);
+        machine.elections.replace(elections);
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use pharos_config::PromDuration;
 use pharos_config::load::parse;
 use pharos_http_client::firewall::{Firewall, Networks};
+use pharos_ingest::ha;
 use pharos_model::TenantId;
 use serde::Deserialize;
 
@@ -44,6 +45,14 @@ pub struct Keys {
     pub max_fetched_series_per_query: Option<u64>,
     pub max_fetched_chunk_bytes_per_query: Option<u64>,
     pub max_query_lookback: Option<PromDuration>,
+    pub max_label_names_per_series: Option<usize>,
+    pub max_label_name_length: Option<usize>,
+    pub max_label_value_length: Option<usize>,
+    accept_ha_samples: Option<bool>,
+    ha_cluster_label: Option<String>,
+    ha_replica_label: Option<String>,
+    ha_max_clusters: Option<u64>,
+    ha_tracker_failover_timeout: Option<PromDuration>,
     pub max_total_query_length: Option<PromDuration>,
     pub max_query_expression_size_bytes: Option<usize>,
     pub ruler_max_rules_per_rule_group: Option<usize>,
@@ -71,6 +80,20 @@ impl Keys {
         Rates {
             requests: rate(self.request_rate, self.request_burst_size.unwrap_or_default()),
             samples: rate(self.ingestion_rate, self.ingestion_burst_size.unwrap_or(INGESTION_BURST_DEFAULT)),
+        }
+    }
+
+    pub fn accepts_ha_samples(&self) -> bool {
+        self.accept_ha_samples == Some(true)
+    }
+
+    pub fn ha_settings(&self) -> ha::Settings {
+        let default = ha::Settings::default();
+        ha::Settings {
+            cluster_label: self.ha_cluster_label.clone().unwrap_or(default.cluster_label),
+            replica_label: self.ha_replica_label.clone().unwrap_or(default.replica_label),
+            clusters_max: self.ha_max_clusters.unwrap_or(default.clusters_max),
+            failover_timeout_ms: self.ha_tracker_failover_timeout.map_or(default.failover_timeout_ms, |it| it.0 as u64),
         }
     }
 
@@ -113,6 +136,14 @@ impl Keys {
                 .max_fetched_chunk_bytes_per_query
                 .or(default.max_fetched_chunk_bytes_per_query),
             max_query_lookback: self.max_query_lookback.or(default.max_query_lookback),
+            max_label_names_per_series: self.max_label_names_per_series.or(default.max_label_names_per_series),
+            max_label_name_length: self.max_label_name_length.or(default.max_label_name_length),
+            max_label_value_length: self.max_label_value_length.or(default.max_label_value_length),
+            accept_ha_samples: self.accept_ha_samples.or(default.accept_ha_samples),
+            ha_cluster_label: self.ha_cluster_label.or(default.ha_cluster_label),
+            ha_replica_label: self.ha_replica_label.or(default.ha_replica_label),
+            ha_max_clusters: self.ha_max_clusters.or(default.ha_max_clusters),
+            ha_tracker_failover_timeout: self.ha_tracker_failover_timeout.or(default.ha_tracker_failover_timeout),
             max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
             max_query_expression_size_bytes: self
                 .max_query_expression_size_bytes
@@ -145,6 +176,7 @@ impl Keys {
     }
 
     fn check(&self) -> Result<(), &'static str> {
+        self.ha_settings().check()?;
         let numbers = [self.ingestion_rate, self.ingestion_burst_size, self.request_rate, self.request_burst_size];
         let are_valid = numbers.into_iter().flatten().all(|number| number.is_finite() && number >= 0.0);
         if are_valid { Ok(()) } else { Err("rates and burst sizes must be numbers of at least 0") }
@@ -173,8 +205,9 @@ impl Limits {
         let default = default.or(Self::of_flags(series_limit).default);
         let tenant = |(name, keys): (String, Keys)| {
             let tenant = TenantId::new(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
+            let keys = keys.or(default.clone());
             keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
-            Ok((tenant, keys.or(default.clone())))
+            Ok((tenant, keys))
         };
         let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
         Ok(Self { default, tenants, has_new_keys })
@@ -241,6 +274,22 @@ mod tests {
         ] {
             let error = Limits::read(text, None).unwrap_err();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn ha_settings_are_checked_together_with_their_defaults() {
+        let read =
+            |keys: &str| Limits::read(&format!("default: {{ha_replica_label: r}}\ntenants: {{a: {{{keys}}}}}"), None);
+        assert!(read("ha_cluster_label: __replica__").unwrap().has_new_keys);
+        for keys in [
+            "ha_cluster_label: r",
+            "ha_replica_label: __name__",
+            "ha_replica_label: ''",
+            "ha_tracker_failover_timeout: 0s",
+        ] {
+            let error = read(keys).unwrap_err();
+            assert!(error.contains(keys.split(':').next().unwrap()), "{error}");
         }
     }
 }

@@ -21,7 +21,7 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
-const READ: &str = "GET /mimir/(prometheus|alertmanager)/.*|\
+const READ: &str = "GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
     targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";

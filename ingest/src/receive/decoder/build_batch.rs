@@ -8,6 +8,7 @@ use pharos_model::{Exemplar, LabelSet, Sample, TimestampMs};
 
 use super::super::WriteError;
 use super::super::labels::{self, LabelsError};
+use super::super::rejections::LABEL_LIMIT;
 use super::super::request::{RequestField, RequestReader, Series};
 use super::{Decoded, Origin, Scratch, series_at};
 use crate::receive::memory::Meter;
@@ -100,6 +101,12 @@ impl BatchBuilder<'_> {
                 return Ok(());
             }
         };
+        if let Err(reason) = self.scratch.label_limits.check(&labels) {
+            self.decoded.rejections.histograms += self.scratch.histograms.count_in(samples.clone());
+            let text = || format!("{reason}: series {}", labels::series_name(series.labels));
+            self.decoded.rejections.add(LABEL_LIMIT, samples.len(), text);
+            return Ok(());
+        }
         self.exemplars(&series, &labels)?;
         match handle {
             Some(handle) => Ok(self.known::<true>(at, handle, samples)?),

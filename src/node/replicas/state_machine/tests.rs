@@ -139,6 +139,22 @@ fn late_samples_for_destinations_are_noted_and_travel_with_the_samples() {
     }
 }
 
+#[test]
+fn ha_elections_travel_with_a_snapshot_and_survive_a_restart() {
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ((source, _), (target, _)) = (open(from.path()), open(to.path()));
+    source.apply(&[Bytes::from_static(include_bytes!("../../../../ingest/src/ha/tests/record-7.bin"))]);
+    let expected = source.elections.encode();
+    assert!(!expected.is_empty());
+    let mut import = Arc::clone(&target).import().unwrap();
+    copy(&*source.export().unwrap()).chunks(3).for_each(|bytes| import.write(bytes).unwrap());
+    import.finish().unwrap();
+    import.install(Bytes::from_static(b"\x01theirs")).unwrap();
+    assert_eq!(target.elections.encode(), expected);
+    drop(target);
+    assert_eq!(open(to.path()).0.elections.encode(), expected);
+}
+
 fn copy(export: &dyn Export) -> Vec<u8> {
     (0..).map_while(|number| export.piece(number).unwrap()).collect::<Vec<_>>().concat()
 }

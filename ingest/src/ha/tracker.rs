@@ -1,0 +1,170 @@
+//! A node's cache of the elections. It asks the log only to renew a slice, or for time that the cache does not cover.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use pharos_append::AppendError;
+use pharos_model::{Clock, TenantId, TimestampMs, metrics};
+use prometheus::{IntCounter, IntCounterVec, Registry};
+use prost::Message as _;
+use tracing::info;
+
+use super::elections::{Record, Response};
+use super::pair::{Claim, Pair};
+use super::settings::Settings;
+
+/// How long a cached pair is used. It is far below the time after which a pair expires and can be elected afresh.
+const CACHE_LIFETIME: Duration = Duration::from_secs(60);
+/// Maximum length of the name of a cluster or a replica.
+const NAME_BYTES_MAX: usize = 256;
+/// Maximum time to wait for the log. A Raft election takes 1 to 3 s.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for an early renewal, without which the request can proceed.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The log of the elections: the Raft log of a home partition (`src/node/write/ha_log.rs`), or memory in tests.
+pub trait ElectionLog: fmt::Debug + Send + Sync {
+    /// Commits a record, possibly more than once, and returns the response of the tenant's `Elections`.
+    fn commit(&self, tenant: &TenantId, record: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, AppendError>>;
+}
+
+/// What happens to the samples of one replica in a request.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    /// The pair tells the owner of each of them.
+    Decided(Arc<Pair>),
+    /// Some are beyond the slice of another replica, which may have failed. The sender has to retry.
+    Undecided,
+    Refused(String),
+}
+
+/// Finds the owners of timestamps for all tenants of a node.
+#[derive(Debug)]
+pub struct Tracker {
+    log: Arc<dyn ElectionLog>,
+    clock: Arc<dyn Clock>,
+    cache: Mutex<Cache>,
+    claims: IntCounterVec,
+    failovers: IntCounter,
+}
+
+/// It holds only pairs that the log has returned recently, so the limits of the log bound it.
+#[derive(Debug, Default)]
+struct Cache {
+    pairs: HashMap<(TenantId, String), CachedPair>,
+    next_sweep: Duration,
+}
+
+#[derive(Debug)]
+struct CachedPair {
+    pair: Arc<Pair>,
+    expires: Duration,
+}
+
+impl Tracker {
+    pub fn new(log: Arc<dyn ElectionLog>, clock: Arc<dyn Clock>, registry: &Registry) -> prometheus::Result<Self> {
+        let help = "Times that this node asked the Raft log which server of an HA pair owns a timestamp, by outcome.";
+        let claims = metrics::counters(registry, "pharos_ha_claims_total", help, &["outcome"])?;
+        for outcome in ["decided", "undecided", "refused", "failed"] {
+            claims.with_label_values(&[outcome]).reset();
+        }
+        let help = "Times that a request to this node elected another server of an HA pair.";
+        let failovers = metrics::counter(registry, "pharos_ha_failovers_total", help)?;
+        Ok(Self { log, clock, cache: Mutex::default(), claims, failovers })
+    }
+
+    /// Returns the pairs of a tenant that have not expired, by cluster.
+    pub async fn pairs(&self, tenant: &TenantId) -> Result<BTreeMap<String, Pair>, AppendError> {
+        let mut pairs = self.commit(tenant, None, COMMIT_TIMEOUT).await?.pairs;
+        pairs.retain(|_, pair| !pair.has_expired(self.clock.now_ms()));
+        Ok(pairs)
+    }
+
+    /// Decides about the samples of a replica, up to `newest_ms`.
+    pub(crate) async fn decide(
+        &self,
+        tenant: &TenantId,
+        settings: &Settings,
+        cluster: &str,
+        replica: &str,
+        newest_ms: TimestampMs,
+    ) -> Result<Verdict, AppendError> {
+        if cluster.len().max(replica.len()) > NAME_BYTES_MAX {
+            let labels = format!("{} and {}", settings.cluster_label, settings.replica_label);
+            return Ok(Verdict::Refused(format!("the values of {labels} may have at most {NAME_BYTES_MAX} bytes")));
+        }
+        let claim = Claim {
+            cluster: cluster.to_owned(),
+            replica: replica.to_owned(),
+            newest_ms,
+            now_ms: self.clock.now_ms(),
+            failover_timeout_ms: settings.failover_timeout_ms,
+            clusters_max: settings.clusters_max,
+        };
+        match self.cached(tenant, cluster).filter(|pair| pair.covers(newest_ms)) {
+            Some(pair) if pair.needs_renewal(&claim) => {
+                Ok(self.claim(tenant, &claim, RENEWAL_TIMEOUT).await.unwrap_or(Verdict::Decided(pair)))
+            }
+            Some(pair) => Ok(Verdict::Decided(pair)),
+            None => self.claim(tenant, &claim, COMMIT_TIMEOUT).await,
+        }
+    }
+
+    async fn claim(&self, tenant: &TenantId, claim: &Claim, timeout: Duration) -> Result<Verdict, AppendError> {
+        let response = self.commit(tenant, Some(claim.clone()), timeout).await;
+        let verdict = response.and_then(|response| self.learn(tenant, claim, response));
+        let outcome = match &verdict {
+            Ok(Verdict::Decided(_)) => "decided",
+            Ok(Verdict::Undecided) => "undecided",
+            Ok(Verdict::Refused(_)) => "refused",
+            Err(_) => "failed",
+        };
+        self.claims.with_label_values(&[outcome]).inc();
+        verdict
+    }
+
+    async fn commit(
+        &self,
+        tenant: &TenantId,
+        claim: Option<Claim>,
+        timeout: Duration,
+    ) -> Result<Response, AppendError> {
+        let command = Record { tenant: tenant.to_string(), claim }.to_command();
+        Response::decode(self.log.commit(tenant, command.into(), timeout).await?).map_err(|_| invalid_response())
+    }
+
+    /// Caches the response to a claim.
+    fn learn(&self, tenant: &TenantId, claim: &Claim, mut response: Response) -> Result<Verdict, AppendError> {
+        if let Some(reason) = response.refusal {
+            return Ok(Verdict::Refused(format!("HA cluster {:?}: {reason}", claim.cluster)));
+        }
+        if response.is_failover {
+            self.failovers.inc();
+            info!(%tenant, cluster = ?claim.cluster, replica = ?claim.replica, "elected another server of an HA pair");
+        }
+        let pair = Arc::new(response.pairs.remove(&claim.cluster).ok_or_else(invalid_response)?);
+        let (mut cache, now) = (self.cache.lock(), self.clock.monotonic());
+        let expires = now + CACHE_LIFETIME;
+        if now >= cache.next_sweep {
+            cache.pairs.retain(|_, cached| now < cached.expires);
+            cache.next_sweep = expires;
+        }
+        cache.pairs.insert((tenant.clone(), claim.cluster.clone()), CachedPair { pair: Arc::clone(&pair), expires });
+        Ok(if pair.covers(claim.newest_ms) { Verdict::Decided(pair) } else { Verdict::Undecided })
+    }
+
+    fn cached(&self, tenant: &TenantId, cluster: &str) -> Option<Arc<Pair>> {
+        let (key, now) = ((tenant.clone(), cluster.to_owned()), self.clock.monotonic());
+        self.cache.lock().pairs.get(&key).filter(|cached| now < cached.expires).map(|cached| Arc::clone(&cached.pair))
+    }
+}
+
+fn invalid_response() -> AppendError {
+    let reason = "the log of HA elections returned an invalid response".to_owned();
+    AppendError::Unavailable { reason, retry_after: Duration::from_secs(1) }
+}

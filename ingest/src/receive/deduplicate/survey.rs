@@ -1,0 +1,135 @@
+//! Finds the series of HA pairs in a request, and the newest sample of each server.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use pharos_model::TimestampMs;
+
+use crate::ha::Settings;
+use crate::receive::{DecodeOptions, WriteError};
+use crate::wire::{BYTES, EntryLimit, Reader, Tag, VARINT, WireError, label_pair};
+
+/// The field number of a request's series, and the field numbers of a series.
+pub(super) const TIMESERIES: u32 = 1;
+const LABELS: u32 = 1;
+const SAMPLES: u32 = 2;
+pub(super) const EXEMPLARS: u32 = 3;
+pub(super) const HISTOGRAMS: u32 = 4;
+/// Each sender may need a record in a Raft log.
+const SENDERS: EntryLimit = EntryLimit { what: "HA replicas", max: 1_000 };
+
+#[derive(Debug, Default)]
+pub(in crate::receive) struct Survey {
+    pub senders: Vec<Sender>,
+    pub(super) series: Vec<HaSeries>,
+}
+
+/// One server of a pair. A request has several if a proxy has merged their samples.
+#[derive(Debug)]
+pub(in crate::receive) struct Sender {
+    pub cluster: String,
+    pub replica: String,
+    pub newest_ms: TimestampMs,
+}
+
+/// A series with both HA labels. The positions are offsets in the body.
+#[derive(Debug)]
+pub(super) struct HaSeries {
+    pub at: usize,
+    pub fields: Range<usize>,
+    pub replica_label_at: usize,
+    /// An index into [`Survey::senders`].
+    pub sender: usize,
+}
+
+struct Found<'b> {
+    cluster: &'b str,
+    replica: &'b str,
+    replica_label_at: usize,
+    newest_ms: TimestampMs,
+}
+
+impl Survey {
+    pub(super) fn of(
+        body: &[u8],
+        options: DecodeOptions<'_>,
+        settings: &Settings,
+        ts_max: TimestampMs,
+    ) -> Result<Self, WriteError> {
+        let (mut survey, mut numbers, mut meter) = (Self::default(), BTreeMap::new(), options.memory.meter());
+        let series_limit = EntryLimit { what: "series", max: options.limits.series_max };
+        let mut request = Reader::new(body);
+        while let Some(tag) = request.tag()? {
+            if tag.field != TIMESERIES {
+                request.skip(tag)?;
+                continue;
+            }
+            tag.expect(BYTES)?;
+            let message = request.message(TIMESERIES)?;
+            let Some(found) = read_series(message, settings, ts_max)? else { continue };
+            let Found { cluster, replica, replica_label_at, newest_ms } = found;
+            let sender = *numbers.entry((cluster, replica)).or_insert(survey.senders.len());
+            if let Some(known) = survey.senders.get_mut(sender) {
+                known.newest_ms = known.newest_ms.max(newest_ms);
+            } else {
+                meter.add(cluster.len() + replica.len())?;
+                SENDERS.push(
+                    &mut survey.senders,
+                    Sender { cluster: cluster.into(), replica: replica.into(), newest_ms },
+                )?;
+            }
+            meter.add(size_of::<HaSeries>())?;
+            let fields = message.position()..message.end();
+            series_limit.push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender })?;
+        }
+        Ok(survey)
+    }
+}
+
+/// Returns `None` unless the series has both HA labels. Repeated or invalid ones are left for the decoder to reject.
+fn read_series<'b>(
+    mut fields: Reader<'b>,
+    settings: &Settings,
+    ts_max: TimestampMs,
+) -> Result<Option<Found<'b>>, WireError> {
+    let mut found = Found { cluster: "", replica: "", replica_label_at: 0, newest_ms: TimestampMs::MIN };
+    let mut ha_labels = 0;
+    while let Some(tag) = fields.tag()? {
+        if tag.field == LABELS {
+            tag.expect(BYTES)?;
+            let (name, value) = label_pair(fields.message(LABELS)?)?;
+            if name == settings.cluster_label.as_bytes() {
+                found.cluster = std::str::from_utf8(value).unwrap_or_default();
+                ha_labels += 1;
+            } else if name == settings.replica_label.as_bytes() {
+                (found.replica, found.replica_label_at) = (std::str::from_utf8(value).unwrap_or_default(), tag.at);
+                ha_labels += 1;
+            }
+        } else if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
+        {
+            found.newest_ms = found.newest_ms.max(ts);
+        }
+    }
+    Ok((ha_labels == 2 && !found.cluster.is_empty() && !found.replica.is_empty()).then_some(found))
+}
+
+/// Consumes a field of a series. Returns its timestamp if it is a sample, an exemplar or a histogram.
+pub(super) fn read_timestamp(series: &mut Reader<'_>, tag: Tag) -> Result<Option<TimestampMs>, WireError> {
+    let timestamp_field = match tag.field {
+        SAMPLES => 2,
+        EXEMPLARS => 3,
+        HISTOGRAMS => 15,
+        _ => return series.skip(tag).map(|()| None),
+    };
+    tag.expect(BYTES)?;
+    let (mut fields, mut ts) = (series.message(tag.field)?, 0);
+    while let Some(tag) = fields.tag()? {
+        if tag.field == timestamp_field {
+            tag.expect(VARINT)?;
+            ts = fields.varint()? as TimestampMs;
+        } else {
+            fields.skip(tag)?;
+        }
+    }
+    Ok(Some(ts))
+}

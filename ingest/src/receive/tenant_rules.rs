@@ -1,0 +1,60 @@
+//! The settings of a tenant that apply while its requests are decoded.
+
+use std::sync::Arc;
+
+use pharos_model::LabelSet;
+
+use crate::ha::{Settings, Tracker};
+use crate::series_hash::SeriesHasher;
+
+/// The rules for one request. The default changes and refuses nothing.
+#[derive(Clone, Debug, Default)]
+pub struct TenantRules {
+    pub labels: TenantLabelLimits,
+    /// `None` unless the tenant's HA pairs are deduplicated.
+    pub ha: Option<Arc<HaRules>>,
+}
+
+#[derive(Debug)]
+pub struct HaRules {
+    pub settings: Settings,
+    pub tracker: Arc<Tracker>,
+}
+
+/// A tenant's limits on the labels of a series, including the metric name. 0 means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TenantLabelLimits {
+    pub labels_max: usize,
+    pub name_bytes_max: usize,
+    pub value_bytes_max: usize,
+}
+
+impl TenantLabelLimits {
+    /// Describes the first limit that a series exceeds.
+    pub(super) fn check(&self, labels: &LabelSet) -> Result<(), String> {
+        if *self == Self::default() {
+            return Ok(());
+        }
+        let check = |key: &str, max: usize, found: usize, label: Option<&str>| {
+            if max == 0 || found <= max {
+                return Ok(());
+            }
+            let subject = label.map_or_else(|| "the series".to_owned(), |name| format!("the label {name:.100}"));
+            Err(format!("the limit {key} of limits.yml allows {max}, and {subject} has {found}"))
+        };
+        check("max_label_names_per_series", self.labels_max, labels.len(), None)?;
+        labels.iter().try_for_each(|label| {
+            check("max_label_name_length", self.name_bytes_max, label.name.len(), Some(label.name))?;
+            check("max_label_value_length", self.value_bytes_max, label.value.len(), Some(label.name))
+        })
+    }
+
+    /// Returns the part of a key in the series cache that stands for these limits. A hit skips the check, so a series
+    /// must not be found under other limits than those that it has passed.
+    pub(super) fn cache_key(&self, hasher: &SeriesHasher) -> u128 {
+        if *self == Self::default() {
+            return 0;
+        }
+        hasher.hash([self.labels_max, self.name_bytes_max, self.value_bytes_max].map(usize::to_le_bytes).as_flattened())
+    }
+}

@@ -1,0 +1,110 @@
+//! Tests the deduplication of HA pairs and the label limits of tenants.
+
+use super::*;
+use crate::ha::tests::MemoryLog;
+use crate::ha::{Settings, Tracker};
+use crate::receive::{Deduplicated, HaRules, TenantLabelLimits, TenantRules};
+
+impl Bench {
+    fn ha_rules(&self) -> TenantRules {
+        let tracker = Tracker::new(Arc::new(MemoryLog::default()), self.clock.clone(), &self.registry).unwrap();
+        let settings = Settings { clusters_max: 1, ..Settings::default() };
+        TenantRules { ha: Some(Arc::new(HaRules { settings, tracker: Arc::new(tracker) })), ..TenantRules::default() }
+    }
+
+    async fn send_under(&self, rules: &TenantRules, timeseries: Vec<TimeSeries>) -> Result<WriteSummary, WriteError> {
+        let request = WriteRequest { timeseries, metadata: Vec::new() };
+        let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap();
+        let admission = Admission::new(&self.receiver, &TenantId::anonymous(), RequestHeaders::default())?;
+        admission.with_rules(rules.clone()).write(body.into()).await
+    }
+
+    fn values(&self) -> Vec<f64> {
+        self.store.0.lock().samples.values().copied().collect()
+    }
+}
+
+fn of_replica(replica: &str, samples: &[(i64, f64)]) -> TimeSeries {
+    series(&[("__name__", "m"), ("__replica__", replica), ("cluster", "c")], samples)
+}
+
+#[tokio::test]
+async fn a_pair_becomes_one_series_also_through_the_cache_and_stale_handles() {
+    let bench = Bench::new();
+    let rules = bench.ha_rules();
+    bench.send_under(&rules, vec![of_replica("a", &[(0, 1.0)])]).await.unwrap();
+    let standby = vec![of_replica("b", &[(15_000, 9.0), (15_001, 2.0)])];
+    assert_eq!(bench.send_under(&rules, standby.clone()).await.unwrap_err().status().as_u16(), 503);
+    bench.clock.advance(Duration::from_secs(30));
+    let summary = bench.send_under(&rules, standby).await.unwrap();
+    assert_eq!((summary.samples, summary.deduplicated.floats), (1, 1));
+    bench.store.0.lock().stale_below = 1;
+    let both = vec![of_replica("a", &[(16_000, 9.0)]), of_replica("b", &[(17_000, 3.0)])];
+    bench.send_under(&rules, both).await.unwrap();
+    assert_eq!(bench.appends(), [(0, 1), (1, 0), (1, 0), (0, 1)]);
+    assert_eq!(bench.values(), [1.0, 2.0, 3.0]);
+    assert!(bench.stored().iter().all(|line| line.contains("cluster") && !line.contains("replica")));
+}
+
+#[tokio::test]
+async fn histograms_and_exemplars_follow_the_elected_server() {
+    let bench = Bench::new();
+    let rules = bench.ha_rules();
+    let full = |replica: &str| TimeSeries {
+        histograms: vec![Histogram { timestamp: 60_000, ..Histogram::default() }],
+        exemplars: vec![Exemplar { timestamp: NOW_MS, ..Exemplar::default() }],
+        ..of_replica(replica, &[(1, 1.0)])
+    };
+    let kept = WriteSummary { samples: 2, histograms: 1, exemplars: 1, ..WriteSummary::default() };
+    assert_eq!(bench.send_under(&rules, vec![full("a")]).await.unwrap(), kept);
+    let dropped = bench.send_under(&rules, vec![full("b")]).await.unwrap();
+    assert_eq!(dropped.deduplicated, Deduplicated { floats: 1, histograms: 1, exemplars: 1 });
+    assert!(dropped.is_wholly_deduplicated() && !kept.is_wholly_deduplicated());
+}
+
+#[tokio::test]
+async fn each_series_of_a_mixed_request_is_decided_on_its_own() {
+    let bench = Bench::new();
+    let rules = bench.ha_rules();
+    let mixed = vec![
+        series(&[("__name__", "a"), ("cluster", "c")], &[(1, 1.0)]),
+        of_replica("a", &[(1, 2.0), (2 * NOW_MS, 9.0)]),
+        series(&[("__name__", "n"), ("__replica__", "a"), ("cluster", "second")], &[(1, 9.0)]),
+        series(&[("__name__", "o"), ("__replica__", "a"), ("__replica__", "a"), ("cluster", "c")], &[(1, 9.0)]),
+        series(&[("__name__", "z"), ("__replica__", "b")], &[(NOW_MS, 3.0)]),
+    ];
+    let error = bench.send_under(&rules, mixed).await.unwrap_err().to_string();
+    assert!(error.contains("ha_max_clusters of limits.yml: it allows 1, and 1 are in use (3 of 6"), "{error}");
+    assert_eq!(bench.values(), [1.0, 2.0, 3.0]);
+    assert!(bench.stored()[2].contains("__replica__"));
+    let later = bench.send_under(&rules, vec![of_replica("b", &[(NOW_MS, 9.0)])]).await;
+    assert!(matches!(later, Err(WriteError::AwaitsElection { .. })), "a rejected sample claims no time: {later:?}");
+}
+
+#[tokio::test]
+async fn a_lowered_label_limit_also_refuses_cached_series() {
+    let bench = Bench::new();
+    let both = vec![
+        series(&[("__name__", "m"), ("long_name", "value")], &[(1, 1.0)]),
+        series(&[("__name__", "m")], &[(1, 1.0)]),
+    ];
+    let exact = TenantLabelLimits { labels_max: 2, name_bytes_max: 9, value_bytes_max: 5 };
+    for labels in [TenantLabelLimits::default(), exact, exact] {
+        bench.send_under(&TenantRules { labels, ha: None }, both.clone()).await.unwrap();
+    }
+    assert_eq!(bench.appends(), [(0, 2), (0, 2), (2, 0)]);
+    for (labels, expected) in [
+        (TenantLabelLimits { labels_max: 1, ..exact }, "names_per_series of limits.yml allows 1, and the series has 2"),
+        (
+            TenantLabelLimits { name_bytes_max: 8, ..exact },
+            "name_length of limits.yml allows 8, and the label long_name has 9",
+        ),
+        (
+            TenantLabelLimits { value_bytes_max: 4, ..exact },
+            "value_length of limits.yml allows 4, and the label long_name has 5",
+        ),
+    ] {
+        let error = bench.send_under(&TenantRules { labels, ha: None }, both.clone()).await.unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("1 of 2 samples refused"), "{error}");
+    }
+}

@@ -1,0 +1,22 @@
+//! The keys that apply while a write request is decoded: label limits and HA pairs.
+
+use std::sync::Arc;
+
+use pharos_ingest::receive::{HaRules, TenantLabelLimits, TenantRules};
+use pharos_model::TenantId;
+
+use crate::node::App;
+
+impl App {
+    /// Returns the rules for a remote write or OTLP request.
+    pub fn tenant_rules(&self, tenant: &TenantId) -> TenantRules {
+        let keys = self.node.limits().of(tenant);
+        let labels = TenantLabelLimits {
+            labels_max: keys.max_label_names_per_series.unwrap_or(0),
+            name_bytes_max: keys.max_label_name_length.unwrap_or(0),
+            value_bytes_max: keys.max_label_value_length.unwrap_or(0),
+        };
+        let ha = || Arc::new(HaRules { settings: keys.ha_settings(), tracker: Arc::clone(&self.ha_tracker) });
+        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha) }
+    }
+}

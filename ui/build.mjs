@@ -19,6 +19,8 @@ export const options = {
   entryPoints: [...SCRIPTS.map((name) => ({ in: `./src/${name}`, out: name })), { in: "./src/style.css", out: "style" }],
   outdir: "dist",
   bundle: true,
+  // The licences are found by the paths of the inputs, also if node_modules is a link.
+  preserveSymlinks: true,
   format: "esm",
   target: ["chrome123", "firefox120", "safari17.5"],
   minify: true,

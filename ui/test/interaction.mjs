@@ -135,6 +135,14 @@ const WIDE = {
       await shows(page, "[aria-pressed=true]", name);
     }
   },
+  async "the legend and the tooltip omit shared labels and round values"(page) {
+    await open(page, "query?g0.expr=drawn&g0.tab=graph");
+    await shows(page, ".legend th", /^drawn$/);
+    await shows(page, ".legend button", /^\s*\{job="api"\}$/);
+    await open(page, "query?g0.expr=vector(1/3)&g0.tab=graph");
+    await page.locator(".u-over").hover();
+    await shows(page, ".hint b", /^0\.333333$/);
+  },
   async "a runbook link scrolls to its alert"(page) {
     const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);
     await open(page, "runbooks#pharossealingfailing");

@@ -12,6 +12,7 @@ const HEIGHT = 380;
 const HEIGHT_NARROW = 280;
 const NARROW = 600;
 const SELECTED_MIN_PX = 4;
+const HINT_WIDTH_MAX = 420;
 const DAY = 86_400;
 
 /** The content of the tooltip. `y` is its position on the vertical axis. */
@@ -178,7 +179,10 @@ function hintElement(parent: HTMLElement) {
       dot.style.cssText = `left:${x}px;top:${y}px;background:${hint.color}`;
       const isRight = left > chart.over.clientWidth / 2;
       const side = isRight ? `right:${parent.clientWidth - x + 12}px` : `left:${x + 12}px`;
-      box.style.cssText = `top:${Math.max(0, y - 16)}px;${side};max-width:${Math.max(180, (isRight ? x : parent.clientWidth - x) - 24)}px`;
+      // The tooltip stays at the edge that is farther from the point, so that it does not cover the line.
+      const { offsetTop, clientHeight } = chart.over;
+      const edge = hint.y > clientHeight / 2 ? `top:${offsetTop}px` : `bottom:${parent.clientHeight - offsetTop - clientHeight}px`;
+      box.style.cssText = `${edge};${side};max-width:${Math.min(HINT_WIDTH_MAX, (isRight ? x : parent.clientWidth - x) - 12)}px`;
     },
     remove() {
       box.remove();

@@ -6,10 +6,13 @@ import { themeColor } from "./colors";
 import { lonely, stack, times, withGaps, type Column, type Grid } from "./data";
 import type { Span } from "./gestures";
 import { painted } from "./painted";
+import { readable } from "../lib/numbers";
 import { selector } from "../lib/series";
 
 export interface Line {
   name: string;
+  /** The name without the labels that all lines share. */
+  shortName: string;
   color: string;
   values: Column;
 }
@@ -54,7 +57,7 @@ export function drawLines(parent: HTMLElement, { grid, lines, isStacked, low: lo
       const near = nearest(chart, exemplars, left, top);
       if (near) {
         const { exemplar: { at, value, labels }, y } = near;
-        return { at, value: String(value), name: `exemplar ${selector(labels)}`, color: fill, y };
+        return { at, value: readable(value), name: `exemplar ${selector(labels)}`, color: fill, y };
       }
       let best: { line: Line; at: number; y: number; distance: number } | undefined;
       lines.forEach((line, at) => {
@@ -66,7 +69,7 @@ export function drawLines(parent: HTMLElement, { grid, lines, isStacked, low: lo
       });
       if (!best) return undefined;
       const { line, at, y } = best;
-      return { at: grid.start + index * grid.step, value: String(line.values[index]), name: line.name, color: line.color, y, line: lines.length > 1 ? drawn[at] : undefined };
+      return { at: grid.start + index * grid.step, value: readable(line.values[index]!), name: line.shortName, color: line.color, y, line: lines.length > 1 ? drawn[at] : undefined };
     },
   });
 }

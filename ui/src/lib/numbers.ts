@@ -12,6 +12,13 @@ export function short(value: number): string {
   return size && size < 1e-3 ? value.toExponential(1) : String(Number(value.toPrecision(4)));
 }
 
+/** Rounds to six significant digits, but keeps all digits before the decimal point, in which large counters differ. */
+export function readable(value: number): string {
+  const size = Math.abs(value);
+  if (size && (size < 1e-4 || size >= 1e15)) return Number(value.toPrecision(6)).toExponential();
+  return value.toLocaleString("en-US", size < 1e6 ? { maximumSignificantDigits: 6 } : { maximumFractionDigits: 0 });
+}
+
 export function bytes(value: number): string {
   for (const [limit, unit] of [[2 ** 40, "TiB"], [2 ** 30, "GiB"], [2 ** 20, "MiB"], [2 ** 10, "KiB"]] as const) {
     if (value >= limit) return `${Number((value / limit).toPrecision(3))} ${unit}`;

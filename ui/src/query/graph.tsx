@@ -5,6 +5,7 @@ import { column, times, type Grid, type RangeSeries } from "../chart/data";
 import type { Span } from "../chart/gestures";
 import { hasBuckets, heat } from "../chart/heat";
 import { drawHeatmap } from "../chart/heatmap";
+import { commonLabels, distinctName } from "../chart/legend";
 import { drawLines, type Line } from "../chart/lines";
 import { useLatest } from "../lib/latest";
 import { many } from "../lib/numbers";
@@ -13,9 +14,9 @@ import { Empty, Note } from "../parts/notes";
 import { Filter, fits } from "../parts/page";
 import { THEME_CHANGED } from "../shell/theme";
 import { useExemplars } from "./ask";
+import { Legend } from "./legend";
 import type { Panel } from "./panel";
 
-const LEGEND_MAX = 100;
 /** With more series than this, the legend gets a filter. */
 const FILTERED_MIN = 20;
 
@@ -76,10 +77,12 @@ function Lines({ series, left, grid, panel, onChange, onSpan }: Drawing & Omit<P
   const latest = useLatest(onSpan);
   const { low } = panel;
   const isStacked = panel.display === "stacked";
+  const common = useMemo(() => commonLabels(series.map((one) => one.metric)), [series]);
   const lines = useMemo(() => {
     const { length } = times(grid);
-    return series.map((one, index): Line => ({ name: seriesName(one.metric), color: seriesColor(index), values: column(one, grid, length) }));
-  }, [series, grid]);
+    return series.map((one, index): Line =>
+      ({ name: seriesName(one.metric), shortName: distinctName(one.metric, common), color: seriesColor(index), values: column(one, grid, length) }));
+  }, [series, common, grid]);
   const [hidden, setHidden] = useState<ReadonlySet<string>>(new Set());
   const [filter, setFilter] = useState("");
   const found = useMemo(() => (filter.trim() ? lines.filter((line) => fits(filter, line.name)) : lines), [lines, filter]);
@@ -107,15 +110,9 @@ function Lines({ series, left, grid, panel, onChange, onSpan }: Drawing & Omit<P
       {lines.length > FILTERED_MIN && <Filter value={filter} onChange={setFilter} placeholder="filter series" />}
       <Hints />
     </div>
-    <ul class="legend">
-      {found.slice(0, LEGEND_MAX).map((line) => <li key={line.name}>
-        <button type="button" aria-pressed={!hidden.has(line.name)} title="Click to show only this series. Ctrl-click to hide it." onClick={(event) => toggle(line, !event.ctrlKey && !event.metaKey)}>
-          <span class="swatch" style={{ background: line.color }} /> <span class="mono">{line.name}</span>
-        </button>
-      </li>)}
-      {found.length > LEGEND_MAX && <li class="soft">{many(found.length - LEGEND_MAX, "more series", "more series")}</li>}
-      {!found.length && <li class="soft">{lines.length ? "No series match the filter." : "No series match at this time."}</li>}
-    </ul>
+    {found.length
+      ? <Legend lines={found} common={common} hidden={hidden} onToggle={toggle} />
+      : <div class="legend soft">{lines.length ? "No series match the filter." : "No series match at this time."}</div>}
   </>;
 }
 

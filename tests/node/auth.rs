@@ -1,6 +1,7 @@
 //! Black-box tests of `auth.yml`: tokens, users and their roles.
 
 mod isolation;
+mod login;
 mod oidc;
 
 use std::path::Path;

@@ -33,7 +33,7 @@ fn look(node: &Node, pages: &[(&str, &[&str])]) {
 }
 
 /// Returns whether a browser and the packages that drive it are installed.
-fn can_look() -> bool {
+pub fn can_look() -> bool {
     let packages = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/node_modules").exists();
     if !packages {
         skip("the packages of ui/ are not installed");
@@ -66,10 +66,14 @@ fn every_page_shows_what_the_node_has() {
             ("query", &["No expression yet"]),
             ("query?g0.expr=drawn&g1.expr=drawn&g1.tab=graph&g1.range_input=10m", &[drawn]),
             ("graph?g0.expr=sum(drawn)&g0.tab=explain", &["Aggregate", "Result series"]),
-            ("alerts", &["Add rule files to rule_files in the configuration."]),
+            ("sql?query=SELECT DISTINCT job FROM drawn", &["<b>a</b>", "1 row"]),
+            ("tenants", &["1 tenant", "All limits"]),
+            ("alerts", &["received by the Alertmanager", "alertname=\"Down\""]),
+            ("alert-history", &["--alerts.history"]),
+            ("backtest?expr=drawn&since=1h", &["Time firing", "job=\"<b>a</b>\""]),
             ("rules", &["Add rule files to rule_files in the configuration."]),
             ("runbooks#pharosdown", &["PharosDown", "PharosAlertsDropped"]),
-            ("targets", &["http://127.0.0.1:1/metrics", "nobody"]),
+            ("targets", &["http://127.0.0.1:1/metrics", "nobody", "scraped by node"]),
             ("cluster", &["All partitions have a leader and all of their replicas.", "Free disk"]),
             ("active-queries", &["Running queries", "Slow queries"]),
             ("store", &["No data files yet", "WAL shipping", "Disk cache", "cluster-wide objects"]),

@@ -1,5 +1,5 @@
-/** Alerts that are firing but muted in the cluster's Alertmanager. */
-import { alertmanager } from "../api/client";
+/** The alerts in the Alertmanager, which knows whether they are muted. */
+import { RequestError, alertmanager } from "../api/client";
 import type { Labels } from "../lib/series";
 
 export interface Muted {
@@ -7,8 +7,21 @@ export interface Muted {
   status: { silencedBy: string[]; inhibitedBy: string[]; mutedBy?: string[] };
 }
 
-/** Returns an empty list if the cluster has no Alertmanager. */
-export const mutedAlerts = () => alertmanager<Muted[]>("alerts?active=false").catch((): Muted[] => []);
+export interface Received extends Muted {
+  annotations: Labels;
+  startsAt: string;
+}
+
+/** A tenant without an Alertmanager gets 412. The cluster responds with 503, which only its text tells from an outage. */
+const isNotConfigured = (error: Error) => (error instanceof RequestError && error.status === 412) || error.message.includes("has no alertmanager.yml");
+
+/** Does not fail, so that the alerts of rules are still shown. */
+export const receivedAlerts = (): Promise<{ alerts: Received[]; error?: string }> => alertmanager<Received[]>("alerts").then(
+  (alerts) => ({ alerts }),
+  (error: Error) => (isNotConfigured(error) ? { alerts: [] } : { alerts: [], error: error.message }),
+);
+
+export const isMuted = ({ status: { silencedBy, inhibitedBy, mutedBy = [] } }: Muted) => [silencedBy, inhibitedBy, mutedBy].some((by) => by.length > 0);
 
 /** Matches on a subset of labels, because the Alertmanager also sees external labels such as `cluster`. */
 export function mutedOf(labels: Labels, all: Muted[]): Muted | undefined {

@@ -1,4 +1,6 @@
 /** The notifications page: for each alert group, which receivers were notified of which alerts, and why alerts are muted. */
+import { hasOwnAlerting } from "../access/grants";
+import { session } from "../access/session";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { many } from "../lib/numbers";
@@ -43,14 +45,17 @@ export function NotificationsPage() {
   const polled = usePolled(() => get<{ configured: boolean; groups: Group[] }>("status/notifications").then(({ data }) => data));
   const [filter, setFilter] = useSetting("filter");
   const { configured = true, groups = [] } = polled.data ?? {};
+  const isOfTenant = hasOwnAlerting(session());
   const found = groups.filter((group) => fits(filter, JSON.stringify(group)));
   return <>
     <PageHead title="Notifications" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="receiver or label" /></PageHead>
     {found.slice(0, GROUPS_MAX).map((group) => <GroupCard key={group.key} group={group} />)}
     {found.length > GROUPS_MAX && <p class="soft">Showing the first {GROUPS_MAX} of {many(found.length, "group")}.</p>}
-    {polled.data && !configured && <Empty title="Notifications are not configured">Start the nodes with --alertmanager.config.file=alertmanager.yml, or list external Alertmanagers under alerting in prometheus.yml.</Empty>}
+    {polled.data && !configured && <Empty title="Notifications are not configured">{isOfTenant
+      ? "Upload this tenant's Alertmanager configuration with mimirtool or Grafana."
+      : "Start the nodes with --alertmanager.config.file=alertmanager.yml, or list external Alertmanagers under alerting in prometheus.yml."}</Empty>}
     {polled.data && configured && !found.length && <Empty title={groups.length ? "No matching groups" : "No alerts to send"} />}
-    <OtherAlertmanagers />
+    {!isOfTenant && <OtherAlertmanagers />}
   </>;
 }
 

@@ -1,5 +1,6 @@
 /** The rules page: every rule group, with the time and outcome of each rule's last evaluation. */
 import { usePolled } from "../api/polled";
+import { BacktestLink } from "../backtest/backtest_link";
 import { formatDuration, formatElapsed } from "../lib/duration";
 import { useSetting } from "../lib/setting";
 import { ago } from "../lib/time";
@@ -10,6 +11,7 @@ import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
 import { rules, type Group, type Rule } from "./api";
+import { NoRules } from "./no_rules";
 import { waits } from "./waits";
 
 const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
@@ -30,7 +32,7 @@ export function RulesPage() {
     {groups?.map((group) => <GroupCard key={`${group.file};${group.name}`} group={group} />)}
     {polled.data && !groups?.length && (polled.data.length
       ? <Empty title="No matching rules" />
-      : <Empty title="No rules">Add rule files to rule_files in the configuration.</Empty>)}
+      : <NoRules title="No rules" />)}
   </>;
 }
 
@@ -45,12 +47,12 @@ function GroupCard({ group }: { group: Group }) {
     {isSlow && <Note kind="warning">This group takes longer to evaluate than its interval, so evaluations are skipped. Split the group or increase the interval.</Note>}
     <table class="stacked rules">
       <thead><tr><th>Rule</th><th>Health</th><th class="value">Duration</th></tr></thead>
-      <tbody>{group.rules.map((rule, index) => <RuleRow key={index} rule={rule} />)}</tbody>
+      <tbody>{group.rules.map((rule, index) => <RuleRow key={index} group={group} rule={rule} />)}</tbody>
     </table>
   </section>;
 }
 
-function RuleRow({ rule }: { rule: Rule }) {
+function RuleRow({ group, rule }: { group: Group; rule: Rule }) {
   const [tone, text] = HEALTH[rule.health];
   const isAlert = rule.type === "alerting";
   return <tr>
@@ -59,7 +61,7 @@ function RuleRow({ rule }: { rule: Rule }) {
         ? <a class="name" href={`alerts?${new URLSearchParams({ filter: rule.name })}`}>{rule.name}</a>
         : <b>{rule.name}</b>} <LabelBoxes labels={rule.labels} /></div>
       <ExpressionLink expr={rule.query} />
-      {isAlert && <div class="soft">{waits(rule)}</div>}
+      {isAlert && <div class="rule-line"><span class="soft">{waits(rule)}</span> <BacktestLink group={group} rule={rule} /></div>}
       <Annotations annotations={rule.annotations} />
       {rule.lastError && <Note kind="error">{rule.lastError} <a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></Note>}
     </td>

@@ -1,16 +1,21 @@
 /** A form that creates or edits a silence and previews the alerts that it would mute. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import { session } from "../access/session";
 import { alertmanager } from "../api/client";
-import { formatDuration, parseDuration } from "../lib/duration";
 import { many } from "../lib/numbers";
 import type { Labels } from "../lib/series";
+import { shownTime } from "../lib/time";
+import { isUtc } from "../lib/zone";
 import { Note } from "../parts/notes";
 import { LabelBoxes } from "../parts/series";
 import { matcherText, parseMatchers, type Matcher } from "./matchers";
+import { parseSchedule, type Schedule } from "./schedule";
 
-export interface Draft {
+export interface Draft extends Schedule {
   /** The ID of the silence that is being edited. */
   id?: string | undefined;
+  /** The start of a silence that is in effect. Changing it would replace the silence with a new one. */
+  activeSince?: string | undefined;
   matchers: string;
   comment: string;
   isOpen: boolean;
@@ -49,8 +54,9 @@ function usePreview(text: string): Preview {
 
 export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => void }) {
   const [text, setText] = useState(draft.matchers);
-  const [length, setLength] = useState("2h");
-  const [author, setAuthor] = useState(() => localStorage.getItem(AUTHOR) ?? "");
+  const [length, setLength] = useState(draft.length);
+  const [start, setStart] = useState(draft.start);
+  const [author, setAuthor] = useState(() => session().identity?.name ?? localStorage.getItem(AUTHOR) ?? "");
   const [comment, setComment] = useState(draft.comment);
   const [answer, setAnswer] = useState<{ kind: "error" | "info"; text: string }>();
   const card = useRef<HTMLDetailsElement>(null);
@@ -63,14 +69,12 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
   const save = async (event: Event) => {
     event.preventDefault();
     try {
-      const seconds = parseDuration(length);
-      if (!seconds) throw new Error(`Invalid duration: ${length}`);
+      const span = parseSchedule({ start, length }, Date.now() / 1000);
+      const [startsAt, endsAt] = [span.start, span.end].map((seconds) => new Date(seconds * 1000).toISOString());
       localStorage.setItem(AUTHOR, author);
-      const now = Date.now();
       const matchers: Matcher[] = parseMatchers(text);
-      const body = { id: draft.id, matchers, createdBy: author, comment, startsAt: new Date(now).toISOString(), endsAt: new Date(now + seconds * 1000).toISOString() };
-      await alertmanager("silences", "POST", body);
-      setAnswer({ kind: "info", text: `Silenced for ${formatDuration(seconds)}.` });
+      await alertmanager("silences", "POST", { id: draft.id, matchers, createdBy: author, comment, startsAt: draft.activeSince ?? startsAt, endsAt });
+      setAnswer({ kind: "info", text: `Silenced ${start ? `from ${shownTime(span.start)} ` : ""}until ${shownTime(span.end)}.` });
       onSaved();
     } catch (error) {
       setAnswer({ kind: "error", text: (error as Error).message });
@@ -84,7 +88,10 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
         <textarea class="mono" rows={2} placeholder={'alertname="Down", instance=~"a.*"'} spellcheck={false} value={text} onInput={(event) => setText(event.currentTarget.value)} />
       </label>
       <div class="full"><PreviewList preview={preview} /></div>
-      <label>Duration
+      {!draft.activeSince && <label>Start ({isUtc() ? "UTC" : "local time"}, empty for now)
+        <input type="datetime-local" value={start} onInput={(event) => setStart(event.currentTarget.value)} />
+      </label>}
+      <label>{draft.activeSince ? "Ends in" : "Duration"}
         <input type="text" required value={length} size={6} list="lengths" onInput={(event) => setLength(event.currentTarget.value)} />
       </label>
       <datalist id="lengths">{LENGTHS.map((one) => <option key={one} value={one}>{one}</option>)}</datalist>

@@ -1,13 +1,15 @@
 /** The silences page: existing silences and a form for new ones. */
 import { useEffect, useState } from "preact/hooks";
+import { may } from "../access/session";
 import { alertmanager } from "../api/client";
 import { usePolled } from "../api/polled";
 import { useSetting } from "../lib/setting";
-import { ago, until } from "../lib/time";
+import { ago, shownTime, until } from "../lib/time";
 import { Empty, Note } from "../parts/notes";
 import { PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { matcherText, type Matcher } from "./matchers";
+import { NEW_SCHEDULE, scheduleOf } from "./schedule";
 import { SilenceForm, type Draft } from "./silence_form";
 
 type State = "active" | "pending" | "expired";
@@ -35,7 +37,7 @@ export function SilencesPage() {
   // Links from alerts and notifications prefill the matchers through the `filter` parameter.
   const [draft, setDraft] = useState<Draft & { key: number }>(() => {
     const filter = new URLSearchParams(location.search).get("filter") ?? "";
-    return { matchers: filter, comment: "", isOpen: filter !== "", key: 0 };
+    return { ...NEW_SCHEDULE, matchers: filter, comment: "", isOpen: filter !== "", key: 0 };
   });
   const linked = location.hash.slice(1);
   const isThere = polled.data !== undefined;
@@ -46,6 +48,8 @@ export function SilencesPage() {
 
   const edit = (silence: Silence) => setDraft({
     id: silence.status.state === "expired" ? undefined : silence.id,
+    activeSince: silence.status.state === "active" ? silence.startsAt : undefined,
+    ...scheduleOf(silence, Date.now() / 1000),
     matchers: silence.matchers.map(matcherText).join(", "), comment: silence.comment, isOpen: true, key: draft.key + 1,
   });
   const shown = polled.data?.filter((silence) => expired || silence.status.state !== "expired" || silence.id === linked) ?? [];
@@ -53,9 +57,10 @@ export function SilencesPage() {
     <PageHead title="Silences" {...(!isUnavailable && { polled })}>
       <Toggle label="show expired" isOn={expired === "1"} onChange={(isOn) => setExpired(isOn ? "1" : "")} />
     </PageHead>
-    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : <SilenceForm key={draft.key} draft={draft} onSaved={polled.refresh} />}
+    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={polled.refresh} />}
+    {isThere && !may("admin") && <Note kind="info">Creating and changing silences needs the role admin.</Note>}
     {shown.map((silence) => <SilenceCard key={silence.id} silence={silence} isLinked={silence.id === linked} onEdit={() => edit(silence)} onChanged={polled.refresh} />)}
-    {polled.data && !shown.length && <Empty title="No silences">To silence an alert, click Silence next to it on the Alerts page.</Empty>}
+    {polled.data && !shown.length && <Empty title="No silences">{may("admin") && "To silence an alert, click Silence next to it on the Alerts page."}</Empty>}
   </>;
 }
 
@@ -70,14 +75,14 @@ function SilenceCard({ silence, isLinked, onEdit, onChanged }: CardProperties) {
   const { state } = silence.status;
   const [error, setError] = useState<string>();
   const expire = () => alertmanager(`silence/${silence.id}`, "DELETE").then(onChanged, (reason: Error) => setError(reason.message));
-  const when = { active: `ends ${until(silence.endsAt)}`, pending: `starts ${until(silence.startsAt)}`, expired: `ended ${ago(silence.endsAt)}` }[state];
+  const when = { active: `ends ${until(silence.endsAt)}`, pending: `starts ${until(silence.startsAt)}, at ${shownTime(Date.parse(silence.startsAt) / 1000)}`, expired: `ended ${ago(silence.endsAt)}` }[state];
   return <section class={`card ${isLinked ? "linked" : ""}`} id={silence.id} aria-label={silence.matchers.map(matcherText).join(", ")}>
     <div class="card-head">
       <Pill tone={TONES[state]}>{state}</Pill>
       <span class="grow">{silence.matchers.map((matcher) => <span key={matcherText(matcher)} class="label mono">{matcherText(matcher)}</span>)}</span>
       <span class="soft" title={`${silence.startsAt} to ${silence.endsAt}`}>{when}</span>
-      <button type="button" onClick={onEdit}>{state === "expired" ? "Recreate" : "Edit"}</button>
-      {state !== "expired" && <button type="button" onClick={expire}>Expire</button>}
+      {may("admin") && <button type="button" onClick={onEdit}>{state === "expired" ? "Recreate" : "Edit"}</button>}
+      {may("admin") && state !== "expired" && <button type="button" onClick={expire}>Expire</button>}
     </div>
     <div><span class="soft">{silence.createdBy}:</span> {silence.comment}</div>
     {error && <Note kind="error">{error}</Note>}

@@ -1,5 +1,10 @@
 /** Requests to the node that served the page. */
-import { tenantHeader } from "../lib/tenant";
+import { storedAuthorization } from "../access/credentials";
+import { hasOwnAlerting, type Session } from "../access/grants";
+import { session, tenant } from "../access/session";
+
+/** The window's event for a request whose credentials were refused. */
+export const UNAUTHORIZED = "unauthorized";
 
 export interface Answer<T> {
   data: T;
@@ -7,7 +12,8 @@ export interface Answer<T> {
   infos?: string[];
 }
 
-export type Parameters = Record<string, string | number | undefined>;
+export type Parameters = Record<string, string | string[] | number | undefined>;
+type Reviver = (key: string, value: unknown) => unknown;
 
 /**
  * Resolves a path against the root of the web UI. The page's URL may contain a username and password, which `fetch` rejects, so they are
@@ -20,8 +26,8 @@ export function url(path: string): URL {
 }
 
 function form(parameters: Parameters): URLSearchParams {
-  const given = Object.entries(parameters).filter((entry): entry is [string, string | number] => entry[1] !== undefined && entry[1] !== "");
-  return new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+  const pairs = Object.entries(parameters).flatMap(([name, values = []]) => [values].flat().map((value) => [name, String(value)]));
+  return new URLSearchParams(pairs.filter(([, value]) => value !== ""));
 }
 
 /** Replaces the browser's generic network error with a message that names the node. */
@@ -54,22 +60,46 @@ async function failure(response: Response): Promise<RequestError> {
   }
 }
 
-async function ask<T>(address: URL, init: RequestInit): Promise<Answer<T>> {
-  const response = await reach(address, { ...init, headers: tenantHeader() });
+export const isUnauthorized = (error: unknown) => error instanceof RequestError && error.status === 401;
+
+/** `X-Requested-With` tells the node not to make the browser open its own password dialog. */
+const loginHeaders = (authorization: string | null) => ({ "X-Requested-With": "XMLHttpRequest", ...(authorization && { authorization }) });
+
+/** Asks the node whose credentials these are. A proxy or a client certificate may provide them instead. */
+export async function identify(authorization: string | null): Promise<Omit<Session, "tenant">> {
+  const response = await reach(url("api/v1/status/identity"), { headers: loginHeaders(authorization) });
   if (!response.ok) throw await failure(response);
-  return response.json();
+  return (await response.json()).data;
 }
+
+async function ask<T>(path: string, init: RequestInit & { headers?: Record<string, string> }, reviver?: Reviver): Promise<T> {
+  const headers = { ...init.headers, ...loginHeaders(storedAuthorization()), ...(tenant() && { "X-Scope-OrgID": tenant() }) };
+  const response = await reach(url(path), { ...init, headers });
+  if (response.status === 401) window.dispatchEvent(new Event(UNAUTHORIZED));
+  if (!response.ok) throw await failure(response);
+  try {
+    return JSON.parse(await response.text() || "null", reviver);
+  } catch (error) {
+    throw new Error("The response is incomplete, because the request failed midway or the connection was lost", { cause: error });
+  }
+}
+
+/** These routes are about the selected tenant only below `/mimir`. */
+const ALERTING_PATHS = new Set(["rules", "status/notifications"]);
 
 /** `GET /api/v1/…` */
 export function get<T>(path: string, parameters: Parameters = {}, signal?: AbortSignal): Promise<Answer<T>> {
-  const address = url(`api/v1/${path}`);
-  form(parameters).forEach((value, name) => address.searchParams.append(name, value));
-  return ask(address, { signal: signal ?? null });
+  const prefix = ALERTING_PATHS.has(path) && hasOwnAlerting(session()) ? "mimir/prometheus/" : "";
+  const query = form(parameters);
+  return ask(`${prefix}api/v1/${path}${query.size ? `?${query}` : ""}`, { signal: signal ?? null });
 }
 
+/** `GET /api/v1/…`, for Mimir's routes whose response has no envelope. */
+export const getPlain = <T>(path: string) => ask<T>(`api/v1/${path}`, {});
+
 /** Sends `POST /api/v1/…` with a form body, because an expression may be too long for a URL. */
-export function post<T>(path: string, parameters: Parameters, signal?: AbortSignal): Promise<Answer<T>> {
-  return ask(url(`api/v1/${path}`), { method: "POST", body: form(parameters), signal: signal ?? null });
+export function post<T>(path: string, parameters: Parameters, signal?: AbortSignal, reviver?: Reviver): Promise<Answer<T>> {
+  return ask(`api/v1/${path}`, { method: "POST", body: form(parameters), signal: signal ?? null }, reviver);
 }
 
 /** Fetches a JSON file that is embedded in the binary. */
@@ -79,12 +109,8 @@ export async function asset<T>(name: string): Promise<T> {
   return response.json();
 }
 
-/** Sends a request to the Alertmanager API, `/api/v2/…`. */
-export async function alertmanager<T>(path: string, method = "GET", body?: unknown): Promise<T> {
-  const headers = tenantHeader();
-  const init = body === undefined ? { method, headers } : { method, body: JSON.stringify(body), headers: { ...headers, "content-type": "application/json" } };
-  const response = await reach(url(`api/v2/${path}`), init);
-  if (!response.ok) throw await failure(response);
-  const text = await response.text();
-  return JSON.parse(text || "null");
+/** Sends a request to the API of the selected tenant's Alertmanager, `/api/v2/…`. */
+export function alertmanager<T>(path: string, method = "GET", body?: unknown): Promise<T> {
+  const init = body === undefined ? { method } : { method, body: JSON.stringify(body), headers: { "content-type": "application/json" } };
+  return ask(`${hasOwnAlerting(session()) ? "mimir/alertmanager/" : ""}api/v2/${path}`, init);
 }

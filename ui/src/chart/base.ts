@@ -182,7 +182,9 @@ function hintElement(parent: HTMLElement) {
       // The tooltip stays at the edge that is farther from the point, so that it does not cover the line.
       const { offsetTop, clientHeight } = chart.over;
       const edge = hint.y > clientHeight / 2 ? `top:${offsetTop}px` : `bottom:${parent.clientHeight - offsetTop - clientHeight}px`;
-      box.style.cssText = `${edge};${side};max-width:${Math.min(HINT_WIDTH_MAX, (isRight ? x : parent.clientWidth - x) - 12)}px`;
+      const floating = `${edge};${side};max-width:${Math.min(HINT_WIDTH_MAX, (isRight ? x : parent.clientWidth - x) - 12)}px`;
+      // A narrow chart has no room for it, so it goes below the lines.
+      box.style.cssText = parent.clientWidth < NARROW ? `top:${offsetTop + clientHeight}px;left:0;right:0` : floating;
     },
     remove() {
       box.remove();

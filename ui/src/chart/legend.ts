@@ -9,9 +9,9 @@ export function commonLabels(all: Labels[]): Labels {
   return Object.fromEntries(Object.entries(first).filter(([name, value]) => others.every((labels) => labels[name] === value)));
 }
 
-export function distinctName(labels: Labels, common: Labels): string {
-  return seriesName(Object.fromEntries(Object.entries(labels).filter(([name]) => !Object.hasOwn(common, name))));
-}
+export const distinctLabels = (labels: Labels, common: Labels): Labels => Object.fromEntries(Object.entries(labels).filter(([name]) => !Object.hasOwn(common, name)));
+
+export const distinctName = (labels: Labels, common: Labels) => seriesName(distinctLabels(labels, common));
 
 /** Returns the last, lowest and highest of the drawn values, or NaN if there are none. */
 export function summary(values: Column): { last: number; min: number; max: number } {

@@ -1,5 +1,6 @@
 /** The queries page: running queries on all nodes, each with a Cancel button, and recent slow queries. */
 import { useState } from "preact/hooks";
+import { may } from "../access/session";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
 import { formatDuration, formatElapsed } from "../lib/duration";
@@ -68,7 +69,7 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
       <b>{formatElapsed(Number.parseFloat(query.duration))}</b>
       {query.ended !== undefined && <span class="soft">finished {ago(new Date(query.ended).toISOString())}</span>}
       <span class="grow" />
-      {onEnded && <button type="button" onClick={end}>Cancel</button>}
+      {onEnded && (may("admin") || may("operator")) && <button type="button" onClick={end}>Cancel</button>}
     </div>
     <ExpressionLink expr={query.query} />
     <div class="soft">

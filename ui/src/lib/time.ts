@@ -31,7 +31,8 @@ export function parseShown(text: string): number | undefined {
   const seconds = parseUtc(text);
   const isPlain = /^\d{4}-\d\d-\d\d([ T][\d:.]+)?$/.test(text.trim());
   if (seconds === undefined || !isPlain || isUtc()) return seconds;
-  return seconds + new Date(seconds * 1000).getTimezoneOffset() * 60;
+  // A time without a zone is parsed as local, with the offset that applies at that time.
+  return Date.parse(new Date(seconds * 1000).toISOString().slice(0, -1)) / 1000;
 }
 
 /** Parses RFC 3339, Unix seconds, or the UTC format of Prometheus links ("2026-01-31 12:00:00"). Returns Unix seconds. */

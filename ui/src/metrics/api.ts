@@ -1,4 +1,5 @@
 /** Metric names and the metadata that targets report for them. */
+import { canRead } from "../access/session";
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
 
@@ -11,7 +12,7 @@ export interface Metadata {
 export type AllMetadata = Record<string, Metadata[]>;
 
 export async function allMetrics(): Promise<{ names: string[]; metadata: AllMetadata }> {
-  const [names, metadata] = await Promise.all([get<string[]>("label/__name__/values"), get<AllMetadata>("metadata")]);
+  const [names, metadata] = await Promise.all([get<string[]>("label/__name__/values"), canRead("tenant") ? get<AllMetadata>("metadata") : { data: {} }]);
   return { names: names.data, metadata: metadata.data };
 }
 

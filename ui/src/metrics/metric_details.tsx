@@ -1,4 +1,5 @@
 /** Details of one metric: its type, help text, labels, suggested queries, and the rules and clients that use it. */
+import { canRead } from "../access/session";
 import { rules, type Rule } from "../alerts/api";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -20,10 +21,11 @@ export function uses(expr: string, metric: string): boolean {
 
 async function details(name: string) {
   const [series, groups, clients] = await Promise.all([
-    get<Labels[]>("series", { "match[]": `{__name__=${JSON.stringify(name)}}`, limit: SERIES_MAX }), rules({ exclude_alerts: "true" }),
-    get<Client[]>("status/metric_usage", { metric: name }),
+    get<Labels[]>("series", { "match[]": `{__name__=${JSON.stringify(name)}}`, limit: SERIES_MAX }),
+    canRead("alerting") ? rules({ exclude_alerts: "true" }) : undefined,
+    canRead("tenant") ? get<Client[]>("status/metric_usage", { metric: name }) : undefined,
   ]);
-  return { series: series.data, clients, needed: groups.flatMap((group) => group.rules).filter((rule) => uses(rule.query, name)) };
+  return { series: series.data, clients, needed: groups?.flatMap((group) => group.rules).filter((rule) => uses(rule.query, name)) };
 }
 
 export function MetricDetails({ name, about }: { name: string; about: Metadata | undefined }) {
@@ -36,11 +38,11 @@ export function MetricDetails({ name, about }: { name: string; about: Metadata |
       <li key={text}><span class="soft">{text}</span> <a class="mono expression" href={queryAddress(panel)}>{panel.expr}</a></li>)}</ul>
     {error && <Note kind="error">{error}</Note>}
     {data && <Uses name={name} series={data.series} needed={data.needed} />}
-    {data && <Clients clients={data.clients.data} warnings={data.clients.warnings} />}
+    {data?.clients && <Clients clients={data.clients.data} warnings={data.clients.warnings} />}
   </section>;
 }
 
-function Uses({ name, series, needed }: { name: string; series: Labels[]; needed: Rule[] }) {
+function Uses({ name, series, needed }: { name: string; series: Labels[]; needed: Rule[] | undefined }) {
   const isCut = series.length === SERIES_MAX;
   return <>
     <h3>{isCut ? `More than ${count(SERIES_MAX)} series` : many(series.length, "series", "series")}</h3>
@@ -53,7 +55,7 @@ function Uses({ name, series, needed }: { name: string; series: Labels[]; needed
           <a key={value} class="label mono" href={queryAddress({ expr: selector({ __name__: name, [label.name]: value }), tab: "table" })}>{value}</a>)}</td>
       </tr>)}</tbody>
     </table>}
-    <h3>{needed.length ? `Used by ${many(needed.length, "rule")}` : "Not used by any rule"}</h3>
-    <ul class="plain-list">{needed.map((rule, index) => <li key={index}><b>{rule.name}</b> <ExpressionLink expr={rule.query} /></li>)}</ul>
+    {needed && <h3>{needed.length ? `Used by ${many(needed.length, "rule")}` : "Not used by any rule"}</h3>}
+    <ul class="plain-list">{needed?.map((rule, index) => <li key={index}><b>{rule.name}</b> <ExpressionLink expr={rule.query} /></li>)}</ul>
   </>;
 }

@@ -2,7 +2,8 @@
 import { summary } from "../chart/legend";
 import type { Line } from "../chart/lines";
 import { many, short } from "../lib/numbers";
-import { seriesName, type Labels } from "../lib/series";
+import type { Labels } from "../lib/series";
+import { SeriesName } from "../parts/series";
 
 const ROWS_MAX = 100;
 
@@ -17,7 +18,7 @@ export function Legend({ lines, common, hidden, onToggle }: Properties) {
   return <div class="legend">
     <table>
       <thead><tr>
-        <th>{Object.keys(common).length ? <span class="mono" title="All series have these labels">{seriesName(common)}</span> : "Series"}</th>
+        <th>{Object.keys(common).length ? <SeriesName metric={common} /> : "Series"}</th>
         <th class="value">Last</th><th class="value">Min</th><th class="value">Max</th>
       </tr></thead>
       <tbody>{lines.slice(0, ROWS_MAX).map((line) => <tr key={line.name}>

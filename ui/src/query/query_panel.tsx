@@ -1,6 +1,7 @@
 /** One query panel: the expression, and its result as a table, graph or plan. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { post } from "../api/client";
+import { backtestAddress } from "../backtest/api";
 import { many } from "../lib/numbers";
 import { usePreferences } from "../lib/preferences";
 import { formatElapsed } from "../lib/duration";
@@ -68,6 +69,7 @@ export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
           {past.map((expr) => <option key={expr} value={expr}>{expr}</option>)}
         </select>}
         <button type="button" onClick={format}>Format</button>
+        <button type="button" title="Show when this expression would have fired as an alert" onClick={() => location.assign(backtestAddress({ expr: draft.current }))}>Backtest</button>
         <button type="button" onClick={() => onAdd({ expr: draft.current })}>Duplicate</button>
         {onRemove && <button type="button" onClick={onRemove}>Remove</button>}
       </div>

@@ -31,7 +31,7 @@ function Field<T>({ label, value, parse, onChange, ...more }: {
     onInput={(event) => setText(event.currentTarget.value)} onBlur={take} onKeyDown={(event) => event.key === "Enter" && take()} />;
 }
 
-export function EndControl({ panel, onChange }: { panel: Panel; onChange: Change }) {
+export function EndControl({ panel, onChange }: { panel: Pick<Panel, "tab" | "range" | "end">; onChange: Change }) {
   const move = (direction: number) => onChange({ end: Math.round((panel.end ?? Date.now() / 1000) + (direction * panel.range) / 2) });
   return <div class="joined">
     <button type="button" aria-label="Earlier" title="Earlier" onClick={() => move(-1)}>‹</button>

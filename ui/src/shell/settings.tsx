@@ -1,7 +1,9 @@
 /** The settings menu. The settings apply to all pages and are stored in the browser. */
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
+import { Account, TenantChoice } from "../access/account";
+import { ANONYMOUS } from "../access/grants";
+import { session } from "../access/session";
 import { prefer, usePreferences, type Preferences } from "../lib/preferences";
-import { chooseTenant, tenant } from "../lib/tenant";
 import { Toggle } from "../parts/page";
 
 const TEXTS: Record<keyof Preferences, string> = {
@@ -11,7 +13,9 @@ const TEXTS: Record<keyof Preferences, string> = {
 
 export function Settings() {
   const chosen = usePreferences();
-  const [name, setName] = useState(tenant);
+  const { identity, tenant } = session();
+  // The tenant "anonymous" would look like not being logged in.
+  const caption = tenant && tenant !== ANONYMOUS ? tenant : identity?.name;
   const menu = useRef<HTMLDetailsElement>(null);
   useEffect(() => {
     const close = (event: Event) => {
@@ -26,19 +30,12 @@ export function Settings() {
     };
   }, []);
   return <details class="settings" ref={menu}>
-    <summary class="choose" aria-label="Settings" title="Settings">⚙{tenant() && <span class="tenant"> {tenant()}</span>}</summary>
+    <summary class="choose" aria-label={caption ? `Settings: ${caption}` : "Settings"} title="Settings">⚙{caption && <span class="tenant"> {caption}</span>}</summary>
     <div class="card">
+      <Account />
+      <TenantChoice />
       <h2>Queries</h2>
       {(Object.keys(TEXTS) as (keyof Preferences)[]).map((one) => <Toggle key={one} label={TEXTS[one]} isOn={chosen[one]} onChange={(isOn) => prefer({ [one]: isOn })} />)}
-      <h2>Tenant</h2>
-      <form class="joined" onSubmit={(event) => {
-        event.preventDefault();
-        chooseTenant(name);
-      }}>
-        <input type="text" aria-label="Tenant" placeholder="anonymous" spellcheck={false} value={name} onInput={(event) => setName(event.currentTarget.value)} />
-        <button type="submit">Apply</button>
-      </form>
-      <p class="soft">The tenant whose series are shown. It is sent in the <code>X-Scope-OrgID</code> header.</p>
     </div>
   </details>;
 }

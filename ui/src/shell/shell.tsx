@@ -1,7 +1,12 @@
 /** The layout around every page: section and page navigation, settings and the theme. */
 import { useEffect, useState } from "preact/hooks";
+import { obstacle } from "../access/grants";
+import { LoginForm } from "../access/login_form";
+import { may, session } from "../access/session";
+import { Unavailable } from "../access/unavailable";
 import { PAGES, type Page } from "../pages";
 import { isUtc, toggleUtc } from "../lib/zone";
+import { PageHead } from "../parts/page";
 import { HealthBanner } from "./health_banner";
 import { Notices } from "./notices";
 import { Settings } from "./settings";
@@ -12,20 +17,30 @@ export function currentPage(): Page {
   return PAGES.find((page) => page.path === name) ?? PAGES[0];
 }
 
+const Brand = () => <a class="brand" href="query"><img src="assets/icon.svg" alt="" width="22" height="22" /> Pharos</a>;
+
+export function LoginShell({ hasEnded }: { hasEnded: boolean }) {
+  return <><header class="bare"><Brand /><ThemeChoice /></header><main><LoginForm hasEnded={hasEnded} /></main></>;
+}
+
+const lacksRole = (page: Page) => ["read", "operator", "restricted"].includes(obstacle(session(), page.needs) ?? "");
+
 export function Shell({ title }: { title: string }) {
   const here = currentPage();
   useEffect(() => {
     document.title = `${here.title} · ${title}`;
   }, [here, title]);
-  const sections = [...new Set(PAGES.map((page) => page.section))];
-  const siblings = PAGES.filter((page) => page.section === here.section);
+  const blocked = obstacle(session(), here.needs);
+  const offered = PAGES.filter((page) => page === here || !lacksRole(page));
+  const sections = [...new Set(offered.map((page) => page.section))];
+  const siblings = offered.filter((page) => page.section === here.section);
   return <>
     <a class="skip" href={`${location.pathname}${location.search}#page`}>Skip to content</a>
     <header>
-      <a class="brand" href="query"><img src="assets/icon.svg" alt="" width="22" height="22" /> Pharos</a>
+      <Brand />
       <nav aria-label="Sections">
         {sections.map((section) => {
-          const first = PAGES.find((page) => page.section === section);
+          const first = offered.find((page) => page.section === section);
           return <a key={section} href={first?.path} aria-current={section === here.section ? "true" : undefined}>{section}</a>;
         })}
       </nav>
@@ -40,9 +55,9 @@ export function Shell({ title }: { title: string }) {
     </nav>}
     <main id="page" tabindex={-1}>
       {/* The cluster page lists the same problems in detail and polls more often, so a banner there could contradict it. */}
-      {here.path !== "cluster" && <HealthBanner />}
+      {here.path !== "cluster" && may("operator") && <HealthBanner />}
       <Notices />
-      <here.component />
+      {blocked ? <><PageHead title={here.title} /><Unavailable obstacle={blocked} /></> : <here.component />}
     </main>
   </>;
 }

@@ -1,5 +1,7 @@
 /** The configuration page: the configuration in effect, without secrets, and the cluster-wide documents. */
 import { useState } from "preact/hooks";
+import { hasOwnAlerting } from "../access/grants";
+import { canRead, session } from "../access/session";
 import { alertmanager, get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { bytes } from "../lib/numbers";
@@ -20,8 +22,8 @@ async function configurations() {
   const [own, shared, ofAlerts] = await Promise.all([
     get<{ yaml: string }>("status/config"),
     get<{ documents: Document[] }>("config/documents"),
-    // The Alertmanager is optional.
-    alertmanager<{ config: { original: string } }>("status").catch(() => undefined),
+    // The Alertmanager is optional, and that of a tenant is not part of the cluster's configuration.
+    !canRead("alerting") || hasOwnAlerting(session()) ? undefined : alertmanager<{ config: { original: string } }>("status").catch(() => undefined),
   ]);
   return { own: own.data.yaml, documents: shared.data.documents, ofAlerts: ofAlerts?.config.original };
 }

@@ -1,6 +1,6 @@
 /** The store page: a tenant's data files, compaction progress, and object store usage by tenant. */
+import { canRead, tenant } from "../access/session";
 import { usePolled } from "../api/polled";
-import { tenant } from "../lib/tenant";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { Fields } from "../state/fields";
@@ -14,13 +14,13 @@ import { compactionFields, readingFields, warnings } from "./work";
 const EVERY_MS = 10_000;
 
 export function StorePage() {
-  const files = usePolled(blocks, EVERY_MS);
+  const files = usePolled(async () => (canRead("tenant") ? blocks() : undefined), EVERY_MS);
   // A separate request: while the object store is unreachable, listing files fails, but the node's metrics still help to diagnose it.
-  const own = usePolled(ownMetrics, EVERY_MS);
-  const shipped = usePolled(shipping, EVERY_MS);
+  const own = usePolled(async () => (canRead("cluster") ? ownMetrics() : undefined), EVERY_MS);
+  const shipped = usePolled(async () => (canRead("cluster") ? shipping() : undefined), EVERY_MS);
   const all = files.data ?? [];
   return <>
-    <PageHead title="Store" polled={files}>{tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
+    <PageHead title="Store" polled={canRead("tenant") ? files : shipped}>{canRead("tenant") && tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
     {own.error && !files.error && <Note kind="error">Cannot load the node's metrics: {own.error}</Note>}
     <Warnings warnings={own.data && warnings(own.data)} />
     <Warnings warnings={shipped.data && shippingWarnings(shipped.data)} />

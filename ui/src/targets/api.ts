@@ -6,6 +6,8 @@ export interface Target {
   discoveredLabels: Labels;
   labels: Labels;
   scrapePool: string;
+  /** Missing in the response of an older release. */
+  scrapeNode?: string;
   scrapeUrl: string;
   globalUrl: string;
   lastError: string;

@@ -1,5 +1,6 @@
 /** The service discovery page: discovered targets, their labels after relabelling, and dropped targets. */
 import { useState } from "preact/hooks";
+import { may } from "../access/session";
 import { usePolled } from "../api/polled";
 import { count, many } from "../lib/numbers";
 import type { Labels } from "../lib/series";
@@ -85,7 +86,7 @@ function FoundRow({ job, found }: { job: string; found: Found }) {
   return <tr>
     <td>
       <LabelBoxes labels={visible} />
-      <div><button type="button" class="plain" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>{isOpen ? "Hide relabelling steps" : "Show relabelling steps"}</button></div>
+      {may("operator") && <div><button type="button" class="plain" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>{isOpen ? "Hide relabelling steps" : "Show relabelling steps"}</button></div>}
       {isOpen && <RelabelSteps job={job} labels={found.discovered} />}
     </td>
     <td data-head="Target">{found.labels ? <LabelBoxes labels={found.labels} /> : <Pill tone="quiet">dropped</Pill>}</td>

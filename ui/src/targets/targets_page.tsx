@@ -1,5 +1,6 @@
 /** The targets page: targets by job, with those that are down first, their error and a suggested fix. */
 import { useState } from "preact/hooks";
+import { may } from "../access/session";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { formatElapsed } from "../lib/duration";
@@ -39,7 +40,7 @@ export function TargetsPage() {
   const down = all.filter((target) => target.health !== "up").length;
   const jobs = [...new Set(all.map((target) => target.scrapePool))].sort();
   const shown = all.filter((target) => (!failing || target.health !== "up") && (!job || target.scrapePool === job)
-    && fits(filter, target.scrapeUrl, target.scrapePool, JSON.stringify(target.labels)));
+    && fits(filter, target.scrapeUrl, target.scrapePool, JSON.stringify(target.labels), target.scrapeNode));
   return <>
     <PageHead title="Targets" polled={polled}>
       <Toggle label={`unhealthy only (${down})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
@@ -47,7 +48,7 @@ export function TargetsPage() {
         <option value="">All jobs</option>
         {jobs.map((name) => <option key={name}>{name}</option>)}
       </select>}
-      <Filter value={filter} onChange={setFilter} placeholder="address or label" />
+      <Filter value={filter} onChange={setFilter} placeholder="address, label or node" />
     </PageHead>
     {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} isWanted={job !== "" || filter !== ""} />)}
     {polled.data && !shown.length && (all.length
@@ -65,7 +66,7 @@ function Job({ name, members, isWanted }: { name: string; members: Target[]; isW
       <thead><tr><th>Address</th><th>State</th><th>Labels</th><th class="value">Last scrape</th></tr></thead>
       <tbody>{members.slice(0, rows).map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>
     </table>
-    <JobConfig job={name} />
+    {may("operator") && <JobConfig job={name} />}
     {members.length > rows && <p class="soft">Showing the first {rows} of {many(members.length, "target")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
   </details>;
 }
@@ -86,6 +87,7 @@ function TargetRow({ target }: { target: Target }) {
   return <tr>
     <td>
       <a class="mono" href={target.globalUrl} target="_blank" rel="noreferrer">{target.scrapeUrl}</a>
+      {target.scrapeNode && <div class="soft">scraped by node <a class="mono" href={may("operator") ? "cluster" : undefined} title={target.scrapeNode}>{target.scrapeNode.slice(0, 8)}</a></div>}
       {target.lastError && <Note kind="error">{target.lastError}{advice && <div class="advice">{advice}</div>}</Note>}
     </td>
     <td><Pill tone={HEALTH[target.health]}>{target.health}</Pill></td>

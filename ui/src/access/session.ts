@@ -1,0 +1,23 @@
+/** The identity and tenant of this page. They are fixed when it loads, so that a choice in another tab cannot change what it shows. */
+import { hasRole, initialTenant, obstacle, type Need, type Role, type Session } from "./grants";
+
+const KEY = "tenant";
+
+let current: Session = { identity: null, mimirApi: false, tenant: "" };
+
+export const session = () => current;
+export const tenant = () => current.tenant;
+export const may = (role: Role) => hasRole(current, role);
+export const canRead = (need: Need) => !obstacle(current, need);
+
+export function startSession({ identity, mimirApi }: Omit<Session, "tenant">) {
+  const remembered = sessionStorage.getItem(KEY) ?? localStorage.getItem(KEY) ?? "";
+  sessionStorage.setItem(KEY, remembered);
+  current = { identity, mimirApi, tenant: initialTenant(identity, remembered) };
+}
+
+/** Selects the tenant of this tab and of new tabs. Reloads the page, because everything on it belongs to the previous tenant. */
+export function chooseTenant(name: string) {
+  for (const storage of [sessionStorage, localStorage]) storage.setItem(KEY, name);
+  location.reload();
+}

@@ -1,0 +1,42 @@
+/** The response of `/api/v1/alert_history`, and its lanes. */
+import { matcherText, parseMatchers } from "../alerts/matchers";
+import type { Span } from "../chart/gestures";
+import { selector, type Labels } from "../lib/series";
+import { alertLane, type Lane, type Mark } from "./lanes";
+
+export interface History extends Span {
+  /** Whether notifications and silences are recorded. State changes always are. */
+  recording: boolean;
+  truncated: boolean;
+  alerts: {
+    labels: Labels;
+    periods: (Span & { state: "pending" | "firing"; ongoing: boolean })[];
+    notifications: { at: number; receiver: string; integration: string; status: "firing" | "resolved"; delivered: boolean }[];
+  }[];
+  noisiest: { alertname: string; notifications: number; firings: number; firingSeconds: number }[];
+  flapping: { labels: Labels; flaps: number; firings: number }[];
+  silences: (Span & { id: string; matchers: string; createdBy: string; comment: string })[];
+}
+
+/** Returns the selector for a filter, which is an alert's name or a list of matchers. */
+export function matchOf(filter: string): string {
+  if (/[=~]/.test(filter)) return `{${parseMatchers(filter).map(matcherText).join(", ")}}`;
+  return filter.trim() && selector({ alertname: filter.trim() });
+}
+
+export const alertLanes = (alerts: History["alerts"]): Lane[] => alerts.map(({ labels, periods, notifications }) => alertLane(labels, [
+  ...periods.map(({ state, start, end, ongoing }): Mark => ({ kind: state, start, end, detail: ongoing ? "ongoing" : "" })),
+  ...notifications.map(({ at, receiver, integration, status, delivered }): Mark =>
+    ({ kind: delivered ? "notification" : "failed notification", start: at, end: at, detail: `${status}, to ${receiver} by ${integration}` })),
+]));
+
+/** Silences with the same matchers share a lane. */
+export function silenceLanes(silences: History["silences"]): Lane[] {
+  const lanes = new Map<string, Lane>();
+  for (const { matchers, start, end, createdBy, comment } of silences) {
+    const lane = lanes.get(matchers) ?? { name: matchers, marks: [] };
+    lane.marks.push({ kind: "silence", start, end, detail: `by ${createdBy}: ${comment}` });
+    lanes.set(matchers, lane);
+  }
+  return [...lanes.values()];
+}

@@ -1,0 +1,31 @@
+/** The model of a timeline. All times are Unix seconds. */
+import type { Span } from "../chart/gestures";
+import type { Labels } from "../lib/series";
+
+export const KINDS = ["pending", "firing", "silence", "notification", "failed notification"] as const;
+
+/** A period, or an event if its start equals its end. */
+export interface Mark extends Span {
+  kind: (typeof KINDS)[number];
+  detail?: string;
+}
+
+export interface Lane {
+  name: string;
+  labels?: Labels;
+  marks: Mark[];
+}
+
+/** About one for every two pixels of a wide track. */
+const SLOTS = 500;
+
+export function alertLane({ alertname = "(no name)", ...labels }: Labels, marks: Mark[]): Lane {
+  return { name: alertname, labels, marks };
+}
+
+/** Returns the position of each mark as a share of the span. Omits marks outside of it, and those that an equal one would cover. */
+export function placed(marks: Mark[], { start, end }: Span): { mark: Mark; from: number; to: number }[] {
+  const at = (time: number) => Math.min(1, Math.max(0, (time - start) / (end - start || 1)));
+  const visible = marks.filter((mark) => mark.end >= start && mark.start <= end).map((mark) => ({ mark, from: at(mark.start), to: at(mark.end) }));
+  return [...new Map(visible.map((one) => [`${one.mark.kind} ${Math.round(one.from * SLOTS)} ${Math.round(one.to * SLOTS)}`, one])).values()];
+}

@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { AlertState, Rule } from "../src/alerts/api";
+import { entriesOf } from "../src/alerts/entries";
+import { parseSchedule, scheduleOf } from "../src/alerts/schedule";
+import { alertLanes, parametersOf } from "../src/backtest/api";
+import { matchOf } from "../src/history/api";
+import { placed, type Mark } from "../src/history/lanes";
+import type { Labels } from "../src/lib/series";
+
+process.env.TZ = "America/New_York";
+
+const seconds = (time: string) => Date.parse(time) / 1000;
+
+test("posted alerts are listed once, among the rules, by state and severity", () => {
+  const evaluated = { evaluationTime: 0, lastEvaluation: "" };
+  const rule = (name: string, state: AlertState, severity: string): Rule =>
+    ({ ...evaluated, type: "alerting", name, query: "up", health: "ok", state, alerts: [{ labels: { alertname: name, severity }, state, activeAt: "", value: "1" }] });
+  const received = (labels: Labels) => ({ labels, annotations: {}, startsAt: "", status: { silencedBy: [], inhibitedBy: [] } });
+  const rules = [rule("Soon", "pending", "critical"), rule("Watchdog", "firing", "none"), rule("Down", "firing", "critical")];
+  const alerts = [received({ alertname: "Down", severity: "critical", cluster: "eu" }), received({ alertname: "Posted", a: "1" }), received({ alertname: "Posted", a: "2" })];
+  const entries = entriesOf([{ ...evaluated, name: "g", file: "f", interval: 1, rules }], alerts);
+  assert.deepEqual(entries.map((entry) => `${entry.name} ${entry.alerts.length}`), ["Down 1", "Posted 2", "Watchdog 1", "Soon 1"]);
+});
+
+test("a silence starts at the local time that was entered, also just after a change of the clocks", () => {
+  const start = seconds("2030-03-10T08:00:00Z");
+  assert.deepEqual(parseSchedule({ start: "2030-03-10T04:00", length: "1h" }, 0), { start, end: start + 3600 });
+  assert.deepEqual(parseSchedule({ start: "", length: "1m" }, 5), { start: 5, end: 65 });
+  assert.throws(() => parseSchedule({ start: "2030-03-10T03:50", length: "1h" }, start), /in the past/);
+  assert.throws(() => parseSchedule({ start: "", length: "long" }, 0), /Invalid duration/);
+});
+
+test("editing a silence keeps its times", () => {
+  const at = (time: string) => scheduleOf({ startsAt: "2030-01-01T12:00:00Z", endsAt: "2030-01-01T20:00:00Z" }, seconds(`2030-01-01T${time}Z`));
+  assert.deepEqual(["10:00", "13:00", "21:00"].map(at), [{ start: "2030-01-01T07:00", length: "8h" }, { start: "", length: "7h" }, { start: "", length: "8h" }]);
+});
+
+test("a timeline cuts periods to its span and draws marks at one place once", () => {
+  const mark = (kind: Mark["kind"], start: number, end = start): Mark => ({ kind, start, end });
+  const marks = [mark("firing", -9, -1), mark("firing", -9, 25), mark("notification", 49.99), mark("failed notification", 50), mark("notification", 50), mark("silence", 75, 900)];
+  assert.deepEqual(placed(marks, { start: 0, end: 100 }).map((one) => [one.mark.kind, one.from, one.to]),
+    [["firing", 0, 0.25], ["notification", 0.5, 0.5], ["failed notification", 0.5, 0.5], ["silence", 0.75, 1]]);
+});
+
+test("the history is filtered by a name or by matchers", () => {
+  assert.deepEqual([" ", "Down", "severity=page, job!~a.*"].map(matchOf), ["", '{alertname="Down"}', '{severity="page", job!~"a.*"}']);
+});
+
+test("the firings of one alert in a backtest share a lane", () => {
+  const labels = { alertname: "Down" };
+  const lanes = alertLanes({ end: 9, alerts: [{ labels, activeAt: 1, firedAt: 2, resolvedAt: 3 }, { labels, activeAt: 5, firedAt: 5, resolvedAt: null }] });
+  assert.deepEqual(lanes.map(({ marks }) => marks.map(({ kind, start, end }) => `${kind} ${start}-${end}`)), [["pending 1-2", "firing 2-3", "firing 5-9"]]);
+});
+
+test("each label of a backtest is a parameter", () => {
+  assert.deepEqual(parametersOf({ expr: "up", labels: 'a=1, b="2,3"' }), { expr: "up", label: ["a=1", "b=2,3"] });
+  assert.throws(() => parametersOf({ labels: "a!=1" }), /Invalid label/);
+});

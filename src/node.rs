@@ -61,6 +61,7 @@ pub use open::NodeContext;
 use peer_api::PeerApi;
 use peers::partition_locator::PartitionLocator;
 pub use read::index::{IndexRequest, Newest, NewestValue};
+pub use read::label_counts::LabelCounts;
 pub use read::remote_read::RemoteReadClients;
 use replicas::local_partitions::LocalPartitions;
 pub use replicas::ownership::OwnedPartitions;

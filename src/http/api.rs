@@ -3,6 +3,7 @@
 mod active_queries;
 pub mod admin;
 pub mod blocks;
+mod cardinality;
 pub mod cluster;
 pub mod documents;
 pub mod explain;
@@ -48,6 +49,9 @@ pub fn routes() -> Router<HttpState> {
         .route("/labels", get(series::labels).post(series::labels))
         .route("/label/{name}/values", get(series::label_values))
         .route("/series", get(series::series).post(series::series))
+        .route("/cardinality/label_names", get(cardinality::label_names).post(cardinality::label_names))
+        .route("/cardinality/label_values", get(cardinality::label_values).post(cardinality::label_values))
+        .route("/cardinality/active_series", get(cardinality::active_series).post(cardinality::active_series))
         .route("/metadata", get(targets::metadata))
         .route("/targets", get(targets::targets))
         .route("/targets/metadata", get(targets::target_metadata))

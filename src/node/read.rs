@@ -8,6 +8,7 @@ pub mod files;
 pub mod head_stats;
 pub mod index;
 pub mod index_query;
+pub mod label_counts;
 pub mod lookup;
 pub mod query_log;
 pub mod query_threads;

@@ -14,6 +14,7 @@
 //! stay equal. Chunk boundaries are exempt: they may differ between replicas, but the results of reads may not.
 
 mod append;
+pub(crate) mod cardinality;
 pub(crate) mod checkpoint;
 mod deltas;
 pub mod exemplars;

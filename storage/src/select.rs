@@ -19,6 +19,7 @@ mod series_sources;
 #[cfg(test)]
 mod tests;
 
+pub use crate::head::cardinality::SeriesCounts;
 pub use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SampleColumns, SampleSlices, SelectRequest};
 pub use batch::SeriesBatch;
 pub(crate) use files::{SelectedFile, open_files};

@@ -25,6 +25,7 @@ pub use crate::node::read::index_query::Newest;
 pub use crate::node::read::index_query::NewestValue;
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::index_query::run_index_query;
+use crate::node::read::label_counts::LabelCounts;
 
 /// Number of node failures that one request tolerates.
 const FAILED_NODES_MAX: usize = 2;
@@ -99,6 +100,20 @@ impl Node {
             }
         }
         Ok(merged.largest(limit))
+    }
+
+    /// Returns each node's counts of the series that satisfy the first matcher set.
+    pub(super) async fn label_counts(
+        &self,
+        names: Option<Vec<String>>,
+        asked: &IndexRequest,
+    ) -> Result<Vec<LabelCounts>, QueryError> {
+        let found = self.find(&IndexQuery::LabelCounts(names), asked).await?;
+        let counts = found.into_iter().map(|found| match found {
+            IndexResult::LabelCounts(counts) => Ok(counts),
+            other => Err(unexpected_response(&other)),
+        });
+        counts.collect()
     }
 
     /// Returns the newest sample of each matching series that is not stale.

@@ -17,7 +17,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
 pub(crate) use self::wire::{FindAnswer, WireRequest, answer};
+use crate::node::off_thread;
 use crate::node::read::head_stats::HeadStats;
+use crate::node::read::label_counts::LabelCounts;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
 /// Number of partitions in a group. The partitions of a group are read sequentially.
@@ -47,6 +49,8 @@ pub(crate) enum IndexQuery {
     HeadStats,
     /// The newest sample of each series that is not stale.
     Newest,
+    /// The number of series in the heads by label, for the given names or for all. Added in protocol version 7.
+    LabelCounts(Option<Vec<String>>),
 }
 
 /// The parameters of an index query.
@@ -74,6 +78,7 @@ pub(crate) enum IndexResult {
     Exemplars(Vec<OfSeries>),
     HeadStats(HeadStats),
     Newest(Vec<(LabelSet, Newest)>),
+    LabelCounts(LabelCounts),
 }
 
 impl IndexRequest {
@@ -111,7 +116,9 @@ pub(crate) async fn run_index_query(
     let partitions: Vec<usize> = partitions.iter().map(|partition| usize::from(partition.0)).collect();
     let readers = match what {
         // These read no data files, so they also work while no manifest can be loaded.
-        IndexQuery::Exemplars | IndexQuery::HeadStats => local.readers(&partitions).await?,
+        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
+            local.readers(&partitions).await?
+        }
         _ => local.readers_for(&asked.tenant, &partitions).await?,
     };
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
@@ -127,6 +134,7 @@ pub(crate) async fn run_index_query(
             };
             texts(of_groups(&readers, asked, read).await?.into_iter().flatten().collect())
         }
+        IndexQuery::LabelCounts(names) => return label_counts(&readers, asked, names.as_ref()).await,
         IndexQuery::Series => return series(&readers, asked).await,
         IndexQuery::Exemplars => {
             readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, asked))).collect()
@@ -182,6 +190,21 @@ async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec
     }
 }
 
+/// Sums the counts of the partitions for the first matcher set. Only one partition's counts are held at a time.
+async fn label_counts(
+    readers: &[PartitionReader],
+    asked: &IndexRequest,
+    names: Option<&Vec<String>>,
+) -> Result<Vec<IndexResult>, QueryError> {
+    let (mut sum, select) = (LabelCounts::default(), asked.selects(false).remove(0));
+    for reader in readers {
+        let counts = reader.count_by_label(select.clone(), names.cloned()).await?;
+        let memory = Arc::clone(&asked.memory);
+        sum = off_thread(move || sum.add(&counts, &memory).map(|()| sum)).await?;
+    }
+    Ok(vec![IndexResult::LabelCounts(sum)])
+}
+
 impl IndexResult {
     /// Returns the memory usage in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -194,6 +217,7 @@ impl IndexResult {
             Self::Exemplars(found) => found.iter().map(of_exemplars).sum(),
             // The size is bounded by the limit, which is small.
             Self::HeadStats(_) => 0,
+            Self::LabelCounts(counts) => counts.memory_bytes(),
             Self::Newest(found) => newest::memory_bytes(found),
         }
     }

@@ -7,16 +7,17 @@ use pharos_model::{Exemplar, LabelSet, ReadScope, StringList};
 use pharos_query::QueryError;
 
 use super::index::{IndexRequest, Newest};
-use crate::node::Node;
+use super::label_counts::LabelCounts;
+use crate::node::{Node, off_thread};
 
-/// The first protocol version in which workers accept a scope.
+/// The first protocol version in which workers accept a scope and count series by label.
 const SCOPED_READS_SINCE: u32 = 7;
 
 /// The index lookups of [`Node`], for the series of a scope. They ignore the tenant of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct ScopedIndex<'a> {
-    pub(super) node: &'a Node,
-    pub(super) scope: &'a ReadScope,
+    node: &'a Node,
+    scope: &'a ReadScope,
 }
 
 impl Node {
@@ -101,6 +102,24 @@ impl ScopedIndex<'_> {
         Ok(all)
     }
 
+    /// Counts the series of the heads that satisfy the only matcher set, for all labels or for those in `names`.
+    pub async fn label_counts(self, names: Option<&[String]>, asked: IndexRequest) -> Result<LabelCounts, QueryError> {
+        let stored: Option<Vec<String>> = names
+            .map(|names| names.iter().filter_map(|name| self.scope.stored_name(name)).map(str::to_owned).collect());
+        let mut sum = LabelCounts::default();
+        for request in self.requests(&asked) {
+            let of_nodes = self.node.label_counts(stored.clone(), &request).await?;
+            let scope = self.scope.clone();
+            let merge = move || {
+                of_nodes.into_iter().for_each(|counts| sum.merge(counts, &scope, &request.tenant));
+                sum
+            };
+            sum = off_thread(merge).await;
+        }
+        sum.labels.retain(|name, _| names.is_none_or(|names| names.contains(name)));
+        Ok(sum)
+    }
+
     async fn tenants_with_series(self, asked: IndexRequest) -> Result<StringList, QueryError> {
         let mut tenants = StringList::default();
         for request in self.requests(&asked) {
@@ -113,7 +132,7 @@ impl ScopedIndex<'_> {
     }
 
     /// Returns a request for each tenant that the selectors do not exclude.
-    pub(super) fn requests(self, asked: &IndexRequest) -> Vec<IndexRequest> {
+    fn requests(self, asked: &IndexRequest) -> Vec<IndexRequest> {
         let everything = [Vec::new()];
         let sets = if asked.matcher_sets.is_empty() { &everything[..] } else { &asked.matcher_sets[..] };
         let requests = self.scope.tenants().iter().filter_map(|part| {

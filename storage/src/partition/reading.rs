@@ -7,6 +7,7 @@ use roaring::RoaringBitmap;
 
 use super::Partition;
 use super::state::State;
+use crate::head::cardinality::SeriesCounts;
 use crate::head::{Head, HeadSelection, SeriesExemplars};
 use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
@@ -87,6 +88,19 @@ impl Partition {
         caller: &CancelCheck,
     ) -> Result<Vec<LabelSet>, ReadError> {
         with_samples(&self.select_for(request, caller)?, request.range, limit, caller)
+    }
+
+    /// Counts the matching series of the tenant's head, for all labels or for those with one of `names`.
+    pub(crate) fn count_by_label(
+        &self,
+        request: &SelectRequest,
+        names: Option<&[String]>,
+        caller: &CancelCheck,
+    ) -> Result<SeriesCounts, ReadError> {
+        self.look(caller, |state, regex_matches| match state.head(&request.tenant) {
+            Some(head) => head.count_by_label(request, names, regex_matches),
+            None => Ok(SeriesCounts::default()),
+        })
     }
 
     /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.

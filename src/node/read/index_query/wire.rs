@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries, run_index_query};
 use crate::node::read::head_stats::HeadStats;
+use crate::node::read::label_counts::LabelCounts;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
 /// An index query for another node.
@@ -58,6 +59,7 @@ pub(crate) enum WireIndexResult {
     Series(Vec<WireLabels>),
     Exemplars(Vec<(WireLabels, Vec<WireExemplar>)>),
     HeadStats(WireStats),
+    LabelCounts(LabelCounts),
     Newest(Vec<(WireLabels, i64, WireValue)>),
 }
 
@@ -183,6 +185,7 @@ fn labels(sent: &WireLabels) -> LabelSet {
 impl From<IndexResult> for WireIndexResult {
     fn from(found: IndexResult) -> Self {
         match found {
+            IndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
             IndexResult::Texts(texts) => Self::Texts(texts.iter().map(str::to_owned).collect()),
             IndexResult::Series(series) => Self::Series(series.iter().map(sent_labels).collect()),
             IndexResult::Exemplars(found) => {
@@ -219,6 +222,7 @@ impl From<IndexResult> for WireIndexResult {
 impl From<WireIndexResult> for IndexResult {
     fn from(sent: WireIndexResult) -> Self {
         match sent {
+            WireIndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
             WireIndexResult::Texts(texts) => Self::Texts(texts.iter().map(String::as_str).collect()),
             WireIndexResult::Series(series) => Self::Series(series.iter().map(labels).collect()),
             WireIndexResult::Exemplars(found) => {

@@ -7,6 +7,7 @@ use pharos_model::{LabelSet, StringList, TimestampMs};
 
 use super::PartitionReader;
 use super::file_labels::{Names, Series, Values};
+use crate::head::cardinality::SeriesCounts;
 use crate::partition::{Partition, QuickBudget};
 use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking_cancellable};
 
@@ -56,6 +57,16 @@ impl PartitionReader {
             series.pop_last();
         }
         Ok(series)
+    }
+
+    /// Counts the matching series of the head, for all labels or for those with one of `names`.
+    pub async fn count_by_label(
+        &self,
+        request: SelectRequest,
+        names: Option<Vec<String>>,
+    ) -> Result<SeriesCounts, ReadError> {
+        let partition = Arc::clone(&self.partition);
+        run_blocking_cancellable(move |caller| partition.count_by_label(&request, names.as_deref(), caller)).await
     }
 
     /// Reads every head, in no particular order. One blocking task reads those that `quickly` leaves. Call this before

@@ -2,10 +2,12 @@
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use pharos_model::TenantId;
 use pharos_model::tenant::ANONYMOUS;
+use pharos_model::{ReadScope, TenantId};
 
+use super::HttpState;
 use super::error::ApiError;
+use super::read_scope::Scope;
 use super::tenant_header::tenant_of;
 use crate::node::{AlertmanagerInstance, App};
 
@@ -34,5 +36,20 @@ impl<S: Sync> FromRequestParts<S> for AlertingTenant {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let tenant = parts.extensions.get::<BelowMimir>().map(|_| tenant_of(&parts.headers)).transpose()?;
         Ok(Self(tenant.filter(|tenant| tenant.as_str() != ANONYMOUS)))
+    }
+}
+
+/// Like [`AlertingTenant`], for the lists that can cover several tenants.
+#[derive(Debug)]
+pub struct AlertingTenants(pub ReadScope);
+
+impl FromRequestParts<HttpState> for AlertingTenants {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
+        if parts.extensions.get::<BelowMimir>().is_none() {
+            return Ok(Self(ReadScope::of(TenantId::anonymous())));
+        }
+        Ok(Self(Scope::from_request_parts(parts, state).await?.0))
     }
 }

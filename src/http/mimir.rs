@@ -3,6 +3,7 @@
 
 mod alertmanager_config;
 mod rule_groups;
+mod source_tenants;
 mod upload;
 
 use std::sync::Arc;

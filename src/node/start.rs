@@ -168,6 +168,7 @@ pub async fn open(
         node: node.clone(),
         tenant,
         memory,
+        sources: None,
         shared_scans: None,
         origin: None,
         parsed: Arc::default(),

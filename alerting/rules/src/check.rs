@@ -74,6 +74,7 @@ impl Checker<'_> {
                 query_offset_ms: group.query_offset.map(|offset| offset.0),
                 limit: usize::try_from(group.limit).unwrap_or(0),
                 rules,
+                source_tenants: Vec::new(),
                 name: group.name,
             });
         }

@@ -23,6 +23,19 @@ section! {
 }
 
 section! {
+    /// A group of the ruler API, which has one key more than a group of a rule file.
+    struct UploadedGroup as "rulefmt.RuleGroup" {
+        "name" name: String,
+        "interval" interval: Milliseconds,
+        "query_offset" query_offset: Option<Milliseconds>,
+        "limit" limit: i64,
+        "rules" rules: Vec<Rule>,
+        "labels" labels: BTreeMap<String, String>,
+        "source_tenants" source_tenants: Vec<String>,
+    }
+}
+
+section! {
     struct Rule as "rulefmt.Rule" {
         "record" record: Located<String>,
         "alert" alert: Located<String>,

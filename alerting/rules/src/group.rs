@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pharos_model::TimestampMs;
+use pharos_model::{TenantId, TimestampMs};
 use pharos_template::Template;
 
 /// A group of rules that are evaluated together, in order.
@@ -14,6 +14,8 @@ pub struct Group {
     pub query_offset_ms: Option<i64>,
     /// Maximum number of series of a recording rule and of alerts of an alerting rule, or 0 for no limit.
     pub limit: usize,
+    /// The tenants that the rules read instead of their own, sorted and distinct. Only an uploaded group can have any.
+    pub source_tenants: Vec<TenantId>,
     pub rules: Vec<Rule>,
 }
 

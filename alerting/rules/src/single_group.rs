@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pharos_model::duration::format_ms;
 use pharos_model::labels::quote;
+use pharos_model::scope::parse_tenants;
 use pharos_promql::ParserOptions;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, Located, Milliseconds, UnknownKeys, decode};
@@ -20,7 +21,10 @@ const ERRORS_MAX: usize = 10;
 /// Validates a group. Also returns it in canonical form, which has the same values and can be indented into a list.
 pub fn read(text: &str, parser: &ParserOptions) -> Result<(Group, String), String> {
     check_expansion(text, EXPANDED_BYTES_MAX)?;
-    let (group, has_more): (Located<file::Group>, _) = decode(text, Dialect::V3, UnknownKeys::Rejected)?;
+    let (uploaded, has_more): (Located<file::UploadedGroup>, _) = decode(text, Dialect::V3, UnknownKeys::Rejected)?;
+    let file::UploadedGroup { name, interval, query_offset, limit, rules, labels, source_tenants } = uploaded.value;
+    let value = file::Group { name, interval, query_offset, limit, rules, labels };
+    let group = Located { value, position: uploaded.position };
     if has_more || group.value.rules.is_empty() {
         return Err("expected one YAML document with a name and at least one rule".to_owned());
     }
@@ -28,12 +32,14 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<(Group, String), Strin
     if shared_bytes * group.value.rules.len() > EXPANDED_BYTES_MAX {
         return Err(format!("the group's name and labels take more than {EXPANDED_BYTES_MAX} bytes in all its rules"));
     }
-    let canonical = print(&group.value);
+    let canonical = print(&group.value, &source_tenants);
+    let source_tenants =
+        parse_tenants(source_tenants.iter().map(String::as_str)).map_err(|error| format!("source_tenants: {error}"))?;
     // YAML limits the length of a key in this form.
     check_expansion(&canonical, EXPANDED_BYTES_MAX).map_err(|error| format!("a name or value is too long: {error}"))?;
     let mut groups =
         check_groups(vec![group], parser).map_err(|errors| errors[..errors.len().min(ERRORS_MAX)].join("; "))?;
-    Ok((groups.remove(0), canonical))
+    Ok((Group { source_tenants, ..groups.remove(0) }, canonical))
 }
 
 /// Turns a mapping in canonical form into an item of a list.
@@ -41,7 +47,7 @@ pub fn list_item(mapping: &str) -> String {
     format!("- {}\n", mapping.trim_end().replace('\n', "\n  "))
 }
 
-fn print(group: &file::Group) -> String {
+fn print(group: &file::Group, source_tenants: &[String]) -> String {
     let offset = group.query_offset.map(|offset| format_ms(offset.0)).unwrap_or_default();
     let limit = if group.limit == 0 { String::new() } else { format!("limit: {}\n", group.limit) };
     let rules: String = group.rules.iter().map(print_rule).collect();
@@ -51,6 +57,7 @@ fn print(group: &file::Group) -> String {
         text("query_offset", &offset),
         limit,
         map("labels", &group.labels),
+        list("source_tenants", source_tenants),
     ];
     format!("{}rules:\n{rules}", keys.concat())
 }
@@ -74,6 +81,11 @@ fn text(key: &str, value: &str) -> String {
 
 fn duration(key: &str, Milliseconds(ms): Milliseconds) -> String {
     if ms == 0 { String::new() } else { text(key, &format_ms(ms)) }
+}
+
+fn list(key: &str, items: &[String]) -> String {
+    let items: Vec<_> = items.iter().map(|item| quote(item)).collect();
+    if items.is_empty() { String::new() } else { format!("{key}: [{}]\n", items.join(", ")) }
 }
 
 fn map(key: &str, entries: &BTreeMap<String, String>) -> String {

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use pharos_model::Matcher;
 use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
+use pharos_model::scope::TENANT_LABEL;
+use pharos_model::tenant::ANONYMOUS;
+use pharos_model::{Matcher, ReadScope, TenantId};
 use pharos_promql::ParserOptions;
 use pharos_query::memory::Account;
 use pharos_rules::status::{AlertStatus, GroupStatus, RuleStatus};
@@ -18,23 +20,26 @@ use super::super::guarded_body::until_sent;
 use super::super::params::{Params, UrlParams};
 use super::super::patterns::parse_params;
 use super::success;
-use crate::http::alerting_tenant::AlertingTenant;
+use crate::http::alerting_tenant::AlertingTenants;
 use crate::node::{App, look_up, off_thread};
 
 pub async fn rules(
     State(app): State<Arc<App>>,
-    tenant: AlertingTenant,
+    AlertingTenants(scope): AlertingTenants,
     UrlParams(params): UrlParams,
 ) -> Result<Response, ApiError> {
     let (choice, _patterns) =
         parse_params(&app, &params, |app, params| Choice::read(params, &app.parser_options)).await?;
-    let (groups, memory) = groups(&app, &tenant).await?;
+    let (groups, memory) = groups(&app, &scope).await?;
     let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
     Ok(until_sent(page, memory))
 }
 
-pub async fn alerts(State(app): State<Arc<App>>, tenant: AlertingTenant) -> Result<Response, ApiError> {
-    let (groups, memory) = groups(&app, &tenant).await?;
+pub async fn alerts(
+    State(app): State<Arc<App>>,
+    AlertingTenants(scope): AlertingTenants,
+) -> Result<Response, ApiError> {
+    let (groups, memory) = groups(&app, &scope).await?;
     let alerts = groups.into_iter().flat_map(|group| group.rules).filter_map(|rule| match rule {
         RuleStatus::Alerting(rule) => rule.alerts,
         RuleStatus::Recording(_) => None,
@@ -50,15 +55,38 @@ pub async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 }
 
 /// Returns all rule groups, and the memory account that they are charged to.
-async fn groups(app: &App, tenant: &AlertingTenant) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
-    let look = |memory: Arc<Account>| async move {
-        Ok(match &tenant.0 {
-            Some(tenant) => app.tenants.rule_groups(tenant, &memory).await,
-            None => app.node.rule_groups(app.rules.manager(), None, &memory).await.map_err(|error| error.to_string()),
-        })
-    };
+async fn groups(app: &App, scope: &ReadScope) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
+    let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, &memory).await) };
     let (gathered, memory) = look_up(app, look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
+}
+
+async fn gather(app: &App, scope: &ReadScope, memory: &Account) -> Result<Vec<GroupStatus>, String> {
+    let mut all = Vec::new();
+    for part in scope.tenants() {
+        let mut groups = match part.tenant.as_str() {
+            ANONYMOUS => app.node.rule_groups(app.rules.manager(), None, memory).await.map_err(|it| it.to_string())?,
+            _ => app.tenants.rule_groups(&part.tenant, memory).await?,
+        };
+        if scope.is_cross_tenant() {
+            groups.iter_mut().for_each(|group| name_tenant(group, scope, &part.tenant));
+        }
+        all.append(&mut groups);
+    }
+    Ok(all)
+}
+
+/// Adds the tenant to a group and its alerts, because other tenants may use the same names.
+fn name_tenant(group: &mut GroupStatus, scope: &ReadScope, tenant: &TenantId) {
+    group.file = format!("{tenant}/{}", group.file);
+    for rule in &mut group.rules {
+        let RuleStatus::Alerting(rule) = rule else { continue };
+        for alert in rule.alerts.iter_mut().flatten() {
+            let labels = std::mem::take(&mut alert.labels).into_iter();
+            alert.labels = labels.map(|(name, value)| (scope.shown_name(&name).into_owned(), value)).collect();
+            alert.labels.insert(TENANT_LABEL.to_owned(), tenant.to_string());
+        }
+    }
 }
 
 /// The filters and pagination of a `rules` request.

@@ -48,7 +48,8 @@ fn of_mimir(method: &Method, route: &str, is_read: bool) -> Requirement {
         };
     }
     match (route, route.strip_prefix("prometheus/api/v1/")) {
-        (_, Some("rules" | "alerts" | "status/notifications")) => Tenant(Read),
+        (_, Some("rules" | "alerts")) => Tenants,
+        (_, Some("status/notifications")) => Tenant(Read),
         (_, Some(route)) => of_api(route),
         ("api/v1/status/buildinfo", _) => Identity,
         // Reading the Alertmanager configuration needs this role too, because it holds secrets.
@@ -65,6 +66,7 @@ fn of_api(route: &str) -> Requirement {
         "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
         "query" | "query_range" | "query_exemplars" | "explain" | "read" => Scoped,
         "labels" | "label/{name}/values" | "series" => Scoped,
+        "cardinality/label_names" | "cardinality/label_values" | "cardinality/active_series" => Scoped,
         "metadata" => Tenants,
         "user_limits" => Tenant(Read),
         "user_stats" | "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),

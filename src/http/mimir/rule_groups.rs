@@ -6,12 +6,15 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use http::request::Parts;
 use pharos_cluster::meta::{StoredGroup, TenantChange};
 use pharos_model::labels::quote;
 use pharos_rules::single_group;
 
+use super::source_tenants;
 use super::upload::{ConfigStore, PlainError, not_found, yaml};
 use crate::http::api::success;
+use crate::http::authorization::caller;
 use crate::http::error::ApiError;
 use crate::node::tenants::check_names;
 
@@ -35,10 +38,11 @@ pub async fn show(store: ConfigStore, Path((namespace, name)): Path<(String, Str
     Ok(yaml(store.read().await?.group(&namespace, &name).ok_or_else(|| not_found(NO_GROUP))?.content.to_string()))
 }
 
-pub async fn set(store: ConfigStore, Path(namespace): Path<String>, body: Body) -> Answer {
+pub async fn set(store: ConfigStore, Path(namespace): Path<String>, request: Parts, body: Body) -> Answer {
     let (parsed, content) = store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
     let (name, interval_ms) = (parsed.name, parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
+    source_tenants::check(&store, caller(&request), &parsed.source_tenants)?;
     let (limits, tenant) = (store.state.app.node.limits(), &store.tenant);
     limits.check_rule_group(tenant, parsed.rules.len(), interval_ms)?;
     let config = store.read().await?;

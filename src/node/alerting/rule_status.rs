@@ -116,8 +116,14 @@ mod tests {
     use super::*;
 
     fn group(file: &str, name: &str) -> Arc<ConfiguredGroup> {
-        let group =
-            Group { name: name.to_owned(), interval_ms: None, query_offset_ms: None, limit: 0, rules: Vec::new() };
+        let group = Group {
+            name: name.to_owned(),
+            interval_ms: None,
+            query_offset_ms: None,
+            limit: 0,
+            source_tenants: Vec::new(),
+            rules: Vec::new(),
+        };
         Arc::new(ConfiguredGroup { file: format!("/here/{file}"), file_key: file.to_owned(), group, interval_ms: 1000 })
     }
 

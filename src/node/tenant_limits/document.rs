@@ -55,6 +55,8 @@ pub struct Keys {
     ha_tracker_failover_timeout: Option<PromDuration>,
     pub max_total_query_length: Option<PromDuration>,
     pub max_query_expression_size_bytes: Option<usize>,
+    /// Whether rule groups may have `source_tenants` although no `auth.yml` checks their author.
+    pub ruler_tenant_federation_enabled: Option<bool>,
     pub ruler_max_rules_per_rule_group: Option<usize>,
     pub ruler_max_rule_groups_per_tenant: Option<usize>,
     ruler_min_rule_evaluation_interval: Option<PromDuration>,
@@ -144,6 +146,9 @@ impl Keys {
             ha_replica_label: self.ha_replica_label.or(default.ha_replica_label),
             ha_max_clusters: self.ha_max_clusters.or(default.ha_max_clusters),
             ha_tracker_failover_timeout: self.ha_tracker_failover_timeout.or(default.ha_tracker_failover_timeout),
+            ruler_tenant_federation_enabled: self
+                .ruler_tenant_federation_enabled
+                .or(default.ruler_tenant_federation_enabled),
             max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
             max_query_expression_size_bytes: self
                 .max_query_expression_size_bytes

@@ -179,6 +179,7 @@ impl Bench {
             node: node.clone(),
             tenant: TenantId::anonymous(),
             memory,
+            sources: None,
             shared_scans: None,
             origin: None,
             parsed: Arc::default(),

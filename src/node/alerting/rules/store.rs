@@ -9,7 +9,7 @@ use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
-use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::QueryOrigin;
 use pharos_query::memory::{MemoryBudget, MemoryKind};
@@ -28,6 +28,8 @@ pub struct ClusterStore {
     pub engine: Arc<Engine>,
     pub node: Arc<Node>,
     pub tenant: TenantId,
+    /// The tenants that the group's queries read instead of `tenant`.
+    pub sources: Option<ReadScope>,
     /// The memory budget that reads of earlier samples are charged to.
     pub memory: MemoryBudget,
     /// The scans that are shared by rules which are evaluated together.
@@ -43,12 +45,12 @@ impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
         Box::pin(async move {
             let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
-            let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
+            let options = QueryOptions { shared_scans, origin, scope: self.scope(), ..QueryOptions::default() };
             let outcome = match self.parsed.get(expression) {
                 Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
                 None => self.engine.instant(&self.tenant, expression, at, options).await,
             };
-            elements(outcome.map_err(|error| error.to_string())?.value)
+            elements(outcome.map_err(|error| self.node.limits().counted(error).to_string())?.value)
         })
     }
 
@@ -65,7 +67,13 @@ impl Store for ClusterStore {
         };
         // Cached patterns are in no memory budget, so uploaded rules are parsed for each evaluation.
         let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
-        Some(Arc::new(Self { origin: Some(Arc::new(origin)), parsed: Arc::new(parsed.collect()), ..self.clone() }))
+        let sources = ReadScope::new(group.source_tenants.iter().cloned().map(Into::into).collect());
+        Some(Arc::new(Self {
+            sources,
+            origin: Some(Arc::new(origin)),
+            parsed: Arc::new(parsed.collect()),
+            ..self.clone()
+        }))
     }
 
     fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
@@ -104,6 +112,12 @@ impl Store for ClusterStore {
 }
 
 impl ClusterStore {
+    /// Rule files belong to the operator, so the limits of tenants apply only to uploaded rules.
+    fn scope(&self) -> Option<ReadScope> {
+        let scope = || self.sources.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
+        self.has_uploaded_rules().then(|| self.node.limits().limit_reads(scope()))
+    }
+
     fn has_uploaded_rules(&self) -> bool {
         self.tenant.as_str() != ANONYMOUS
     }

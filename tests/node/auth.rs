@@ -28,11 +28,19 @@ impl Token {
 
     /// Returns the entry of `auth.yml` that gives this token one role.
     pub fn with_role(&self, role: &str, tenants: &[&str]) -> Value {
-        json!({"name": self.hash[..8], "token_sha256": self.hash, "grants": [{"roles": [role], "tenants": tenants}]})
+        self.with_grants(&json!([{"roles": [role], "tenants": tenants}]))
+    }
+
+    pub fn with_grants(&self, grants: &Value) -> Value {
+        json!({"name": self.hash[..8], "token_sha256": self.hash, "grants": grants})
+    }
+
+    pub fn authorization(&self) -> String {
+        format!("Bearer {}", self.text)
     }
 
     pub fn send(&self, node: &Node, request: &str, headers: &[(&str, &str)], body: &[u8]) -> (u16, String) {
-        let authorization = format!("Bearer {}", self.text);
+        let authorization = self.authorization();
         let headers = [headers, &[("authorization", &authorization)]].concat();
         send(&format!("{request} HTTP/1.1"), &node.address, &headers, body).unwrap()
     }

@@ -42,6 +42,7 @@ mod routes;
 mod rule_files;
 mod rule_tests;
 mod rules;
+mod scopes;
 mod store;
 mod tenant_shares;
 mod webhook;

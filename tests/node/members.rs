@@ -17,6 +17,7 @@ mod remote_write;
 mod restore;
 mod retention_size;
 mod rules;
+mod scopes;
 mod scrape_tenants;
 mod series_limits;
 mod shipping;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use serde_json::json;
 
 use super::{ADMIN_API, Token, document};
 use crate::harness::{Node, eventually, now_ms, send};
@@ -23,8 +24,12 @@ const ANY_IDENTITY: &str = "GET /version|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
 const READ: &str = "GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
-    targets|targets/metadata|scrape_pools|\
+    cardinality/.*|targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
+/// The routes that apply the matchers of a grant, and the others that read several tenants at once.
+const SCOPED: &str = "GET /federate|\
+    .* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|cardinality/.*)";
+const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1/(rules|alerts)";
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = "(POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
@@ -64,6 +69,7 @@ fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     let all = "%7B__name__%3D~%22marker.*%22%7D";
     // Without `match[]`, a deletion fails only after it has been authorized.
     let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
+    let parameters = format!("{parameters}&selector={all}&label_names[]=__name__");
     // Deletions come last, so that the other routes have something to show.
     let (reads, changes): (Vec<_>, Vec<_>) = all_routes().into_iter().partition(|route| route.starts_with("GET"));
     for route in reads.into_iter().chain(changes) {
@@ -74,7 +80,8 @@ fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
         let mut refusals = BTreeSet::new();
         for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), mimir, path]) {
             let (status, body) = ask(&format!("{path}?{parameters}{selector}"));
-            refusals.insert(status == 401 || body.contains(r#""errorType":"forbidden""#));
+            let needs_one_tenant = status == 400 && body.contains("one tenant at a time");
+            refusals.insert(status == 401 || needs_one_tenant || body.contains(r#""errorType":"forbidden""#));
             text += &body;
         }
         assert_eq!(refusals.len(), 1, "{route} is treated differently below a prefix");
@@ -160,4 +167,37 @@ fn each_role_reaches_only_its_routes_and_its_tenant() {
     let expected = &(&all_routes() - &of_tenants) | &matching(&[ALSO_OPERATOR]);
     let spare_the_node = |line: &str| operator.send(&node, &line.replace("/-/quit", "/-/reload"), &[], b"");
     assert_eq!(served(spare_the_node).0, expected);
+}
+
+#[test]
+fn a_grant_with_matchers_or_several_tenants_reaches_only_the_routes_that_apply_them() {
+    const PERMITTED: &str = "marker_permitted";
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    let [operator, writer_a, writer_b, of_both, restricted] = [(); 5].map(|()| Token::new());
+    let identities = [
+        operator.with_role("operator", &[]),
+        writer_a.with_role("write", &["a"]),
+        writer_b.with_role("write", &["b"]),
+        of_both.with_grants(&json!([{"roles": ["read", "write", "admin"], "tenants": ["a", "b"]}])),
+        restricted.with_grants(&json!([{"roles": ["read"], "tenants": ["*"], "matchers": PERMITTED}])),
+    ];
+    assert_eq!(operator.push(&node, 0, &document(&identities)).0, 200);
+    for (writer, metric) in [(&writer_a, OF_A), (&writer_a, PERMITTED), (&writer_b, OF_B)] {
+        assert_eq!(writer.write(&node, metric), 204);
+    }
+    let served_to =
+        |token: &Token, tenants: &str| served(|line| token.send(&node, line, &[("x-scope-orgid", tenants)], b""));
+
+    let (routes, text) = served_to(&of_both, "a|b");
+    assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, SCOPED, SEVERAL_TENANTS]));
+    assert!(text.contains(OF_A) && text.contains(OF_B) && !text.contains(OF_ANONYMOUS), "{text}");
+    let (routes, text) = served_to(&of_both, "a|anonymous|b");
+    assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY]));
+    assert!(!text.contains("marker_of"), "{text}");
+    for tenants in ["", "a", "a|anonymous|b"] {
+        let (routes, text) = served_to(&restricted, tenants);
+        assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, SCOPED]), "{tenants}");
+        assert!(!text.contains("marker_of") && text.contains(PERMITTED) != tenants.is_empty(), "{text}");
+    }
 }

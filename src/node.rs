@@ -30,6 +30,7 @@ pub mod auth;
 mod disk_space;
 mod memory_budget;
 mod open_error;
+mod owned_runtime;
 mod peers;
 mod process_metrics;
 mod replicas;
@@ -173,7 +174,12 @@ impl Node {
     /// Returns the placement and channels that queries use to reach other nodes, or `None` on a standalone node.
     pub fn workers(&self) -> Option<(Arc<dyn Placement>, Arc<dyn Channels>)> {
         self.member.as_ref()?;
-        let channels = peers::partition_locator::channels(self.id(), self.worker.clone(), self.locator.peers().clone());
+        let channels = peers::partition_locator::channels(
+            self.id(),
+            self.worker.clone(),
+            self.locator.peers().clone(),
+            self.cluster.clone(),
+        );
         Some((Arc::new(self.locator.clone()), channels))
     }
 

@@ -13,11 +13,12 @@ mod result;
 mod run;
 mod samples;
 mod task;
+mod tenant_load;
 mod usage;
 mod workers;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, Once, RwLock};
@@ -34,6 +35,7 @@ pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 use self::metrics::{QueryPhase, RunningQuery};
 use self::run::QueryRun;
+use self::tenant_load::{Counted, TenantLoads};
 use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
 use crate::distributed::{Channels, Placement};
@@ -159,6 +161,9 @@ pub struct Engine {
     inline_turn: Mutex<()>,
     /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
     threads: Option<Handle>,
+    /// The runtime for the requests of busy tenants. If `None`, no tenant counts as busy.
+    background_threads: Option<Handle>,
+    loads: TenantLoads,
     gate: Gate,
     active: ActiveQueries,
     usage: MetricUsage,
@@ -220,6 +225,8 @@ impl Engine {
             remote_stores: None,
             inline_turn: Mutex::default(),
             threads: None,
+            background_threads: None,
+            loads: TenantLoads::default(),
             gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, &metrics),
             active: ActiveQueries::default(),
             usage: MetricUsage::default(),
@@ -248,6 +255,12 @@ impl Engine {
     /// The runtime's threads need stacks of [`crate::THREAD_STACK_BYTES`].
     pub fn with_runtime(self, threads: Handle) -> Self {
         Self { threads: Some(threads), ..self }
+    }
+
+    /// Makes the requests of tenants that keep the node busy run on this runtime, whose threads should have a low
+    /// priority.
+    pub fn with_background_runtime(self, background_threads: Option<Handle>) -> Self {
+        Self { background_threads, ..self }
     }
 
     /// Returns the collectors for the node's metrics registry.
@@ -402,6 +415,7 @@ impl Engine {
             deadline: started + timeout,
             listed,
             usage: Once::new(),
+            is_background: AtomicBool::new(false),
             _counted: self.metrics.begin(),
         };
         (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
@@ -415,12 +429,19 @@ impl Engine {
         options: &QueryOptions,
     ) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
-        let entered = self.gate.enter(tenant, Class::of(options.origin.as_deref()));
+        let class = Class::of(options.origin.as_deref());
+        let loads = Some(&self.loads).filter(|_| class == Class::Request && self.background_threads.is_some());
+        let is_busy = |now| loads.is_some_and(|loads| loads.is_busy(tenant, now));
+        let entered = self.gate.enter(tenant, if is_busy(asked) { Class::Background } else { class });
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(asked);
         self.metrics.took(QueryPhase::QueueTime, queued);
         begun.listed.set_runs(true);
-        Ok(QueryPermit { queued, listed: &begun.listed, _permit: permit })
+        let is_background = is_busy(asked + queued);
+        begun.is_background.store(is_background, Ordering::Relaxed);
+        self.metrics.background.inc_by(is_background.into());
+        let load = loads.map(|loads| loads.count(tenant, &*self.clock));
+        Ok(QueryPermit { queued, listed: &begun.listed, _load: load, _permit: permit })
     }
 }
 
@@ -437,6 +458,8 @@ struct RegisteredQuery {
     listed: Listed,
     /// Ensures that metric usage is recorded once, however often the query is retried.
     usage: Once,
+    /// Whether its tenant was busy when it got its permit.
+    is_background: AtomicBool,
     _counted: RunningQuery,
 }
 
@@ -444,6 +467,7 @@ struct RegisteredQuery {
 struct QueryPermit<'a> {
     queued: Duration,
     listed: &'a Listed,
+    _load: Option<Counted<'a>>,
     _permit: Permit<'a>,
 }
 

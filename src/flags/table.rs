@@ -380,8 +380,15 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.max-concurrency",
         "N",
         "20",
-        "Maximum number of queries executed concurrently. Up to a quarter more may run, so that rules and requests do not block each other.",
+        "Maximum number of queries executed concurrently. Up to half more may run, so that rules, busy tenants and other tenants do not block each other.",
     ),
+    Flag {
+        default: "true",
+        ..switch(
+            "query.demote-busy-tenants",
+            "Run the queries of a tenant that keeps the node busy at a low priority, if other tenants send queries too. On unless the --no- form is given.",
+        )
+    },
     text(
         "query.max-queued-per-tenant",
         "N",

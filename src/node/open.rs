@@ -68,6 +68,7 @@ pub struct NodeContext {
     pub supervisor: Supervisor,
     /// The runtime for the query fragments that other nodes request.
     pub query_threads: Handle,
+    pub background_threads: Handle,
     /// The memory budget for the requests of this node's clients and of other nodes' clients.
     pub memory: MemoryBudget,
     pub shares: MemoryShares,
@@ -111,7 +112,8 @@ impl Node {
         let source: Arc<dyn SeriesSource> =
             Arc::new(Local::new(local.clone()).with_fetched_bytes_max(fetched_bytes_max));
         let worker = worker(&source, &cluster, &context)?;
-        let NodeContext { supervisor, query_threads: threads, memory, shares, registry, .. } = context;
+        let NodeContext { supervisor, query_threads: threads, background_threads, memory, shares, registry, .. } =
+            context;
         let locator = locator(&cluster, member.as_ref());
         let guard =
             MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
@@ -130,6 +132,7 @@ impl Node {
             guard: guard.clone(),
             memory: memory.clone(),
             threads,
+            background_threads,
         });
 
         let write_rules = WriteRules {

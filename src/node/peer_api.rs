@@ -68,6 +68,7 @@ pub(crate) struct PeerApiState {
     pub memory: MemoryBudget,
     /// The runtime for query fragments, which also runs whole queries.
     pub threads: Handle,
+    pub background_threads: Handle,
 }
 
 impl PeerApi {
@@ -245,7 +246,8 @@ impl Service for PeerApi {
     async fn download(&self, _: NodeId, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
         let serving = self.serving()?;
         match method {
-            method::QUERY_PART => Ok(serving.part(header)),
+            method::QUERY_PART => Ok(serving.part(header, &serving.threads)),
+            method::BACKGROUND_QUERY_PART => Ok(serving.part(header, &serving.background_threads)),
             method::FIND => {
                 let question: WireRequest = decode(&header)?;
                 let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
@@ -271,10 +273,10 @@ impl Service for PeerApi {
 
 impl PeerApiState {
     /// Runs a query fragment on the query runtime. Dropping the stream cancels it.
-    fn part(&self, request: Bytes) -> ByteStream {
+    fn part(&self, request: Bytes, threads: &Handle) -> ByteStream {
         let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
         let worker = self.worker.clone();
-        let work = self.threads.spawn(async move {
+        let work = threads.spawn(async move {
             let mut pieces = match worker.serve(&request).await {
                 Ok(pieces) => pieces,
                 Err(reason) => return drop(sender.send(Err(rejected(reason))).await),

@@ -104,6 +104,7 @@ pub async fn open(
         registry: registry.clone(),
         supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep)?,
         query_threads: query_threads.runtime().clone(),
+        background_threads: query_threads.background().clone(),
         memory: budget.clone(),
         shares,
         phase: begun.phase,
@@ -127,6 +128,7 @@ pub async fn open(
     let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
     let engine = engine(&flags, loaded, &budget, &node, &clock)?
         .with_runtime(query_threads.runtime().clone())
+        .with_background_runtime(flags.query_demotes_busy_tenants.then(|| query_threads.background().clone()))
         .with_remote_stores(remote_read_clients.clone());
     registry.register(Box::new(engine.metrics().clone()))?;
     let metadata_labels = flags.feature("type-and-unit-labels");

@@ -126,6 +126,8 @@ struct Shared {
     records: PeerRecords,
     bucket: Option<RateLimiter>,
     tasks: TaskTracker,
+    /// Links run here, because their first caller may be a query on a busy thread with a low priority.
+    runtime: tokio::runtime::Handle,
     stop: CancellationToken,
 }
 
@@ -160,6 +162,7 @@ impl Network {
             metrics: setup.metrics,
             supervisor: setup.supervisor,
             tasks: TaskTracker::new(),
+            runtime: tokio::runtime::Handle::current(),
             stop: CancellationToken::new(),
         };
         Ok(Self { shared: Arc::new(shared) })
@@ -251,7 +254,8 @@ impl Shared {
         }
         let link = Arc::clone(entry.insert(PeerConnection::new(to, self)));
         let running = Arc::clone(&link);
-        self.tasks.spawn(self.supervisor.run("peer-link", Need::Optional, move || Arc::clone(&running).run()));
+        let task = self.supervisor.run("peer-link", Need::Optional, move || Arc::clone(&running).run());
+        self.tasks.spawn_on(task, &self.runtime);
         Ok(link)
     }
 

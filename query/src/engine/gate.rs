@@ -1,10 +1,10 @@
 //! The limit on concurrent queries, which tenants share fairly.
 //!
-//! Rules and requests wait in separate queues, and a free permit goes to a rule first. Each of the two classes may
-//! always run a quarter of the limit, even while the other holds all permits. No permit therefore stands idle, and
-//! neither class can lock out the other.
+//! Each [`Class`] waits in its own queue, and a free permit goes to the first class that has a waiter. Each class may
+//! always run a quarter of the limit, even while the others hold all permits. No permit therefore stands idle, and no
+//! class can lock out another.
 //!
-//! Invariants: at most the limit plus that quarter run at once, and a class has waiters only while it has no room.
+//! Invariants: at most the limit plus two such quarters run at once, and a class has waiters only while it has no room.
 
 mod queue;
 #[cfg(test)]
@@ -25,6 +25,8 @@ const GUARANTEE_DIVISOR: usize = 4;
 pub(super) enum Class {
     Rule,
     Request,
+    /// A request of a tenant that keeps the node busy.
+    Background,
 }
 
 impl Class {
@@ -46,6 +48,7 @@ struct State {
     permits: usize,
     rules: FairQueue,
     requests: FairQueue,
+    background: FairQueue,
 }
 
 /// A place in the queue that becomes a permit. Dropping it gives up whichever it is.
@@ -60,7 +63,12 @@ pub(super) struct Permit<'a> {
 impl Gate {
     pub(super) fn new(permits: usize, queued_max: Option<usize>, metrics: &Metrics) -> Self {
         let queue = |class| FairQueue::new(metrics.queued.with_label_values(&[class]));
-        let state = State { permits: permits.max(1), rules: queue("rule"), requests: queue("request") };
+        let state = State {
+            permits: permits.max(1),
+            rules: queue("rule"),
+            requests: queue("request"),
+            background: queue("background"),
+        };
         Self { state: Mutex::new(state), queued_max, refused: metrics.queue_refusals.clone() }
     }
 
@@ -72,8 +80,8 @@ impl Gate {
                 state.queue(class).start(tenant);
                 return Ok(Permit { gate: self, tenant, class, ticket: None });
             }
-            if let (Class::Request, Some(limit)) = (class, self.queued_max)
-                && state.requests.waiting(tenant) >= limit
+            if let (Class::Request | Class::Background, Some(limit)) = (class, self.queued_max)
+                && state.requests.waiting(tenant) + state.background.waiting(tenant) >= limit
             {
                 self.refused.inc();
                 return Err(QueryError::QueueFull { limit });
@@ -91,11 +99,12 @@ impl State {
         match class {
             Class::Rule => &mut self.rules,
             Class::Request => &mut self.requests,
+            Class::Background => &mut self.background,
         }
     }
 
     fn is_below_limit(&self) -> bool {
-        self.rules.running() + self.requests.running() < self.permits
+        self.rules.running() + self.requests.running() + self.background.running() < self.permits
     }
 
     fn is_below_guarantee(&mut self, class: Class) -> bool {
@@ -107,8 +116,8 @@ impl State {
         if self.is_below_guarantee(class) {
             self.queue(class).start_next();
         }
-        if self.is_below_limit() && !self.rules.start_next() {
-            self.requests.start_next();
+        if self.is_below_limit() && !self.rules.start_next() && !self.requests.start_next() {
+            self.background.start_next();
         }
     }
 }

@@ -21,6 +21,7 @@ pub struct Metrics {
     pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
     retries: IntCounter,
+    pub(super) background: IntCounter,
     pub(super) inline_plans: IntCounter,
     pub(super) usage_evictions: IntCounter,
     durations: SummaryVec,
@@ -84,6 +85,7 @@ impl Metrics {
                 "Queries that were run again because a worker was lost.",
             )
             .expect(VALID),
+background: IntCounter::new("pharos_query_background_total", "Queries that ran at a low priority, because their tenant kept the node busy.").expect(VALID),
             inline_plans: IntCounter::new(
                 "pharos_query_inline_plans_total",
                 "Query plans that were small enough to finish without moving to the query threads.",
@@ -134,7 +136,7 @@ impl Metrics {
         self.retries.inc();
     }
 
-    fn parts(&self) -> [&dyn Collector; 11] {
+    fn parts(&self) -> [&dyn Collector; 12] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -142,6 +144,7 @@ impl Metrics {
             &self.queue_refusals,
             &self.samples,
             &self.retries,
+            &self.background,
             &self.inline_plans,
             &self.usage_evictions,
             &self.durations,

@@ -240,7 +240,7 @@ impl QueryRun<'_> {
             let value = made.map_err(|error| QueryError::from_datafusion(&error, query.limits.memory_bytes_max))?;
             Ok((value, query.clock().monotonic().saturating_sub(begun)))
         };
-        self.engine.execute(&**physical, work).await
+        self.engine.execute(self.begun, &**physical, work).await
     }
 
     /// Runs a plan to completion and returns its rows.
@@ -249,7 +249,7 @@ impl QueryRun<'_> {
         physical: &Arc<dyn ExecutionPlan>,
         context: &Arc<QueryContext>,
     ) -> Result<RowBuffer, QueryError> {
-        self.engine.execute(&**physical, self.gathered(physical, context)).await
+        self.engine.execute(self.begun, &**physical, self.gathered(physical, context)).await
     }
 
     fn gathered(

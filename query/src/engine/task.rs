@@ -5,13 +5,14 @@
 //! ([`crate::exec::QueryContext::cancel_on_drop`]) wherever it checks the query's deadline.
 
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 
 use datafusion::physical_plan::ExecutionPlan;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::Engine;
+use super::{Engine, RegisteredQuery};
 use crate::error::QueryError;
 use crate::exec::context::PHASE_EVALUATION;
 use crate::exec::inline;
@@ -21,15 +22,27 @@ use crate::exec::operator_exec::OperatorExec;
 const INLINE_BUDGET_UNITS: usize = 48;
 
 impl Engine {
+    /// Returns the runtime for a query that has its permit.
+    pub(super) fn threads_of(&self, query: &RegisteredQuery) -> Option<&Handle> {
+        if query.is_background.load(Ordering::Relaxed) {
+            self.background_threads.as_ref()
+        } else {
+            self.threads.as_ref()
+        }
+    }
+
     /// Runs `work`, which executes `plan`. A small plan finishes on the caller's thread; see [`inline`].
     pub(super) async fn execute<T: Send + 'static>(
         &self,
+        query: &RegisteredQuery,
         plan: &dyn ExecutionPlan,
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
         let mut work = Box::pin(work);
-        let Some(done) = self.start_inline(plan, work.as_mut()) else {
-            return on_task(self.threads.as_ref(), work).await;
+        let is_background = query.is_background.load(Ordering::Relaxed);
+        let done = if is_background { None } else { self.start_inline(plan, work.as_mut()) };
+        let Some(done) = done else {
+            return on_task(self.threads_of(query), work).await;
         };
         self.metrics.inline_plans.inc();
         // A rule group runs many plans in a row, and must not keep the thread for all of them.

@@ -20,6 +20,8 @@ pub(crate) mod method {
     pub(crate) const QUERY_QUESTION: Method = Method(0x100);
     /// A download: [`pharos_query::distributed::Worker::serve`].
     pub(crate) const QUERY_PART: Method = Method(0x101);
+    /// Like [`QUERY_PART`], at a low priority.
+    pub(crate) const BACKGROUND_QUERY_PART: Method = Method(0x140);
     /// A download: the result of an index query on some partitions.
     pub(crate) const FIND: Method = Method(0x102);
     /// A download: the status of the targets that the node scrapes.

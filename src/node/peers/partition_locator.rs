@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::Topology;
+use pharos_cluster::node::RaftNode;
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
 use pharos_model::{NodeId, PartitionId};
 use pharos_query::distributed::{
@@ -17,6 +18,7 @@ use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
 
 use crate::node::peers::client::{ANSWER_MAX, method};
+use crate::node::read::query_threads;
 
 /// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {
@@ -102,9 +104,15 @@ impl Placement for PartitionLocator {
     }
 }
 
+/// The first protocol version in which workers can run fragments at a low priority.
+const BACKGROUND_SINCE: u32 = 7;
+
 /// The transport to the workers of other nodes.
 #[derive(Debug)]
-struct PeerTransport(Arc<dyn Peers>);
+struct PeerTransport {
+    peers: Arc<dyn Peers>,
+    cluster: Arc<RaftNode>,
+}
 
 fn known(worker: &WorkerId) -> Result<NodeId, String> {
     node_of(worker).ok_or_else(|| format!("{worker} is not a node id"))
@@ -113,20 +121,27 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 #[async_trait]
 impl Transport for PeerTransport {
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
-        let answer = self.0.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(question), ANSWER_MAX).await;
+        let answer = self.peers.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(question), ANSWER_MAX).await;
         answer.map(Vec::from).map_err(|error| error.to_string())
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
-        let pieces = self.0.download(known(worker)?, method::QUERY_PART, Bytes::from(request)).await;
+        let is_background = query_threads::is_background() && self.cluster.protocol() >= BACKGROUND_SINCE;
+        let method = if is_background { method::BACKGROUND_QUERY_PART } else { method::QUERY_PART };
+        let pieces = self.peers.download(known(worker)?, method, Bytes::from(request)).await;
         Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
     }
 }
 
 /// Returns the channels to all nodes, including this one.
-pub(crate) fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
+pub(crate) fn channels(
+    own: NodeId,
+    worker: Worker,
+    peers: Arc<dyn Peers>,
+    cluster: Arc<RaftNode>,
+) -> Arc<dyn Channels> {
     let near = InProcess::new([(worker_of(own), worker)]);
-    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport(peers)))) })
+    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport { peers, cluster }))) })
 }
 
 #[cfg(test)]

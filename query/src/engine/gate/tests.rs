@@ -4,12 +4,16 @@ use futures::future::maybe_done;
 use super::*;
 
 /// Lets queries arrive, and ends them in the order in which they start. Returns the running queries at each step. A
-/// letter is a query of that tenant, and a capital letter is a rule.
+/// letter is a query of that tenant, a capital letter is a rule, and a digit is a query of a busy tenant.
 fn steps(permits: usize, arrivals: &str) -> String {
     let gate = Gate::new(permits, None, &Metrics::new(permits));
     let tenants: Vec<_> = arrivals.chars().map(|name| TenantId::new(&name.to_string()).unwrap()).collect();
     let enter = |(name, tenant): (char, _)| {
-        let class = if name.is_uppercase() { Class::Rule } else { Class::Request };
+        let class = match name {
+            'A'..='Z' => Class::Rule,
+            '0'..='9' => Class::Background,
+            _ => Class::Request,
+        };
         (name, Box::pin(maybe_done(gate.enter(tenant, class))))
     };
     let mut waiting: Vec<_> = arrivals.chars().zip(&tenants).map(enter).collect();
@@ -38,6 +42,13 @@ fn tenants_with_equally_many_take_turns() {
 fn rules_start_while_requests_hold_all_permits_and_get_free_permits_first() {
     assert_eq!(steps(1, "aR"), "aR");
     assert_eq!(steps(4, "aaaaaRR"), "aaaaR aaaR aaRR aRRa");
+}
+
+#[test]
+fn a_busy_tenant_neither_delays_others_nor_is_locked_out() {
+    assert_eq!(steps(4, "1111aR"), "1111aR");
+    assert_eq!(steps(4, "11111aa"), "1111a 111a 11aa 1aa1");
+    assert_eq!(steps(4, "aaaa1"), "aaaa1");
 }
 
 #[test]

@@ -165,6 +165,7 @@ impl Bench {
             registry: registry.clone(),
             supervisor: Supervisor::register(&registry, agreed.clone(), tokio::time::sleep).unwrap(),
             query_threads: threads.runtime().clone(),
+            background_threads: threads.background().clone(),
             memory: memory.clone(),
             shares: crate::node::MemoryShares::of(&flags),
             phase: watch::Sender::default(),

@@ -14,13 +14,14 @@ use pharos_cluster::meta::TenantConfig;
 use pharos_model::supervisor::catch_panic;
 use pharos_model::{TenantId, metrics};
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Registry};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::node::Node;
+use crate::node::owned_runtime::OwnedRuntime;
 use crate::node::tenant_limits::Keys;
 
 /// How long a request waits for a change to take effect. A changed group first finishes its evaluation.
@@ -49,8 +50,7 @@ pub(super) struct Services<S: Service> {
     running: Mutex<BTreeMap<String, Running<S>>>,
     metrics: Metrics,
     stop: CancellationToken,
-    /// `None` only while this is dropped.
-    threads: Option<Runtime>,
+    _threads: OwnedRuntime,
 }
 
 struct Running<S> {
@@ -75,12 +75,11 @@ pub(super) struct Metrics {
 impl<S: Service> Services<S> {
     pub fn start(node: Arc<Node>, context: S::Context, metrics: Metrics) -> io::Result<Arc<Self>> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads = Builder::new_multi_thread()
-            .worker_threads((cores / CORES_PER_THREAD).max(THREADS_MIN))
-            .thread_name(format!("tenant-{}", S::NAME))
-            .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
-            .enable_all()
-            .build()?;
+        let threads = OwnedRuntime::start(
+            Builder::new_multi_thread()
+                .worker_threads((cores / CORES_PER_THREAD).max(THREADS_MIN))
+                .thread_name(format!("tenant-{}", S::NAME)),
+        )?;
         metrics.failures.with_label_values(&[S::NAME]).reset();
         metrics.services.with_label_values(&[S::NAME]).set(0);
         let services = Arc::new(Self {
@@ -90,7 +89,7 @@ impl<S: Service> Services<S> {
             running: Mutex::default(),
             metrics,
             stop: CancellationToken::new(),
-            threads: Some(threads),
+            _threads: threads,
         });
         services.spawn(Box::pin(services.clone().start_new_tenants()));
         Ok(services)
@@ -204,13 +203,6 @@ impl<S: Service> Services<S> {
             self.metrics.services.with_label_values(&[S::NAME]).dec();
         }
         is_deleted
-    }
-}
-
-impl<S: Service> Drop for Services<S> {
-    fn drop(&mut self) {
-        // Dropping a runtime blocks, which an asynchronous task must not do.
-        self.threads.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 

@@ -1,0 +1,105 @@
+//! Finds the tenants whose queries keep a node busy, so that other tenants can go first.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pharos_model::{Clock, TenantId};
+
+/// The time constant of the moving average.
+const AVERAGED_OVER: Duration = Duration::from_secs(10);
+/// A busy tenant runs at least this many queries on average.
+const BUSY_QUERIES_MIN: f64 = 0.75;
+/// It also has at least this share of all queries. A tenant whose few queries are only slow because of others has less.
+const BUSY_SHARE_MIN: f64 = 0.125;
+/// A tenant is forgotten after it has been idle for between one and two of these periods.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(super) struct TenantLoads(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    tenants: HashMap<TenantId, Load>,
+    total: Load,
+    cleaned_at: Duration,
+}
+
+/// The moving average of the number of running queries.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    running: i32,
+    average: f64,
+    changed_at: Duration,
+}
+
+/// Counts a query until it is dropped.
+pub(super) struct Counted<'a> {
+    loads: &'a TenantLoads,
+    tenant: &'a TenantId,
+    clock: &'a dyn Clock,
+}
+
+impl TenantLoads {
+    /// The only tenant that sends queries is never busy, because there is nobody to give way to.
+    pub(super) fn is_busy(&self, tenant: &TenantId, now: Duration) -> bool {
+        let State { tenants, total, .. } = &*self.0.lock();
+        let is_high = |load: &Load| load.at(now) >= BUSY_QUERIES_MIN.max(BUSY_SHARE_MIN * total.at(now));
+        let is_shared = tenants.len() > 1;
+        is_shared && tenants.get(tenant).is_some_and(is_high)
+    }
+
+    pub(super) fn count<'a>(&'a self, tenant: &'a TenantId, clock: &'a dyn Clock) -> Counted<'a> {
+        self.add(tenant, 1, clock.monotonic());
+        Counted { loads: self, tenant, clock }
+    }
+
+    fn add(&self, tenant: &TenantId, queries: i32, now: Duration) {
+        let State { tenants, total, cleaned_at } = &mut *self.0.lock();
+        total.add(queries, now);
+        tenants.entry(tenant.clone()).or_default().add(queries, now);
+        if now >= *cleaned_at + FORGET_AFTER {
+            tenants.retain(|_, load| load.running > 0 || load.changed_at + FORGET_AFTER > now);
+            *cleaned_at = now;
+        }
+    }
+}
+
+impl Load {
+    fn at(&self, now: Duration) -> f64 {
+        let kept = (-now.saturating_sub(self.changed_at).div_duration_f64(AVERAGED_OVER)).exp();
+        self.average * kept + f64::from(self.running) * (1.0 - kept)
+    }
+
+    fn add(&mut self, queries: i32, now: Duration) {
+        *self = Self { running: self.running + queries, average: self.at(now), changed_at: now };
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.loads.add(self.tenant, -1, self.clock.monotonic());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_is_busy_while_it_has_much_of_a_load_that_others_share() {
+        let [noisy, quiet] = ["noisy", "quiet"].map(|name| TenantId::new(name).unwrap());
+        let loads = TenantLoads::default();
+        let add = |tenant, queries, second| loads.add(tenant, queries, Duration::from_secs(second));
+        let busy = |second| [&noisy, &quiet].map(|tenant| loads.is_busy(tenant, Duration::from_secs(second)));
+        add(&noisy, 20, 0);
+        assert_eq!(busy(1), [false, false], "it is alone");
+        add(&quiet, 1, 1);
+        assert_eq!([busy(1), busy(60)], [[true, false]; 2]);
+        add(&quiet, -1, 60);
+        add(&noisy, -20, 60);
+        assert_eq!([busy(70), busy(100)], [[true, false], [false, false]]);
+        add(&noisy, 20, 700);
+        assert_eq!(busy(710), [false, false], "it is alone again");
+    }
+}

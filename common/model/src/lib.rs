@@ -22,6 +22,7 @@ pub mod time;
 
 pub mod backoff;
 pub mod clock;
+pub mod layout;
 pub mod metrics;
 pub mod node_id;
 pub mod partition;
@@ -35,6 +36,7 @@ pub mod text;
 pub use clock::Clock;
 pub use histogram::{CounterResetHint, FloatHistogram};
 pub use labels::{Label, LabelSet, LabelSetBuilder, LabelsError};
+pub use layout::Layout;
 pub use matcher::{MatchOp, Matcher};
 pub use metadata::{Exemplar, Metadata, MetricType};
 pub use node_id::NodeId;

@@ -16,28 +16,37 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// Returns the partition of a series, out of `partitions`. Series are hashed by `(tenant, job, instance)`, so that all
+/// Returns the partition of a series in [layout 0](crate::Layout::all).
+///
+/// Series are hashed by `(tenant, job, instance)`, so that all
 /// series of a target, and both operands of most binary operators, are in the same partition. A series that lacks
 /// either label is hashed by all its labels except the metric name and `le`. The result must not change between
 /// versions, because stored data depends on it.
 pub fn of_series(tenant: &TenantId, labels: &LabelSet, partitions: u16) -> PartitionId {
-    let key = match (labels.get("job"), labels.get("instance")) {
+    pick(series_key(tenant, labels), partitions)
+}
+
+pub(crate) fn series_key(tenant: &TenantId, labels: &LabelSet) -> u64 {
+    match (labels.get("job"), labels.get("instance")) {
         (Some(job), Some(instance)) => target_key(tenant, job, instance),
         _ => {
             let rest = labels.filter(|name| name != METRIC_NAME && name != BUCKET_LABEL);
             hash_parts(&[tenant.as_str().as_bytes(), b"labels", rest.as_bytes()])
         }
-    };
-    pick(key, partitions)
+    }
 }
 
 /// Returns the only partition that can contain series that satisfy the matchers, or `None` if any partition can.
 pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> Option<PartitionId> {
+    Some(pick(matchers_key(tenant, matchers)?, partitions))
+}
+
+pub(crate) fn matchers_key(tenant: &TenantId, matchers: &[Matcher]) -> Option<u64> {
     let fixed = |name: &str| {
         let of_name = matchers.iter().filter(|matcher| matcher.name == name);
         of_name.filter_map(Matcher::single_value).find(|value| !value.is_empty())
     };
-    Some(of_target(tenant, fixed("job")?, fixed("instance")?, partitions))
+    Some(target_key(tenant, fixed("job")?, fixed("instance")?))
 }
 
 /// Returns the partition of a scrape target, which is also the partition of the series that it exposes.
@@ -70,7 +79,7 @@ fn hash_parts(parts: &[&[u8]]) -> u64 {
 }
 
 /// Maps a hash to a partition by multiply-shift, which is uniform for any partition count and needs no division.
-fn pick(key: u64, partitions: u16) -> PartitionId {
+pub(crate) fn pick(key: u64, partitions: u16) -> PartitionId {
     PartitionId(((u128::from(key) * u128::from(partitions)) >> 64) as u16)
 }
 
@@ -118,7 +127,7 @@ mod tests {
     #[test]
     fn the_mapping_is_pinned() {
         let tenant = TenantId::anonymous();
-        assert_eq!(of_target(&tenant, "node", "localhost:9100", 24), of_target(&tenant, "node", "localhost:9100", 24));
+        assert_eq!(of_target(&tenant, "node", "localhost:9100", 24), PartitionId(9));
         let hit: std::collections::BTreeSet<_> =
             (0..1000).map(|i| of_target(&tenant, "node", &format!("h{i}"), 24)).collect();
         assert_eq!(hit.len(), 24);

@@ -15,6 +15,7 @@ mod recovery;
 mod resolve;
 
 mod documents;
+mod layouts;
 mod silences;
 mod tenant_configs;
 
@@ -26,13 +27,15 @@ mod state_machine;
 mod tests;
 
 pub use client::{
-    DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
+    DocumentError, LAYOUTS_SINCE, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError,
+    SwapError,
 };
 pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
 pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
     DocumentVersion, Documents,
 };
+pub use layouts::{LayoutChange, LayoutRecord, Registration, RegistryStatus, TenantLayouts};
 pub use member::{
     ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX,
     ZONE_BYTES_MAX,

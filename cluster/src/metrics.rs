@@ -194,6 +194,8 @@ pub struct MetaMetrics {
     pub document_bytes: IntGauge,
     pub silences: IntGauge,
     pub silence_bytes: IntGauge,
+    pub registered_tenants: IntGauge,
+    pub census_pending: IntGauge,
     pub commands: IntCounter,
     pub commands_rejected: IntCounter,
 }
@@ -213,6 +215,12 @@ impl MetaMetrics {
             document_bytes: gauge(registry, "pharos_meta_document_bytes", "Bytes of all kept versions of documents.")?,
             silences: gauge(registry, "pharos_meta_silences", "Silences in the metadata, including expired ones.")?,
             silence_bytes: gauge(registry, "pharos_meta_silence_bytes", "Bytes of all silences in the metadata.")?,
+            registered_tenants: gauge(registry, "pharos_meta_registered_tenants", "Tenants in the tenant registry.")?,
+            census_pending: gauge(
+                registry,
+                "pharos_meta_tenant_census_pending",
+                "1 while the partitions must be searched for tenants that are not registered.",
+            )?,
             commands: counter(registry, "pharos_meta_commands_total", "Commands applied to the metadata.")?,
             commands_rejected: counter(
                 registry,

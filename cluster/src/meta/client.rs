@@ -1,7 +1,10 @@
 //! The client for reading and changing the metadata. It is linearizable: a read sees every change that was acknowledged
 //! before the read started (promise M1 in `docs/promises.md`).
 
+mod layouts;
 mod tenants;
+
+pub use layouts::LAYOUTS_SINCE;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::documents::DocumentVersion;
+use super::layouts::LayoutChange;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
 use super::tenant_configs::TenantChange;
@@ -133,6 +134,7 @@ pub(super) enum Command {
     AdvanceTenantRevision {
         to: u64,
     },
+    ChangeLayouts(LayoutChange),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

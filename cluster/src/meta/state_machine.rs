@@ -16,6 +16,7 @@ use super::command::{
     Answer, Bootstrap, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
+use super::layouts::{LayoutChange, RegistryStatus, TenantLayouts};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
 use super::recovery::Takeover;
@@ -38,6 +39,7 @@ pub(crate) struct MetaStateMachine {
     documents: watch::Sender<Arc<Documents>>,
     silences: watch::Sender<Arc<Silences>>,
     tenant_configs: watch::Sender<Arc<TenantConfigs>>,
+    registry: watch::Sender<RegistryStatus>,
     metrics: MetaMetrics,
 }
 
@@ -48,6 +50,7 @@ pub(super) struct State {
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
     tenant_configs: Arc<TenantConfigs>,
+    layouts: TenantLayouts,
     manifests: BTreeMap<(u16, String), ManifestPointer>,
     /// The marker that identifies the cluster's object store.
     store: Option<String>,
@@ -76,6 +79,8 @@ struct CheckpointDocument {
     silences: Silences,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
+    #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
+    tenant_layouts: TenantLayouts,
 }
 
 fn first_version() -> u32 {
@@ -103,9 +108,20 @@ impl MetaStateMachine {
         let documents = watch::Sender::new(Arc::clone(&state.documents));
         let silences = watch::Sender::new(Arc::clone(&state.silences));
         let tenant_configs = watch::Sender::new(Arc::clone(&state.tenant_configs));
-        let machine =
-            Self { fs, path, state: RwLock::new(state), topology, documents, silences, tenant_configs, metrics };
+        let registry = watch::Sender::new(state.layouts.status());
+        let machine = Self {
+            fs,
+            path,
+            state: RwLock::new(state),
+            registry,
+            topology,
+            documents,
+            silences,
+            tenant_configs,
+            metrics,
+        };
         machine.count();
+        machine.publish(&machine.state.read());
         Ok((machine, raft_state))
     }
 
@@ -152,6 +168,16 @@ impl MetaStateMachine {
         self.tenant_configs.subscribe()
     }
 
+    pub(super) fn registry(&self) -> &watch::Sender<RegistryStatus> {
+        &self.registry
+    }
+
+    /// Calls `read` with the tenant registry and the number of partitions.
+    pub(super) fn with_layouts<T>(&self, read: impl FnOnce(&TenantLayouts, u16) -> T) -> T {
+        let state = self.state.read();
+        read(&state.layouts, state.partitions())
+    }
+
     #[cfg(test)]
     pub(super) fn metrics(&self) -> &MetaMetrics {
         &self.metrics
@@ -159,6 +185,11 @@ impl MetaStateMachine {
 
     /// Notifies watchers of changes. It is called with the state locked, so that they see the changes in order.
     fn publish(&self, state: &State) {
+        // The registry comes first, so that whoever has seen a placement sees layouts that are at least as new.
+        let status = state.layouts.status();
+        self.registry.send_if_modified(|seen| std::mem::replace(seen, status) != status);
+        self.metrics.registered_tenants.set(status.tenants as i64);
+        self.metrics.census_pending.set(status.needs_census.into());
         let members = publish(&self.topology, &state.topology);
         let documents = publish(&self.documents, &state.documents);
         let silences = publish(&self.silences, &state.silences);
@@ -231,6 +262,12 @@ impl MetaStateMachine {
         self.publish(&state);
     }
 
+    /// Restores the tenant registry outside of the Raft log, on a node that is stopped.
+    pub(crate) fn restore_layouts(&self, backup: TenantLayouts) -> Result<(), String> {
+        let mut state = self.state.write();
+        LayoutChange::of_backup(backup).into_iter().try_for_each(|change| state.change_layouts(change))
+    }
+
     fn install(&self, content: &[u8], raft_state: &[u8]) -> Result<(), CheckpointError> {
         let installed = State::from_json(content)?;
         checkpoint_file::write(&*self.fs, &self.path, raft_state, content)?;
@@ -293,12 +330,24 @@ impl State {
             Command::ChangeTenant { tenant, change, at_ms } => Arc::make_mut(&mut self.tenant_configs)
                 .change(tenant, change, at_ms)
                 .map_or_else(rejected, |()| Answer::Done),
+            Command::ChangeLayouts(change) => {
+                self.change_layouts(change).map_or_else(Answer::Refused, |()| Answer::Done)
+            }
             Command::AdvanceTenantRevision { to } => {
                 let configs = Arc::make_mut(&mut self.tenant_configs);
                 configs.revision = configs.revision.max(to);
                 Answer::Done
             }
         }
+    }
+
+    fn partitions(&self) -> u16 {
+        self.topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions)
+    }
+
+    fn change_layouts(&mut self, change: LayoutChange) -> Result<(), String> {
+        let partitions = self.partitions();
+        self.layouts.change(change, partitions)
     }
 
     fn bootstrap(&mut self, bootstrap: Bootstrap) -> Answer {
@@ -346,7 +395,7 @@ impl State {
         if bytes > OBJECT_NAME_BYTES_MAX {
             return Answer::Refused(format!("object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"));
         }
-        let partitions = self.topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
+        let partitions = self.partitions();
         if partition >= partitions {
             return Answer::Refused(format!("there is no partition {partition}, the cluster has {partitions}"));
         }
@@ -358,6 +407,9 @@ impl State {
         }
         if current.map_or(0, |current| current.version) != expected {
             return Answer::Conflict(current.cloned());
+        }
+        if current.is_none() && !self.layouts.allows_manifest(&key.1, partition, partitions) {
+            return Answer::Refused(format!("tenant {} is not registered in partition {partition}", key.1));
         }
         self.manifests.insert(key, wanted.clone());
         Answer::Swapped(wanted)
@@ -396,6 +448,7 @@ impl State {
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
             tenant_configs: Arc::clone(&self.tenant_configs),
+            tenant_layouts: self.layouts.clone(),
         })
     }
 
@@ -420,6 +473,7 @@ impl State {
             return Err(damaged(reason));
         }
         let manifests = document.manifests.into_iter().map(|row| ((row.partition, row.tenant), row.pointer)).collect();
+        let partitions = topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
         let store = document.store;
         let (documents, silences) = (Arc::new(document.documents), Arc::new(document.silences));
         Ok(Self {
@@ -427,6 +481,7 @@ impl State {
             documents,
             silences,
             tenant_configs: document.tenant_configs,
+            layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,
             store,
         })

@@ -20,7 +20,7 @@ use super::{BoxError, NodeDir, NodeError, OpenPartition, RemovePartition, blocki
 use crate::generation::Generation;
 use crate::group::{RestoredStateMachine, StoppedReplica};
 use crate::lineage;
-use crate::meta::{Cluster, ManifestRow, MetaStateMachine, Takeover, Topology};
+use crate::meta::{Cluster, ManifestRow, MetaStateMachine, Takeover, TenantLayouts, Topology};
 use crate::metrics::Metrics;
 use crate::state_machine::StateMachine;
 
@@ -117,6 +117,11 @@ impl Survivor {
 
     pub fn manifests(&self) -> Vec<ManifestRow> {
         self.meta.manifests()
+    }
+
+    /// Adds what the node has missed of the tenant registry. [`Self::finish`] saves the result.
+    pub fn restore_layouts(&self, backup: TenantLayouts) -> Result<(), String> {
+        self.meta.restore_layouts(backup)
     }
 
     /// Returns the marker that identifies the cluster's object store.

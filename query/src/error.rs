@@ -61,7 +61,19 @@ pub enum MemoryError {
     Busy { limit_bytes: usize },
 }
 
+/// Failures travel between nodes as text, so this text identifies the failure.
+const OUTDATED_LAYOUT: &str = "the layouts of tenants changed during the query";
+
 impl QueryError {
+    /// Returns the error of a node that knows newer layouts than the node that chose the partitions to read.
+    pub fn outdated_layout() -> Self {
+        Self::Internal(OUTDATED_LAYOUT.to_owned())
+    }
+
+    pub fn is_outdated_layout(&self) -> bool {
+        matches!(self, Self::Internal(reason) | Self::Worker { reason, .. } if reason.ends_with(OUTDATED_LAYOUT))
+    }
+
     /// Extracts a query error from DataFusion's wrappers. `memory_bytes_max` is the limit of the query's memory pool,
     /// which is reported if the pool is exhausted.
     pub(crate) fn from_datafusion(error: &DataFusionError, memory_bytes_max: usize) -> Self {

@@ -19,6 +19,7 @@ pub mod fetch_limits;
 pub mod functions;
 pub mod lower;
 pub mod memory;
+mod partition_set;
 pub mod placement;
 pub mod plan;
 mod point;

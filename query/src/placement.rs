@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use url::Url;
 
+use crate::partition_set::PartitionSet;
+
 /// A worker's name, which appears in errors. It consists of letters, digits, `.`, `-` and `_`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WorkerId(Arc<str>);
@@ -88,7 +90,7 @@ impl WorkerPartitions {
     }
 
     /// Returns the same worker with only those of its partitions that lie within `partitions`.
-    pub(super) fn within(&self, partitions: &std::ops::Range<usize>) -> Self {
+    pub(super) fn within(&self, partitions: &PartitionSet) -> Self {
         let inside = self.partitions.iter().copied().filter(|partition| partitions.contains(partition));
         Self::new(self.worker.clone(), inside.collect())
     }

@@ -12,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Layout, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
@@ -26,6 +26,7 @@ pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
 pub(crate) use self::scoped::{ScopedSource, scoped_requests};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
+pub use crate::partition_set::PartitionSet;
 
 /// A batch of selected series. Some may have no samples.
 pub trait SeriesBatch: fmt::Debug + Send + Sync {
@@ -91,6 +92,21 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     }
     /// Returns the only partition that can match the request, or `None` if any partition can.
     fn partition_of(&self, request: &SelectRequest) -> Option<usize>;
+    /// Returns the layout of a tenant as this node knows it, or `None` if its series may be in any partition.
+    fn layout(&self, _tenant: &TenantId) -> Option<Layout> {
+        None
+    }
+
+    /// Returns a number that rises whenever a layout that was returned earlier may no longer hold.
+    fn layout_epoch(&self) -> u64 {
+        0
+    }
+
+    /// Waits until the layouts cover all acknowledged writes. [`Self::catch_up`] and [`Self::select`] do so too.
+    async fn refresh_layouts(&self) -> Result<(), ReadError> {
+        Ok(())
+    }
+
     /// Returns a view for one query, which need not see writes that are acknowledged after its first use. Returns `None`
     /// if a view would save nothing.
     fn view(&self) -> Option<Arc<dyn SeriesSource>> {
@@ -151,10 +167,12 @@ pub struct ChangesSince {
 }
 
 /// Returns the partitions of a source that can match the request.
-pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> std::ops::Range<usize> {
+pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> PartitionSet {
     match source.partition_of(request) {
-        Some(only) => only..only + 1,
-        None => 0..source.partitions(),
+        Some(only) => PartitionSet::of_range(only..only + 1),
+        None => source
+            .layout(&request.tenant)
+            .map_or_else(|| PartitionSet::of_range(0..source.partitions()), PartitionSet::of_layout),
     }
 }
 
@@ -163,7 +181,7 @@ pub(crate) fn partitions_of_matchers(
     source: &dyn SeriesSource,
     tenant: &TenantId,
     matchers: &[Matcher],
-) -> std::ops::Range<usize> {
+) -> PartitionSet {
     let request = SelectRequest {
         tenant: tenant.clone(),
         matchers: matchers.to_vec(),

@@ -2,6 +2,7 @@
 //!
 //! Only a partition's leader changes the partition's data files.
 
+mod census;
 pub mod deletion;
 mod disk_counter;
 pub mod file_sizes;

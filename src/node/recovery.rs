@@ -21,6 +21,7 @@ use pharos_storage::partition;
 use prometheus::Registry;
 
 use crate::node::maintenance::restart::CatchUp;
+use crate::node::maintenance::state_backup::SavedState;
 use crate::node::maintenance::store_monitor::default_object_store_url;
 use crate::node::open::{CLUSTER_DIR, HEAD_DIR};
 use crate::node::replicas::stores::{StoreOptions, Stores};
@@ -40,6 +41,8 @@ pub enum RecoveryError {
     Claim(#[from] ClaimError),
     #[error("cannot read the manifests in the object store")]
     Manifests(#[from] CommitError),
+    #[error("invalid tenant registry in the object store: {0}")]
+    Layouts(String),
     #[error("{url} is not the object store of cluster {cluster}: pass the --object-store that the cluster used")]
     OtherStore { url: String, cluster: String },
     #[error(
@@ -90,6 +93,8 @@ impl Recovery {
 
         // The manifests are read after the takeover, because old members may have changed them until then.
         let pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
+        let layouts = SavedState::layouts(&self.bucket).await.map_err(OpenError::from)?;
+        self.survivor.restore_layouts(layouts).map_err(RecoveryError::Layouts)?;
         let generation = self.survivor.next_generation(pointers.newest_term())?;
         for partition in (0..self.survivor.cluster().partitions).map(PartitionId) {
             // Each partition gets its own stores, so that only one is in memory at a time.

@@ -3,6 +3,7 @@
 //! A replica is read only after it has applied the Raft log up to its leader's read index.
 
 pub mod adoption;
+pub mod fence;
 pub mod local_partitions;
 pub mod manifest_pointers;
 pub mod ownership;

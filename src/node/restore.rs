@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::flags::node_config::NodeConfig;
+use crate::node::maintenance::state_backup::SavedState;
 use crate::node::replicas::adoption::Adopter;
 use crate::node::restore_error::RestoreError;
 
@@ -119,6 +120,7 @@ impl Restore<'_> {
             self.replace_claim(found.as_ref(), &claim).await?;
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
+        SavedState::restore_layouts(bucket, meta).await?;
         let manifests = self.adopter.adopt_missing().await?;
         // The data files are back, and no write has been accepted yet.
         for partition in self.adopter.partitions() {

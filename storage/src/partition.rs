@@ -472,6 +472,14 @@ impl Partition {
         tenants
     }
 
+    /// Returns the sorted tenants that have series in a head or a late head of this partition.
+    pub fn tenants_with_series(&self) -> Vec<TenantId> {
+        let mut tenants = self.tenants();
+        let state = self.state.read();
+        tenants.retain(|tenant| state.heads_of(tenant).any(|head| head.index().len() > 0));
+        tenants
+    }
+
     /// Starts recording changes to samples at or before `until_ms`: see [`ChangeLog`].
     pub(crate) fn changes_since(
         &self,

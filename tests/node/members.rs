@@ -6,6 +6,7 @@ mod bad_day;
 mod deltas;
 mod ha_pairs;
 mod late_samples;
+mod layouts;
 mod memory;
 mod notifications;
 mod object_store;

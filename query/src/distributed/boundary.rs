@@ -10,7 +10,6 @@
 //! constants and timestamps, or evaluated beforehand ([`must_precompute`]), because a scalar derived from series needs
 //! the rows of all workers.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -27,7 +26,7 @@ use crate::exec::logical::QueryNode;
 use crate::exec::operator_exec::OperatorExec;
 use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::plan::{Op, Scan, TopKKind};
-use crate::source::partitions_of_matchers;
+use crate::source::{PartitionSet, partitions_of_matchers};
 
 /// Maximum depth of the operator tree that is sent to a worker. Each operator adds two levels of message nesting, and
 /// the protobuf decoder accepts 100 levels.
@@ -120,7 +119,7 @@ pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> 
 }
 
 /// Returns the partitions that can contain series that a leaf selects.
-fn partitions_of_leaf(query: &QueryContext, op: &Op) -> Range<usize> {
+fn partitions_of_leaf(query: &QueryContext, op: &Op) -> PartitionSet {
     let (Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. }) = op else { unreachable!("{op} is no leaf") };
     partitions_of_matchers(&*query.source, &query.tenant, &selector.matchers)
 }
@@ -162,8 +161,13 @@ pub(crate) fn collect_at_coordinator(
 /// Adds a network boundary above a plan, so that the plan runs on workers and sends its rows to the coordinator.
 fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
     let shares = shares_below(plan)?;
-    let fragment =
-        Arc::new(FragmentExec::new(Arc::clone(plan), Settings::of(query), query.resolution, query.scope().cloned()));
+    let fragment = Arc::new(FragmentExec::new(
+        Arc::clone(plan),
+        Settings::of(query),
+        query.resolution,
+        query.scope().cloned(),
+        query.layout_epoch,
+    ));
     let boundary = Arc::new(NetworkCoalesceExec::try_new(fragment, shares.len(), 1)?);
     Ok(together(&(Arc::new(ReceiveExec::new(boundary, shares.into())) as Arc<dyn ExecutionPlan>)))
 }

@@ -29,8 +29,9 @@ pub(super) enum Node {
     Fragment(Settings),
     /// The root of a plan fragment that may read downsampled data files. Added in protocol version 6.
     DownsampledFragment(Settings, Resolution),
-    /// The root of a plan fragment that reads the series of a scope. Added in protocol version 7.
-    ScopedFragment(Settings, Resolution, ReadScope),
+    /// The root of a plan fragment that reads the series of a scope, or has a layout epoch above 0. Added in protocol
+    /// version 7.
+    ScopedFragment(Settings, Resolution, Option<ReadScope>, u64),
 }
 
 /// The wire form of [`Resolution`], limited to the variants that every release can decode.
@@ -69,7 +70,7 @@ wire_enum!(Node {
     0 = Operator(operator),
     1 = Fragment(settings),
     2 = DownsampledFragment(settings, resolution),
-    3 = ScopedFragment(settings, resolution, scope),
+    3 = ScopedFragment(settings, resolution, scope, layout_epoch),
 });
 wire_enum!(WireResolution { 0 = Raw, 1 = Auto, 2 = UpTo(resolution_ms) });
 wire_struct!(Operator { op, stage, grid, span, partitions, share });
@@ -92,9 +93,11 @@ impl PhysicalExtensionCodec for PlanCodec {
                 check(&operator, inputs)?;
                 Ok(Arc::new(OperatorExec::new(operator, inputs.to_vec())))
             }
-            Node::Fragment(settings) => fragment(settings, Resolution::Raw, None, inputs),
-            Node::DownsampledFragment(settings, resolution) => fragment(settings, resolution, None, inputs),
-            Node::ScopedFragment(settings, resolution, scope) => fragment(settings, resolution, Some(scope), inputs),
+            Node::Fragment(settings) => fragment(settings, Resolution::Raw, None, 0, inputs),
+            Node::DownsampledFragment(settings, resolution) => fragment(settings, resolution, None, 0, inputs),
+            Node::ScopedFragment(settings, resolution, scope, epoch) => {
+                fragment(settings, resolution, scope, epoch, inputs)
+            }
         }
     }
 
@@ -108,9 +111,11 @@ impl PhysicalExtensionCodec for PlanCodec {
             Node::Operator(operator.operator().clone())
         } else if let Some(fragment) = node.downcast_ref::<FragmentExec>() {
             match (fragment.settings().clone(), fragment.resolution(), fragment.scope()) {
-                (settings, resolution, Some(scope)) => Node::ScopedFragment(settings, resolution, scope.clone()),
-                (settings, Resolution::Raw, None) => Node::Fragment(settings),
-                (settings, resolution, None) => Node::DownsampledFragment(settings, resolution),
+                (settings, resolution, scope) if scope.is_some() || fragment.layout_epoch > 0 => {
+                    Node::ScopedFragment(settings, resolution, scope.cloned(), fragment.layout_epoch)
+                }
+                (settings, Resolution::Raw, _) => Node::Fragment(settings),
+                (settings, resolution, _) => Node::DownsampledFragment(settings, resolution),
             }
         } else {
             return internal_err!("{} is not a PromQL plan node", node.name());
@@ -124,10 +129,11 @@ fn fragment(
     settings: Settings,
     resolution: Resolution,
     scope: Option<ReadScope>,
+    layout_epoch: u64,
     inputs: &[Arc<dyn ExecutionPlan>],
 ) -> Result<Arc<dyn ExecutionPlan>> {
     match inputs {
-        [input] => Ok(Arc::new(FragmentExec::new(Arc::clone(input), settings, resolution, scope))),
+        [input] => Ok(Arc::new(FragmentExec::new(Arc::clone(input), settings, resolution, scope, layout_epoch))),
         _ => internal_err!("a plan fragment must have one input, but has {}", inputs.len()),
     }
 }

@@ -120,6 +120,7 @@ pub(super) struct FragmentExec {
     settings: Settings,
     resolution: Resolution,
     scope: Option<ReadScope>,
+    pub(super) layout_epoch: u64,
     running: OnceLock<Arc<Running>>,
 }
 
@@ -157,8 +158,9 @@ impl FragmentExec {
         settings: Settings,
         resolution: Resolution,
         scope: Option<ReadScope>,
+        layout_epoch: u64,
     ) -> Self {
-        Self { input, settings, resolution, scope, running: OnceLock::new() }
+        Self { input, settings, resolution, scope, layout_epoch, running: OnceLock::new() }
     }
 
     pub(super) fn resolution(&self) -> Resolution {
@@ -182,6 +184,7 @@ impl FragmentExec {
             worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
         let mut query = self.settings.context(&worker_context)?;
         query.resolution = self.resolution;
+        query.layout_epoch = self.layout_epoch;
         if let Some(scope) = &self.scope {
             query.restrict(scope.clone());
         }
@@ -280,9 +283,13 @@ impl ExecutionPlan for FragmentExec {
 
     fn with_new_children(self: Arc<Self>, mut inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match (inputs.pop(), inputs.is_empty()) {
-            (Some(input), true) => {
-                Ok(Arc::new(Self::new(input, self.settings.clone(), self.resolution, self.scope.clone())))
-            }
+            (Some(input), true) => Ok(Arc::new(Self::new(
+                input,
+                self.settings.clone(),
+                self.resolution,
+                self.scope.clone(),
+                self.layout_epoch,
+            ))),
             _ => internal_err!("a plan fragment must have exactly one input"),
         }
     }

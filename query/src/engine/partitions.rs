@@ -7,7 +7,7 @@ use crate::distributed::{PlacementSnapshot, WorkerId};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::plan::{Op, Plan, Query, Scan, Selector};
-use crate::source::{ScopedSource, partitions_of_matchers};
+use crate::source::{PartitionSet, ScopedSource, partitions_of_matchers};
 
 impl QueryRun<'_> {
     /// Returns the partitions that a query can read, in ascending order.
@@ -34,7 +34,7 @@ impl QueryRun<'_> {
         partitions.into_iter().collect()
     }
 
-    fn partitions_of_selector(&self, selector: &Selector) -> std::ops::Range<usize> {
+    fn partitions_of_selector(&self, selector: &Selector) -> PartitionSet {
         let (source, matchers) = (&self.engine.source, &selector.matchers);
         match self.scope() {
             Some(scope) => partitions_of_matchers(&ScopedSource::new(source, scope.clone()), self.tenant, matchers),

@@ -19,7 +19,7 @@ use crate::exec::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::lower::Lowered;
 use crate::plan::{FloatBits, Op, Plan};
-use crate::source::{ReadError, TrackedRange};
+use crate::source::{ReadError, TrackedRange, partitions_of_matchers};
 
 impl QueryRun<'_> {
     /// Runs the query. If a worker is lost or the local read fails, retries once without that node. This is safe
@@ -29,8 +29,13 @@ impl QueryRun<'_> {
         tree: &Expr,
         lowered: &Lowered,
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
-        let partitions = self.partitions_of_query(&lowered.query);
-        let first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
+        let mut partitions = self.partitions_of_query(&lowered.query);
+        let mut first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
+        if first.1.as_ref().is_err_and(QueryError::is_outdated_layout) {
+            self.engine.source.refresh_layouts().await?;
+            partitions = self.partitions_of_query(&lowered.query);
+            first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
+        }
         let Err(error) = &first.1 else { return Ok(first) };
         let Some(worker) = self.worker_to_exclude(error) else { return Ok(first) };
         // If no other replica can replace the worker, report the original error, which names it.
@@ -79,7 +84,10 @@ impl QueryRun<'_> {
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
-            return track_changes_on_workers(&*workers.channels, snapshot, self.tenant, until_ms, since).await;
+            let own = partitions_of_matchers(&*self.engine.source, self.tenant, &[]);
+            let shares = snapshot.shares().iter().map(|share| share.within(&own));
+            let snapshot = PlacementSnapshot::new(shares.filter(|share| !share.partitions.is_empty()).collect());
+            return track_changes_on_workers(&*workers.channels, &snapshot, self.tenant, until_ms, since).await;
         }
         let (tenant, partitions) = (self.tenant.clone(), self.partitions_of_plan(plan));
         let earlier = match since {

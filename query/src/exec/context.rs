@@ -57,6 +57,8 @@ pub struct QueryContext {
     pub type_and_unit_labels: bool,
     /// Whether counter functions use start timestamps.
     pub use_start_timestamps: bool,
+    /// The layout epoch of the coordinator before it planned the query.
+    pub layout_epoch: u64,
     /// The resolution of the data files to read.
     pub resolution: Resolution,
     /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
@@ -93,6 +95,7 @@ impl QueryContext {
         memory: Arc<Account>,
     ) -> Self {
         Self {
+            layout_epoch: source.layout_epoch(),
             source,
             tenant,
             scope: None,

@@ -40,6 +40,7 @@ pub(super) fn selections(
     let counters = counters.expect("a leaf counts what it reads");
     let (query, span) = (Arc::clone(&call.query), call.span);
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
+    let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
     let selects = futures::stream::try_unfold(own, move |mut left| {
         let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
         let (read, clock, query) = (counters.clone(), Arc::clone(&clock), Arc::clone(&query));
@@ -47,7 +48,14 @@ pub(super) fn selections(
             if left.is_empty() {
                 return Ok(None);
             }
+            if planned_epoch.is_some_and(|planned| planned > source.layout_epoch()) {
+                source.refresh_layouts().await.map_err(fail)?;
+            }
             let mut selections = read.waiting(&*clock, source.select(&left, &request)).await.map_err(fail)?;
+            // Selecting has brought this worker's layouts up to date. The coordinator did not wait for its own.
+            if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
+                return Err(fail(QueryError::outdated_layout()));
+            }
             // Only a selection shows whether raw samples have expired. Selecting again reads no samples, and leaves
             // the queries over raw samples as cheap as they can be.
             let resolutions = selections.iter().map(|selection| selection.resolution());
@@ -90,6 +98,10 @@ pub(super) fn threads(call: &OperatorContext, request: &SelectRequest) -> Result
 }
 
 fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
+    if call.share.is_none() {
+        // The list shrinks if the tenant is registered during the query, so positions in it are not stable.
+        return Ok(readable(call, request)?.into_iter().filter(|id| id % call.partitions == call.partition).collect());
+    }
     // The partition numbers that a worker reads need not be consecutive, so distribute them by their position in the
     // list.
     Ok(readable(call, request)?.into_iter().skip(call.partition).step_by(call.partitions).collect())
@@ -97,13 +109,13 @@ fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec
 
 /// Returns the source partitions that the leaf as a whole reads, excluding those that cannot match.
 fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
-    let may_match = partitions_of(&*call.query.source, request);
-    let Some(share) = &call.share else { return Ok(may_match.collect()) };
+    let Some(share) = &call.share else { return Ok(partitions_of(&*call.query.source, request).collect()) };
     let count = call.query.source.partitions();
     if let Some(unknown) = share.partitions.iter().find(|partition| **partition >= count) {
         return Err(fail(unknown_partition(*unknown, count)));
     }
-    Ok(share.partitions.iter().copied().filter(|partition| may_match.contains(partition)).collect())
+    // The coordinator has pruned the share. This worker's layouts may be older.
+    Ok(share.partitions.to_vec())
 }
 
 /// Returns the error for a worker that was assigned a partition that the source does not have.

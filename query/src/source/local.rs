@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{TenantId, TimeRange, partition};
+use pharos_model::{Layout, TenantId, TimeRange};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, SampleSlices};
 
 use super::kept_readers::KeptReaders;
@@ -21,6 +21,21 @@ use super::{
 pub trait Readers: fmt::Debug + Send + Sync {
     /// Returns the number of partitions in the cluster.
     fn partitions(&self) -> usize;
+
+    /// See [`SeriesSource::layout`].
+    fn layout(&self, _tenant: &TenantId) -> Option<Layout> {
+        u16::try_from(self.partitions()).ok().map(Layout::all)
+    }
+
+    /// See [`SeriesSource::layout_epoch`].
+    fn layout_epoch(&self) -> u64 {
+        0
+    }
+
+    /// See [`SeriesSource::refresh_layouts`].
+    async fn refresh_layouts(&self) -> Result<(), ReadError> {
+        Ok(())
+    }
     /// Returns a reader for each partition that sees all writes acknowledged before this call. Fails with
     /// [`ReadError::Elsewhere`] if this node cannot guarantee that for a partition.
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError>;
@@ -79,8 +94,19 @@ impl SeriesSource for Local {
     }
 
     fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        let count = u16::try_from(self.readers.partitions()).ok()?;
-        partition::of_matchers(&request.tenant, &request.matchers, count).map(|only| usize::from(only.0))
+        self.layout(&request.tenant)?.of_matchers(&request.tenant, &request.matchers).map(|only| usize::from(only.0))
+    }
+
+    fn layout(&self, tenant: &TenantId) -> Option<Layout> {
+        self.readers.layout(tenant)
+    }
+
+    fn layout_epoch(&self) -> u64 {
+        self.readers.layout_epoch()
+    }
+
+    async fn refresh_layouts(&self) -> Result<(), ReadError> {
+        self.readers.refresh_layouts().await
     }
 
     fn view(&self) -> Option<Arc<dyn SeriesSource>> {

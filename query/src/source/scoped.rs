@@ -5,11 +5,12 @@
 
 mod selection;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{ReadScope, TenantId};
+use pharos_model::{Layout, ReadScope, TenantId};
 
 use self::selection::TenantSelections;
 use super::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, partitions_of};
@@ -76,10 +77,27 @@ impl SeriesSource for ScopedSource {
         }
     }
 
+    /// For several tenants, this has the partitions of all their layouts, and does not locate a single series.
+    fn layout(&self, _: &TenantId) -> Option<Layout> {
+        let mut shard = BTreeSet::new();
+        for part in self.scope.tenants() {
+            shard.extend(self.sources[0].layout(&part.tenant)?.shard()?.iter().copied());
+        }
+        Layout::new(u16::try_from(self.partitions()).ok()?, Some(shard.into_iter().collect()))
+    }
+
+    fn layout_epoch(&self) -> u64 {
+        self.sources[0].layout_epoch()
+    }
+
+    async fn refresh_layouts(&self) -> Result<(), ReadError> {
+        self.sources[0].refresh_layouts().await
+    }
+
     async fn catch_up(&self, _: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
         // Only a selector shows which of several tenants are read.
         if self.scope.is_cross_tenant() {
-            return Ok(());
+            return self.refresh_layouts().await;
         }
         self.sources[0].catch_up(self.scope.first(), partitions).await
     }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs, partition};
+use pharos_model::{BlockSpan, LabelSet, Layout, TenantId, TimestampMs};
 use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
@@ -25,13 +25,13 @@ impl SeriesByPartition {
         files: &BlockFiles,
         external_labels: &LabelSet,
         tenant: &TenantId,
-        partitions: u16,
+        layout: &Layout,
     ) -> Result<Self, BlockError> {
-        let mut all = vec![Vec::new(); usize::from(partitions)];
+        let mut all = vec![Vec::new(); usize::from(layout.cluster_partitions())];
         for series in files.index.series() {
             let (position, series) = series?;
             let labels = with_external(&series.labels, external_labels);
-            all[usize::from(partition::of_series(tenant, &labels, partitions).0)].push(position);
+            all[usize::from(layout.of_series(tenant, &labels).0)].push(position);
         }
         // Adding external labels can change the sort order.
         if !external_labels.is_empty() {

@@ -87,14 +87,15 @@ impl Transfer {
         let is_done = |position: &Option<_>| {
             position.is_some_and(|position| ImportPosition::from(position).until_ms >= meta.max_time)
         };
-        if refused.is_none() && state.positions.iter().all(is_done) {
+        let layout = state.layout().ok_or_else(|| older_release("invalid partitions of the tenant"))?;
+        if refused.is_none() && layout.partitions().all(|id| is_done(&state.positions[usize::from(id.0)])) {
             return Ok(BlockOutcome::ThereAlready);
         }
         let _download = self.source.fetch(block).await?;
-        let partitions = state.positions.len() as u16;
+
         let (files, tenant, labels) = (block.files()?, self.tenant.clone(), external_labels.clone());
         let (files, series) = blocking(move || {
-            let series = SeriesByPartition::read(&files, &labels, &tenant, partitions)?;
+            let series = SeriesByPartition::read(&files, &labels, &tenant, &layout)?;
             Ok::<_, BlockError>((files, series))
         })
         .await?;

@@ -17,6 +17,8 @@ pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
     let tenant = tenant_of(&headers)?;
     let keys = app.node.limits().of(&tenant);
     let rates = keys.rates();
+    let layout = app.node.meta().layout_of(&tenant);
+    let partitions: Vec<u16> = layout.iter().flat_map(|layout| layout.partitions()).map(|id| id.0).collect();
     let limits = json!({
         "series_limit": keys.series_limit.unwrap_or(0),
         "max_global_series_per_user": keys.max_global_series_per_user.unwrap_or(0),
@@ -24,6 +26,8 @@ pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
         "out_of_order_time_window": PromDuration(app.node.router().window_ms_of(&tenant)).to_string(),
         "ingestion_rate": rates.samples.map_or(0.0, |rate| rate.per_second),
         "ingestion_burst_size": rates.samples.map_or(0, |rate| rate.burst as u64),
+        "ingestion_tenant_shard_size": keys.ingestion_tenant_shard_size.unwrap_or(0),
+        "partitions": partitions,
         "request_rate": rates.requests.map_or(0.0, |rate| rate.per_second),
         "request_burst_size": rates.requests.map_or(0, |rate| rate.burst as u64),
         "max_fetched_series_per_query": keys.max_fetched_series_per_query.unwrap_or(0),

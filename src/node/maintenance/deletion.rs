@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange};
+use pharos_model::causes::with_causes;
+use pharos_model::{Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
@@ -55,7 +56,9 @@ impl Node {
         range: TimeRange,
     ) -> Result<(), DeleteError> {
         tenant_ids::check(tenant, self.cluster.protocol()).map_err(HeadLogError)?;
-        for partition in self.local.partitions() {
+        self.meta().refresh_layouts().await.map_err(|error| HeadLogError(with_causes(&error)))?;
+        let layout = self.meta().layout_of(tenant).unwrap_or(Layout::all(self.cluster.cluster().partitions));
+        for partition in layout.partitions() {
             self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
         }
         Ok(())

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::node::Node;
+use crate::node::replicas::fence;
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::stores::Stores;
 
@@ -101,6 +102,7 @@ impl CatchUp {
 }
 
 async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
+    let command = fence::routed(fence::ANY_EPOCH, command);
     let applied = tokio::task::spawn_blocking(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
     applied.map_err(|panicked| panicked.to_string())
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::lineage::supersedes;
-use pharos_cluster::meta::{Documents, Silences};
+use pharos_cluster::meta::{Documents, RegistryStatus, Silences};
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
@@ -22,10 +22,12 @@ use pharos_model::{Clock, metrics};
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::StateObjects;
 use prometheus::{IntCounter, IntGauge, Registry};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::census;
 use crate::flags::node_config::NodeConfig;
 use crate::node::restore_error::RestoreError;
 use crate::node::{OpenError, off_thread};
@@ -35,8 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The additional pause after a failed backup.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The documents, the silences and the revision of the tenants' configuration that a backup contains.
-type Contents = (Arc<Documents>, Arc<Silences>, u64);
+/// The documents, the silences, the revision of the tenants' configuration and the tenant registry of a backup.
+type Contents = (Arc<Documents>, Arc<Silences>, u64, RegistryStatus);
 
 #[derive(Clone, Debug)]
 pub(crate) struct StateBackup {
@@ -75,21 +77,26 @@ impl StateBackup {
         })
     }
 
-    /// Keeps the backup in `bucket` up to date until `stop` is cancelled.
+    /// Keeps the backup in `bucket` up to date until `stop` is cancelled. The census runs here, because it waits for it.
     pub(crate) async fn run(self, bucket: Bucket, stop: CancellationToken) {
+        let (registry, backed_up) = watch::channel(RegistryStatus::default());
         let backups = async {
             let (mut saved, mut is_failing) = (None, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
                 let meta = self.cluster.meta();
                 let revision = meta.tenant_configs().borrow().revision;
-                let current = (meta.documents().borrow().clone(), meta.silences().borrow().clone(), revision);
+                let (documents, silences) = (meta.documents().borrow().clone(), meta.silences().borrow().clone());
+                let current = (documents, silences, revision, meta.registry_status());
                 if !self.cluster.meta_group().status().is_leader {
                     saved = None;
                     self.left_out.set(0);
                 } else if saved != Some(current) {
                     match self.back_up(&bucket, saved.is_none()).await {
-                        Ok(contents) => (saved, is_failing) = (Some(contents), false),
+                        Ok(contents) => {
+                            registry.send_replace(contents.3);
+                            (saved, is_failing) = (Some(contents), false);
+                        }
                         Err(error) => {
                             self.failures.inc();
                             if !std::mem::replace(&mut is_failing, true) {
@@ -102,7 +109,7 @@ impl StateBackup {
                 }
             }
         };
-        stop.run_until_cancelled(backups).await;
+        stop.run_until_cancelled(futures::future::join(backups, census::run(&self.cluster, backed_up))).await;
     }
 
     /// Writes one backup to an empty store, for a snapshot.
@@ -144,9 +151,11 @@ impl StateBackup {
     async fn capture(&self, keys: &StateKeys) -> Result<(SavedState, Contents), RestoreError> {
         let meta = self.cluster.meta();
         let (documents, silences) = (meta.read_documents().await?, meta.read_silences().await?);
-        let state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
+        let mut state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
+        state.tenant_layouts = meta.read_layouts().await?;
+        let registry = state.tenant_layouts.status();
         let tenants = meta.read_tenant_configs().await?;
-        Ok((state.with_tenants(&tenants, keys)?, (documents, silences, tenants.revision)))
+        Ok((state.with_tenants(&tenants, keys)?, (documents, silences, tenants.revision, registry)))
     }
 }
 

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::disk_counter::DiskCounter;
+use super::state_backup::SavedState;
 use crate::flags::node_config::NodeConfig;
 use crate::node::replicas::adoption::{Adopter, Outdated};
 use crate::node::restore_error::RestoreError;
@@ -201,7 +202,7 @@ impl StoreMonitor {
                 )));
             }
             info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
-            has_replayed |= has_succeeded(self.adopter.catch_up(suspects.clone()).await).await?;
+            has_replayed |= has_succeeded(self.catch_up(suspects.clone()).await).await?;
         }
         while self.may_catch_up && !has_replayed {
             has_replayed = has_succeeded(self.replay_if_behind().await).await?;
@@ -214,9 +215,14 @@ impl StoreMonitor {
     /// Replays the shipped WAL if this node's disk is an old copy. The WAL may be newer even if no manifest is.
     async fn replay_if_behind(&self) -> Result<(), RestoreError> {
         match &self.counter {
-            Some(counter) if counter.is_behind().await? => self.adopter.replay_shipped().await,
+            Some(counter) if counter.is_behind().await? => self.catch_up(Vec::new()).await,
             _ => Ok(()),
         }
+    }
+
+    async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
+        SavedState::restore_layouts(&self.adopter.bucket, self.cluster.meta()).await?;
+        self.adopter.catch_up(outdated).await
     }
 
     /// Makes the node stop, and returns the error.

@@ -41,6 +41,7 @@ use crate::node::maintenance::shipping::ship_loop;
 use crate::node::maintenance::state_backup::StateBackup;
 use crate::node::maintenance::store_monitor::StoreMonitor;
 use crate::node::read::disk_cache;
+use crate::node::replicas::fence;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
 /// Number of checks for sealing and compaction work per block duration. The interval is clamped to the bounds below.
@@ -269,7 +270,7 @@ pub(crate) struct RaftHeadLog(pub Arc<cluster::RaftNode>);
 impl HeadLog for RaftHeadLog {
     async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError> {
         let sending = SendOptions { linger: Duration::ZERO, timeout: COMMAND_MAX, repeat: OnUnknownOutcome::Retry };
-        let proposed = self.0.propose(partition, command, sending).await;
+        let proposed = self.0.propose(partition, fence::exempt(self.0.protocol(), command), sending).await;
         proposed.map(drop).map_err(|error| HeadLogError(error.to_string()))
     }
 

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use pharos_model::{Exemplar, LabelSet, NodeId, PartitionId, StringList};
 use pharos_query::QueryError;
 use pharos_query::distributed::NoReplica;
-use pharos_query::source::ReadError;
+use pharos_query::source::{ReadError, Readers};
 use tracing::warn;
 
 use crate::node::Node;
@@ -130,10 +130,12 @@ impl Node {
 
     /// Runs the query on one replica of each partition. If a node fails, retries without it.
     async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
-        let mut lost = Vec::new();
+        let (mut lost, mut is_refreshed) = (Vec::new(), false);
         loop {
+            // After a refresh, the layouts cover all writes that were acknowledged before the request.
+            let epoch = if is_refreshed { u64::MAX } else { self.local.layout_epoch() };
             let shares = self.shares(asked, &lost)?;
-            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions));
+            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions, epoch));
             let mut answers = Vec::new();
             let mut failed = None;
             for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
@@ -147,13 +149,17 @@ impl Node {
                 }
             }
             let Some((node, error)) = failed else { return Ok(answers) };
+            drop(answers);
+            asked.memory.clear();
+            if error.is_outdated_layout() && !std::mem::replace(&mut is_refreshed, true) {
+                self.local.refresh_layouts().await?;
+                continue;
+            }
             lost.push(node);
             if lost.len() > FAILED_NODES_MAX || self.shares(asked, &lost).is_err() {
                 return Err(error);
             }
             warn!(node = %worker_of(node), %error, "request for labels or series retried without a node that failed");
-            drop(answers);
-            asked.memory.clear();
         }
     }
 
@@ -163,7 +169,7 @@ impl Node {
             Some(_) => self.locator.shares(lost)?,
             None => vec![(self.id(), self.local.partitions().collect())],
         };
-        if let Some(only) = asked.partitions(self.local.cluster.cluster().partitions) {
+        if let Some(only) = self.local.layout(&asked.tenant).map(|layout| asked.partitions(&layout)) {
             shares.retain_mut(|(_, partitions)| {
                 partitions.retain(|partition| only.contains(partition));
                 !partitions.is_empty()
@@ -178,11 +184,13 @@ impl Node {
         what: &IndexQuery,
         asked: &IndexRequest,
         partitions: &[PartitionId],
+        layout_epoch: u64,
     ) -> Result<Vec<IndexResult>, QueryError> {
         if node == self.id() {
-            return run_index_query(&self.local, what, asked, partitions).await;
+            let found = run_index_query(&self.local, what, asked, partitions).await?;
+            return self.local.check_layout_epoch(layout_epoch, partitions).map(|()| found);
         }
-        let question = WireRequest::new(what, asked, partitions);
+        let question = WireRequest::new(what, asked, partitions).in_layout_epoch(layout_epoch);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.locator.peers();
         let answer = client::download(peers, node, method::FIND, &question, &asked.memory).await;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::{Exemplar, LabelSet, Matcher, PartitionId, StringList, TenantId, TimeRange, partition};
+use pharos_model::{Exemplar, LabelSet, Layout, Matcher, PartitionId, StringList, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
 use pharos_query::source::Readers;
@@ -82,10 +82,11 @@ pub(crate) enum IndexResult {
 }
 
 impl IndexRequest {
-    /// Returns the only partitions, out of `count`, that can have matching series, or `None` if any partition can.
-    pub(crate) fn partitions(&self, count: u16) -> Option<BTreeSet<PartitionId>> {
-        let of_sets = self.matcher_sets.iter().map(|matchers| partition::of_matchers(&self.tenant, matchers, count));
-        of_sets.collect::<Option<BTreeSet<_>>>().filter(|partitions| !partitions.is_empty())
+    /// Returns the partitions of a layout that can have matching series.
+    pub(crate) fn partitions(&self, layout: &Layout) -> BTreeSet<PartitionId> {
+        let of_sets = self.matcher_sets.iter().map(|matchers| layout.of_matchers(&self.tenant, matchers));
+        let only = of_sets.collect::<Option<BTreeSet<_>>>().filter(|partitions| !partitions.is_empty());
+        only.unwrap_or_else(|| layout.partitions().collect())
     }
 
     fn selects(&self, newest_only: bool) -> Vec<SelectRequest> {

@@ -10,7 +10,9 @@ use futures::future::{try_join, try_join_all};
 use pharos_cluster::group::Group;
 use pharos_cluster::node as cluster;
 use pharos_cluster::read_error::ReadError as ReadIndexError;
-use pharos_model::{PartitionId, TenantId};
+use pharos_model::causes::with_causes;
+use pharos_model::{Layout, PartitionId, TenantId};
+use pharos_query::QueryError;
 use pharos_query::source::{ReadError, Readers};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
@@ -102,6 +104,13 @@ impl LocalPartitions {
         others.for_each(|catalog| catalog.resign());
     }
 
+    /// Fails if partitions that have just been read were chosen in an outdated epoch of the tenant registry. The fences
+    /// show that even to a read that has not waited for the metadata.
+    pub(crate) fn check_layout_epoch(&self, epoch: u64, partitions: &[PartitionId]) -> Result<(), QueryError> {
+        let current = self.layout_epoch().max(self.stores.fence(partitions));
+        if epoch < current { Err(QueryError::outdated_layout()) } else { Ok(()) }
+    }
+
     pub(crate) fn owner(&self, partition: PartitionId) -> Option<WriterTerm> {
         let status = self.cluster.replica(partition)?.status();
         status.is_leader.then_some(WriterTerm { node: self.cluster.node_id().0, term: status.term })
@@ -143,6 +152,18 @@ fn elsewhere(partition: PartitionId, reason: impl ToString) -> ReadError {
 impl Readers for LocalPartitions {
     fn partitions(&self) -> usize {
         usize::from(self.cluster.cluster().partitions)
+    }
+
+    fn layout(&self, tenant: &TenantId) -> Option<Layout> {
+        self.cluster.meta().layout_of(tenant)
+    }
+
+    fn layout_epoch(&self) -> u64 {
+        self.cluster.meta().registry_status().epoch
+    }
+
+    async fn refresh_layouts(&self) -> Result<(), ReadError> {
+        self.cluster.meta().refresh_layouts().await.map_err(|error| ReadError::Stopped(with_causes(&error)))
     }
 
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {

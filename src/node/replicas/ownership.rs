@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use pharos_cluster::meta::{MetaClient, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
-use pharos_model::{LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
+use pharos_model::{LabelSet, Layout, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,6 +25,7 @@ pub(crate) const SCRAPE_TENANTS_SINCE: u32 = 7;
 pub struct OwnedPartitions {
     tenant: TenantId,
     partitions: u16,
+    meta: MetaClient,
     led: Arc<ArcSwap<Led>>,
     changes: watch::Receiver<u64>,
     _watching: Arc<AbortOnDropHandle<()>>,
@@ -34,11 +36,17 @@ pub struct OwnedPartitions {
 struct Led {
     partitions: BTreeSet<PartitionId>,
     protocol: u32,
+    /// A registration can move the targets of a tenant.
+    registry: RegistryStatus,
 }
 
 impl Led {
     fn of(cluster: &cluster::RaftNode) -> Self {
-        Self { partitions: cluster.led_partitions(), protocol: cluster.protocol() }
+        Self {
+            partitions: cluster.led_partitions(),
+            protocol: cluster.protocol(),
+            registry: cluster.meta().registry_status(),
+        }
     }
 
     fn scrapes(&self, tenant: &TenantId, partition: PartitionId) -> bool {
@@ -56,7 +64,14 @@ impl OwnedPartitions {
             .run("scrape-ownership", Need::Vital, move || keep(Arc::clone(&leader), Arc::clone(&kept), sender.clone()));
         let watching = tokio::spawn(watching);
         let partitions = cluster.cluster().partitions;
-        Self { tenant, partitions, led, changes, _watching: Arc::new(AbortOnDropHandle::new(watching)) }
+        Self {
+            tenant,
+            partitions,
+            meta: cluster.meta().clone(),
+            led,
+            changes,
+            _watching: Arc::new(AbortOnDropHandle::new(watching)),
+        }
     }
 
     /// Returns the share of another tenant, which the same task keeps up to date.
@@ -82,7 +97,9 @@ async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<Led>>, changes: 
 
 impl Ownership for OwnedPartitions {
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
-        self.led.load().scrapes(tenant, partition::of_series(tenant, labels, self.partitions))
+        // The first scrape of a new tenant registers it.
+        let layout = self.meta.layout_of(tenant).unwrap_or(Layout::all(self.partitions));
+        self.led.load().scrapes(tenant, layout.of_series(tenant, labels))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -107,7 +124,7 @@ mod tests {
     #[test]
     fn the_targets_of_tenants_wait_for_the_end_of_an_upgrade() {
         let scraped = |protocol| {
-            let led = Led { partitions: [PartitionId(0)].into(), protocol };
+            let led = Led { partitions: [PartitionId(0)].into(), protocol, registry: RegistryStatus::default() };
             ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
         };
         assert_eq!((scraped(SCRAPE_TENANTS_SINCE - 1), scraped(SCRAPE_TENANTS_SINCE)), ([true, false], [true, true]));

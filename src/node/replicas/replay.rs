@@ -11,6 +11,8 @@ use pharos_storage::manifest::Catalog;
 use pharos_storage::shipping::{Replay, ReplayError, Replayed};
 use tracing::{info, warn};
 
+use crate::node::replicas::fence;
+
 /// The directory in the storage path in which the shipped heads are rebuilt.
 pub(super) const SCRATCH_DIR: &str = "replay";
 /// Timeout of one proposal, including a possible change of leader.
@@ -38,6 +40,7 @@ pub(crate) async fn replay_shipped(
         // A record that is applied twice stores its samples once.
         let sending =
             SendOptions { linger: Duration::ZERO, timeout: PROPOSAL_TIMEOUT, repeat: OnUnknownOutcome::Retry };
+        let command = fence::exempt(cluster.protocol(), command);
         cluster.propose(partition, command, sending).await.map_err(|error| error.to_string())
     };
     let replayed = replay.run(propose).await?;

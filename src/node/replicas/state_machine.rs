@@ -15,6 +15,7 @@ use pharos_rules::record::RECORD_KIND as RULE_RECORD;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 
+use super::fence::Fence;
 pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
@@ -25,6 +26,7 @@ pub(crate) struct PartitionStateMachine {
     rules: Arc<ReplicatedGroups>,
     sent: Arc<Positions>,
     pushed: Arc<Groups>,
+    fence: Arc<Fence>,
     elections: Elections,
 }
 
@@ -34,12 +36,12 @@ impl PartitionStateMachine {
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
     ) -> Result<(Self, Option<Bytes>), Malformed> {
-        let (AuxiliaryState { rules, sent, pushed, elections }, raft_state) = match checkpoint {
+        let (AuxiliaryState { fence, rules, sent, pushed, elections }, raft_state) = match checkpoint {
             Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
             None => (AuxiliaryState::default(), None),
         };
         let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
-        Ok((Self { partition, rules, sent, pushed, elections }, raft_state))
+        Ok((Self { partition, fence: Arc::new(fence), rules, sent, pushed, elections }, raft_state))
     }
 
     /// Returns a live handle to the state of the rule groups.
@@ -57,6 +59,10 @@ impl PartitionStateMachine {
         &self.pushed
     }
 
+    pub(crate) fn fence(&self) -> &Arc<Fence> {
+        &self.fence
+    }
+
     /// Applies a sample command, and records the samples that are older than what remote write has already sent.
     fn apply_samples(&self, command: &Bytes) -> Vec<u8> {
         let Some(mut noting) = self.sent.noting() else { return self.partition.apply(command) };
@@ -69,7 +75,10 @@ impl PartitionStateMachine {
 
     /// Encodes the part of a checkpoint that is not samples.
     fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
-        with_raft_state(auxiliary::encode(&self.rules, &self.sent, &self.pushed, &self.elections), raft_state)
+        with_raft_state(
+            auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections),
+            raft_state,
+        )
     }
 }
 
@@ -90,7 +99,7 @@ impl StateMachine for PartitionStateMachine {
             Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
             Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
             Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
-            _ => Bytes::from(self.apply_samples(command)),
+            _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
         };
         commands.iter().map(apply).collect()
     }
@@ -120,7 +129,7 @@ impl StateMachine for PartitionStateMachine {
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
         // The Raft group's own state is sent separately from the export.
         Ok(Box::new(Outgoing {
-            beside: Bytes::from(auxiliary::encode(&self.rules, &self.sent, &self.pushed, &self.elections)),
+            beside: Bytes::from(auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections)),
             samples: self.partition.export(),
         }))
     }
@@ -178,12 +187,13 @@ impl Import for Incoming {
     }
 
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
-        let Self { machine, beside: AuxiliaryState { rules, sent, pushed, elections }, samples, .. } = *self;
-        let state = with_raft_state(auxiliary::encode(&rules, &sent, &pushed, &elections), &raft_state);
+        let Self { machine, beside: AuxiliaryState { fence, rules, sent, pushed, elections }, samples, .. } = *self;
+        let state = with_raft_state(auxiliary::encode(&fence, &rules, &sent, &pushed, &elections), &raft_state);
         machine.partition.install(samples, &state).map_err(store_error)?;
         machine.rules.replace(rules);
         machine.sent.replace(sent);
         machine.pushed.replace(pushed);
+        machine.fence.replace(&fence);
         machine.elections.replace(elections);
         Ok(())
     }

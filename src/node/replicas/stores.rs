@@ -16,6 +16,7 @@ use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 
+use crate::node::replicas::fence::Fence;
 use crate::node::replicas::replay::SCRATCH_DIR;
 use crate::node::replicas::state_machine::PartitionStateMachine;
 
@@ -44,6 +45,7 @@ struct Replica {
     rules: Arc<ReplicatedGroups>,
     sent: Arc<Positions>,
     pushed: Arc<Groups>,
+    fence: Arc<Fence>,
 }
 
 impl Stores {
@@ -74,6 +76,12 @@ impl Stores {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.pushed))
     }
 
+    /// Returns the highest layout fence of these partitions.
+    pub fn fence(&self, partitions: &[PartitionId]) -> u64 {
+        let open = self.open.read();
+        partitions.iter().filter_map(|id| open.get(id)).map(|replica| replica.fence.epoch()).max().unwrap_or(0)
+    }
+
     pub fn all(&self) -> Vec<(PartitionId, Arc<Partition>)> {
         self.open.read().iter().map(|(id, replica)| (*id, Arc::clone(&replica.store))).collect()
     }
@@ -95,7 +103,8 @@ impl Stores {
             let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
             let (rules, sent) = (Arc::clone(machine.rules()), Arc::clone(machine.sent()));
             let pushed = Arc::clone(machine.pushed());
-            stores.open.write().insert(id, Replica { store, rules, sent, pushed });
+            let fence = Arc::clone(machine.fence());
+            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence });
             Ok(RestoredStateMachine { machine: Arc::new(machine), raft_state })
         })
     }

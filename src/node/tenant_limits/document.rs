@@ -40,6 +40,8 @@ pub struct Keys {
     out_of_order_time_window: Option<PromDuration>,
     ingestion_rate: Option<f64>,
     ingestion_burst_size: Option<f64>,
+    /// Number of partitions that a new tenant gets.
+    pub ingestion_tenant_shard_size: Option<u16>,
     request_rate: Option<f64>,
     request_burst_size: Option<f64>,
     pub max_fetched_series_per_query: Option<u64>,
@@ -120,7 +122,11 @@ impl Keys {
             series: self.max_global_series_per_user.filter(|limit| *limit > 0),
             series_per_metric: self.max_global_series_per_metric.filter(|limit| *limit > 0),
         };
-        WriteLimits { global, out_of_order_window_ms: self.out_of_order_time_window.map(|window| window.0) }
+        WriteLimits {
+            shard_size: self.ingestion_tenant_shard_size.unwrap_or(0),
+            global,
+            out_of_order_window_ms: self.out_of_order_time_window.map(|window| window.0),
+        }
     }
 
     fn or(self, default: Self) -> Self {
@@ -131,6 +137,7 @@ impl Keys {
             out_of_order_time_window: self.out_of_order_time_window.or(default.out_of_order_time_window),
             ingestion_rate: self.ingestion_rate.or(default.ingestion_rate),
             ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
+            ingestion_tenant_shard_size: self.ingestion_tenant_shard_size.or(default.ingestion_tenant_shard_size),
             request_rate: self.request_rate.or(default.request_rate),
             request_burst_size: self.request_burst_size.or(default.request_burst_size),
             max_fetched_series_per_query: self.max_fetched_series_per_query.or(default.max_fetched_series_per_query),

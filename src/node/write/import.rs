@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_model::causes::with_causes;
-use pharos_model::{NodeId, PartitionId, TenantId, TimestampMs, partition};
+use pharos_model::{Layout, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_rpc::peers::{ByteStream, CallError};
 use pharos_storage::import::Importer;
 use pharos_storage::manifest::{CommitError, Manifest};
@@ -36,6 +36,16 @@ pub struct ImportState {
     /// Samples before this time are past the retention, which `retention` describes.
     pub keep_from_ms: Option<TimestampMs>,
     pub retention: String,
+    /// The partitions of the tenant, unless it uses all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shard: Option<Vec<u16>>,
+}
+
+impl ImportState {
+    /// Returns the layout of the tenant, or `None` if the state is invalid.
+    pub fn layout(&self) -> Option<Layout> {
+        Layout::new(u16::try_from(self.positions.len()).ok()?, self.shard.as_deref().map(Arc::from))
+    }
 }
 
 /// The error for a part that was not imported.
@@ -80,12 +90,14 @@ impl Node {
         bytes: u64,
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
+        let layout = self.router.layout_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+        let shard = layout.shard().map(<[u16]>::to_vec);
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
         let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
         let keep_from_ms = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
-        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text() })
+        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text(), shard })
     }
 
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
@@ -151,6 +163,7 @@ impl Node {
         if usize::from(partition) >= self.local.catalogs.len() {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
+        self.router.layout_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
         let done = self.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
         done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
     }
@@ -192,9 +205,16 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
         Ok(Err(error)) => return ImportAnswer::Failed(unreadable(&error)),
         Err(panicked) => return ImportAnswer::Failed(temporary(panicked.to_string())),
     };
-    let (id, partitions) = (PartitionId(part.header.partition), local.cluster.cluster().partitions);
-    if let Some(labels) = part.labels().find(|labels| partition::of_series(tenant, labels, partitions) != id) {
-        let reason = format!("series {labels} does not belong to partition {id}");
+    let (id, meta) = (PartitionId(part.header.partition), local.cluster.meta());
+    if let Err(error) = meta.refresh_layouts().await {
+        return ImportAnswer::Failed(temporary(with_causes(&error)));
+    }
+    let Some(layout) = meta.layout_of(tenant) else {
+        return ImportAnswer::Failed(temporary(format!("tenant {tenant} is not registered yet")));
+    };
+    if let Some(labels) = part.labels().find(|labels| layout.of_series(tenant, labels) != id) {
+        let advice = "run `pharos import` of the server's release again";
+        let reason = format!("series {labels} does not belong to partition {id}: {advice}");
         return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });
     }
     let Some((reader, owner)) = local.led_partition(id) else { return ImportAnswer::Elsewhere };

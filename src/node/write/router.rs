@@ -5,6 +5,7 @@ mod generations;
 mod global_limits;
 mod limits;
 mod reference;
+mod route;
 mod split;
 mod tenant_limit;
 
@@ -19,21 +20,21 @@ use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
-use pharos_cluster::generation::Generation;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, Layout, PartitionId, TenantId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
+use crate::node::replicas::fence;
 use crate::node::replicas::stores::Stores;
 use crate::node::tenant_ids;
 use crate::node::write::append_health::AppendHealth;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
 use crate::node::write::series_limit::Ledger;
 use crate::node::write::usage::WriteRates;
-use generations::Generations;
 pub use limits::{SeriesLimits, WriteLimits};
+use route::Route;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
 
@@ -159,17 +160,32 @@ impl WriteRouter {
         if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
     }
 
+    async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
+        let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
+        let batch = route.generations.without_old_handles(batch);
+        self.fix_reference_times(&batch, route).await?;
+        match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
+            Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
+            None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
+        }
+        route.generations.stamp(&mut outcome.handles);
+        let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
+        let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
+        self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
+        Ok(outcome)
+    }
+
     /// Proposes the selected samples and adds the responses to `outcome`. Returns the positions of the fresh samples
     /// that a ceiling held back, which `outcome` does not list.
     async fn propose(
         &self,
         batch: &Arc<SampleBatch>,
-        generations: &Generations,
+        route: &Route,
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
         let selection = Arc::new(selection);
-        let partitions = self.split(batch, &selection).await?;
+        let partitions = self.split(batch, &selection, &route.layout).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
         if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
             let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
@@ -179,10 +195,7 @@ impl WriteRouter {
         let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
-        let send = |parts: PartitionParts| {
-            let generation = generations.get(parts.partition);
-            self.send(parts, generation, linger)
-        };
+        let send = |parts: PartitionParts| self.send(parts, route, linger);
         for answered in join_all(partitions.into_iter().map(send)).await {
             for PartResponse { partition, positions, answer } in answered? {
                 let from = outcome.rejected.len();
@@ -205,13 +218,14 @@ impl WriteRouter {
         &self,
         batch: &Arc<SampleBatch>,
         selection: &Arc<Selection>,
+        layout: &Layout,
     ) -> Result<Vec<PartitionParts>, AppendError> {
-        let (terms, partitions) = (self.terms_of(batch), self.cluster.cluster().partitions);
+        let terms = self.terms_of(batch);
         if is_small(batch) {
-            return Ok(split(batch, selection, terms, partitions));
+            return Ok(split(batch, selection, terms, layout));
         }
-        let (batch, selection) = (Arc::clone(batch), Arc::clone(selection));
-        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, partitions)).await;
+        let (batch, selection, layout) = (Arc::clone(batch), Arc::clone(selection), layout.clone());
+        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, &layout)).await;
         parts.map_err(|panicked| unavailable(panicked.to_string()))
     }
 
@@ -235,15 +249,17 @@ impl WriteRouter {
     async fn send(
         &self,
         PartitionParts { partition, parts }: PartitionParts,
-        generation: Generation,
+        route: &Route,
         linger: Duration,
     ) -> Result<Vec<PartResponse>, AppendError> {
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
+            let (generation, command) = (route.generations.get(partition), fence::routed(route.epoch, command));
             let proposed = self.cluster.propose_in(PartitionId(partition as u16), generation, command, sending).await;
             let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             self.health.succeeded(partition);
+            route.check(&answer)?;
             Ok(PartResponse { partition, positions, answer })
         };
         stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect().await
@@ -271,7 +287,6 @@ impl Sink for WriteRouter {
         fields(tenant = %batch.tenant, known = batch.known.len(), fresh = batch.fresh.len())
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
-        let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
         tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
         self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
@@ -279,18 +294,14 @@ impl Sink for WriteRouter {
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
             ));
         }
-        let generations = Generations::of(&self.cluster.meta().topology().borrow());
-        let batch = generations.without_old_handles(batch);
-        self.fix_reference_times(&batch, &generations).await?;
-        match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
-            Some(guard) => self.append_guarded(guard, &batch, &generations, &mut outcome).await?,
-            None => drop(self.propose(&batch, &generations, Selection::default(), &mut outcome).await?),
+        let mut route = self.route(&batch.tenant).await?;
+        let appended = self.append_by(&route, Arc::clone(&batch)).await;
+        if !route.is_outdated() {
+            return appended;
         }
-        generations.stamp(&mut outcome.handles);
-        let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
-        let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
-        self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
-        Ok(outcome)
+        // The parts that passed before a fence was raised are now reported as duplicates.
+        route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
+        Box::pin(self.append_by(&route, batch)).await
     }
 }
 
@@ -328,7 +339,7 @@ fn merge(
 }
 
 /// Builds a handle with the series reference in the lower 32 bits and the partition in the next 16. The rest is for
-/// [`Generations`].
+/// [`generations::Generations`].
 fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
     SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
 }

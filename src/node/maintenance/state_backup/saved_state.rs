@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_cluster::meta::{
-    Cluster, DocumentVersion, Documents, MetaClient, SILENCE_WRITES_MAX, SilenceWrite, Silences, TenantConfigs,
+    Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, SILENCE_WRITES_MAX, SilenceWrite, Silences,
+    TenantConfigs, TenantLayouts,
 };
 use pharos_model::TimestampMs;
+use pharos_storage::object::Bucket;
 use pharos_storage::restore::StateObjects;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -33,6 +35,8 @@ pub(crate) struct SavedState {
     silences: Silences,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenant_configs: Option<SavedTenants>,
+    #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
+    pub(super) tenant_layouts: TenantLayouts,
 }
 
 /// The current version of a document.
@@ -68,6 +72,7 @@ impl SavedState {
             documents: saved,
             silences: silences.clone(),
             tenant_configs: None,
+            tenant_layouts: TenantLayouts::default(),
         })
     }
 
@@ -83,6 +88,22 @@ impl SavedState {
 
     pub(crate) async fn newest(objects: &StateObjects<'_>) -> Result<Option<Self>, RestoreError> {
         Ok(objects.newest().await?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
+    }
+
+    /// Returns the tenant registry of the newest backup.
+    pub(crate) async fn layouts(bucket: &Bucket) -> Result<TenantLayouts, RestoreError> {
+        Ok(Self::newest(&StateObjects::list(bucket).await?).await?.unwrap_or_default().tenant_layouts)
+    }
+
+    /// Restores the tenant registry. This must come before manifests are adopted or samples are replayed.
+    pub(crate) async fn restore_layouts(bucket: &Bucket, meta: &MetaClient) -> Result<(), RestoreError> {
+        let layouts = Self::layouts(bucket).await?;
+        if !layouts.is_off() {
+            for change in LayoutChange::of_backup(layouts) {
+                meta.change_layouts(change).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

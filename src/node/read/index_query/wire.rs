@@ -1,6 +1,7 @@
 //! The wire format of index queries and their results between nodes. Floats are sent as their bits, because JSON has no
 //! NaN.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use pharos_model::histogram::{CounterResetHint, Span};
@@ -28,6 +29,9 @@ pub(crate) struct WireRequest {
     end_ms: i64,
     limit: usize,
     partitions: Vec<u16>,
+    /// The epoch of the tenant registry in which the partitions were chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    layout_epoch: Option<NonZeroU64>,
 }
 
 /// The response to an index query, which can also be an error.
@@ -123,7 +127,12 @@ impl WireRequest {
             end_ms: asked.range.end_ms,
             limit: asked.limit,
             partitions: partitions.iter().map(|partition| partition.0).collect(),
+            layout_epoch: None,
         }
+    }
+
+    pub(crate) fn in_layout_epoch(self, epoch: u64) -> Self {
+        Self { layout_epoch: NonZeroU64::new(epoch), ..self }
     }
 
     fn read(self, memory: Arc<Account>) -> Result<(IndexQuery, IndexRequest, Vec<PartitionId>), String> {
@@ -142,11 +151,13 @@ impl WireRequest {
 
 /// Handles an index query from a peer. The results are charged to `memory`.
 pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
+    let epoch = question.layout_epoch.map_or(0, NonZeroU64::get);
     let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(local)) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
     let found = run_index_query(local, &what, &asked, &partitions).await;
+    let found = found.and_then(|found| local.check_layout_epoch(epoch, &partitions).map(|()| found));
     let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
 }

@@ -12,10 +12,12 @@ use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 
+use crate::node::replicas::fence::Fence;
+
 const MAGIC_BYTES: usize = 8;
 /// The magic numbers of the parts, in the order of the parts. Neither a Raft group's state nor a store's export starts
 /// with one of them.
-const MAGICS: [&[u8; MAGIC_BYTES]; 4] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01", b"PHELEC01"];
+const MAGICS: [&[u8; MAGIC_BYTES]; 5] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01", b"PHELEC01", b"PHFENC01"];
 const LENGTH_BYTES: usize = 8;
 const HEADER_BYTES: usize = MAGIC_BYTES + LENGTH_BYTES;
 
@@ -25,6 +27,7 @@ pub(super) struct AuxiliaryState {
     pub(super) rules: ReplicatedGroups,
     pub(super) sent: Positions,
     pub(super) pushed: Groups,
+    pub(super) fence: Fence,
     pub(super) elections: Elections,
 }
 
@@ -33,8 +36,14 @@ pub(super) struct AuxiliaryState {
 #[error("malformed auxiliary state: {0}")]
 pub(crate) struct Malformed(String);
 
-pub(super) fn encode(rules: &ReplicatedGroups, sent: &Positions, pushed: &Groups, elections: &Elections) -> Vec<u8> {
-    let parts = [rules.encode(), sent.encode(), pushed.encode(), elections.encode()];
+pub(super) fn encode(
+    fence: &Fence,
+    rules: &ReplicatedGroups,
+    sent: &Positions,
+    pushed: &Groups,
+    elections: &Elections,
+) -> Vec<u8> {
+    let parts = [rules.encode(), sent.encode(), pushed.encode(), elections.encode(), fence.encode()];
     let parts = MAGICS.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
     parts.flat_map(|(magic, part)| [&magic[..], &(part.len() as u64).to_le_bytes(), part].concat()).collect()
 }
@@ -54,7 +63,8 @@ pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed>
     let sent = Positions::decode(&parts[1]).map_err(|error| Malformed(error.to_string()))?;
     let pushed = Groups::decode(&parts[2]).map_err(|error| Malformed(error.to_string()))?;
     let elections = Elections::decode(&parts[3]).map_err(|error| Malformed(error.to_string()))?;
-    Ok((AuxiliaryState { rules, sent, pushed, elections }, rest))
+    let fence = Fence::decode(&parts[4]).map_err(|error| Malformed(error.to_string()))?;
+    Ok((AuxiliaryState { fence, rules, sent, pushed, elections }, rest))
 }
 
 /// Returns the length of the part at the start of `bytes`, if that part has this magic number.

@@ -10,6 +10,7 @@ use pharos_storage::record::{AppendLimits, AppendRecordBuilder, seal_floor};
 use prometheus::Registry;
 
 use super::*;
+use crate::node::replicas::fence;
 
 fn open(dir: &Path) -> (Arc<PartitionStateMachine>, Option<Bytes>) {
     let metrics = partition::Metrics::register(&Registry::new()).unwrap();
@@ -157,4 +158,30 @@ fn ha_elections_travel_with_a_snapshot_and_survive_a_restart() {
 
 fn copy(export: &dyn Export) -> Vec<u8> {
     (0..).map_while(|number| export.piece(number).unwrap()).collect::<Vec<_>>().concat()
+}
+
+#[test]
+fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
+    let append = |tenant: &str, epoch| {
+        let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: 1, series_max: 1 };
+        let mut record = AppendRecordBuilder::new(TenantId::new(tenant).unwrap(), limits);
+        record.push_fresh(&LabelSet::from_pairs([("__name__", "m")]), 1, 1.0);
+        fence::routed(epoch, record.finish())
+    };
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (machine, _) = open(dirs[0].path());
+    assert_eq!(machine.apply(&[append("old", 0), Bytes::from_static(b"\x8d\x02")])[1], &b"\xfc\x01\x03old"[..]);
+    machine.begin_checkpoint(Bytes::from_static(b"\x01")).unwrap()().unwrap();
+    let (copy, export) = (open(dirs[1].path()).0, machine.export().unwrap());
+    let mut import = Arc::clone(&copy).import().unwrap();
+    (0..).map_while(|number| export.piece(number).unwrap()).for_each(|piece| import.write(&piece).unwrap());
+    import.finish().unwrap();
+    import.install(Bytes::from_static(b"\x01")).unwrap();
+
+    for machine in [open(dirs[0].path()).0, copy] {
+        let responses = machine.apply(&[append("a", 0), append("b", 1), append("c", 2), fence::census(1)]);
+        assert_eq!([0, 1, 2].map(|at| fence::refused_by(&responses[at])), [Some(2), Some(2), None]);
+        assert_eq!(fence::decode_tenants(&responses[3]).unwrap(), ["c", "old"]);
+        assert_eq!(machine.fence().epoch(), 2);
+    }
 }

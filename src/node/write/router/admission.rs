@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
-use pharos_model::{PartitionId, partition};
+use pharos_model::{Layout, PartitionId};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::generations::Generations;
+use super::route::Route;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
 use crate::node::write::guard::{Ceiling, MemoryGuard, Plan, Scope};
@@ -36,21 +36,20 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
-        generations: &Generations,
+        route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
         let deadline = Instant::now() + DELAY_MAX;
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let refused = self.find_refused(guard, &plan, batch, &pending).await?;
+            let refused = self.find_refused(guard, &plan, batch, &pending, &route.layout).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
-            let mut admitted = self.apply_global_limits(guard, batch, &mut pending, outcome).await?;
+            let mut admitted = self.apply_global_limits(guard, batch, &route.layout, &mut pending, outcome).await?;
             let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
             let ceilings = self.ceilings(&plan, batch);
-            let delayed = self
-                .propose(batch, generations, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome)
-                .await?;
+            let delayed =
+                self.propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome).await?;
             drop(admitted);
             record_refused(guard, &plan, batch, &refused, outcome);
             if delayed.is_empty() && waiting.is_empty() {
@@ -86,16 +85,17 @@ impl WriteRouter {
         plan: &Arc<Plan>,
         batch: &Arc<SampleBatch>,
         pending: &[bool],
+        layout: &Layout,
     ) -> Result<Vec<Candidate>, AppendError> {
         if !plan.restricts(&batch.tenant) {
             return Ok(Vec::new());
         }
-        let partitions = self.cluster.cluster().partitions;
         let by_partition = if is_small(batch) {
-            candidates(plan, batch, pending, partitions)
+            candidates(plan, batch, pending, layout)
         } else {
             let (plan, batch, pending) = (Arc::clone(plan), Arc::clone(batch), pending.to_vec());
-            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, partitions)).await;
+            let layout = layout.clone();
+            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &layout)).await;
             found.map_err(|panicked| unavailable(panicked.to_string()))?
         };
         let lookups = by_partition.into_iter().map(|(partition, found)| keep_new(guard, batch, partition, found));
@@ -108,7 +108,7 @@ fn candidates(
     plan: &Plan,
     batch: &SampleBatch,
     pending: &[bool],
-    partitions: u16,
+    layout: &Layout,
 ) -> BTreeMap<PartitionId, Vec<Candidate>> {
     let (mut found, mut end) = (BTreeMap::<_, Vec<_>>::new(), 0);
     for series in batch.fresh.chunk_by(|a, b| a.labels == b.labels) {
@@ -117,7 +117,7 @@ fn candidates(
         let first = (end..last).find(|at| pending[*at]);
         end = last;
         let Some(first) = first else { continue };
-        let partition = partition::of_series(&batch.tenant, labels, partitions);
+        let partition = layout.of_series(&batch.tenant, labels);
         let metric = labels.metric_name().unwrap_or_default();
         if let Some(scope) = plan.refusal(usize::from(partition.0), &batch.tenant, metric) {
             found.entry(partition).or_default().push(Candidate { samples: first..last, scope });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
-use pharos_model::{Clock, PartitionId, partition};
+use pharos_model::{Clock, Layout, PartitionId};
 
 use super::{WriteRouter, is_small, unavailable};
 use crate::node::off_thread;
@@ -43,6 +43,7 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
+        layout: &Layout,
         pending: &mut [bool],
         outcome: &mut AppendOutcome,
     ) -> Result<Admitted, AppendError> {
@@ -51,7 +52,7 @@ impl WriteRouter {
             return Ok(Admitted::default());
         }
         let series = pending_series(batch, pending);
-        let usage = self.usage(guard, batch, &series, limits).await;
+        let usage = self.usage(guard, batch, layout, &series, limits).await;
         // Far from the limits, it does not matter which of the series are new.
         let all_fit = |verdicts: &[Verdict]| verdicts.iter().all(|verdict| *verdict == Verdict::Admit);
         if let (_, Some(grant)) = self.decide(batch, &series, &usage, all_fit) {
@@ -59,7 +60,7 @@ impl WriteRouter {
         }
 
         // The lookup follows the count, so a series that was counted is never mistaken for a new one.
-        let series = self.new_series(guard, batch, series).await?;
+        let series = self.new_series(guard, batch, layout, series).await?;
         let (verdicts, grant) = self.decide(batch, &series, &usage, |verdicts| verdicts.contains(&Verdict::Admit));
         let mut waiting = Vec::new();
         for (samples, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
@@ -75,10 +76,17 @@ impl WriteRouter {
         Ok(Admitted { waiting, _grant: grant })
     }
 
-    async fn usage(&self, guard: &MemoryGuard, batch: &SampleBatch, series: &[Series], limits: GlobalLimits) -> Usage {
+    async fn usage(
+        &self,
+        guard: &MemoryGuard,
+        batch: &SampleBatch,
+        layout: &Layout,
+        series: &[Series],
+        limits: GlobalLimits,
+    ) -> Usage {
         let metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
         let nodes = self.cluster.meta().topology().borrow().current_members().count() as u64;
-        let partitions = (0..self.cluster.cluster().partitions).map(PartitionId).collect();
+        let partitions = layout.partitions().collect();
         let counted_at = self.clock.monotonic();
         Usage { limits, counts: guard.count_series(&batch.tenant, partitions, &metrics).await, counted_at, nodes }
     }
@@ -103,13 +111,14 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
+        layout: &Layout,
         series: Vec<Series>,
     ) -> Result<Vec<Series>, AppendError> {
-        let (own, partitions) = (Arc::clone(batch), self.cluster.cluster().partitions);
+        let (own, layout) = (Arc::clone(batch), layout.clone());
         let group = move || {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Series>>::new();
             for samples in series {
-                let partition = partition::of_series(&own.tenant, &own.fresh[samples.start].labels, partitions);
+                let partition = layout.of_series(&own.tenant, &own.fresh[samples.start].labels);
                 by_partition.entry(partition).or_default().push(samples);
             }
             by_partition

@@ -20,6 +20,8 @@ pub struct SeriesLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteLimits {
     pub global: GlobalLimits,
+    /// The number of partitions that the tenant gets when it is registered. 0 means all.
+    pub shard_size: u16,
     /// `None` means the window of `prometheus.yml`.
     pub out_of_order_window_ms: Option<i64>,
 }

@@ -11,36 +11,32 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_append::{AppendError, SampleBatch};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
-use pharos_model::{PartitionId, TimestampMs, partition};
+use pharos_model::{Layout, PartitionId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::record::{decode_reference_time, read_reference_time};
 
-use super::generations::Generations;
+use super::route::Route;
 use super::{VERSION_7_RULES_SINCE, WRITE_MAX, WriteRouter, append_error, is_small, open_handle, unavailable};
 
 impl WriteRouter {
     /// Gives the request of a batch a reference time for each partition of the batch, if it needs them.
-    pub(super) async fn fix_reference_times(
-        &self,
-        batch: &Arc<SampleBatch>,
-        generations: &Generations,
-    ) -> Result<(), AppendError> {
+    pub(super) async fn fix_reference_times(&self, batch: &Arc<SampleBatch>, route: &Route) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
         let is_needed = request.has_several_parts() || outruns_itself(batch, self.window_ms_of(&batch.tenant));
         if !is_needed || self.cluster.protocol() < VERSION_7_RULES_SINCE {
             return Ok(());
         }
-        let (count, own) = (self.cluster.cluster().partitions, Arc::clone(batch));
+        let (layout, own) = (route.layout.clone(), Arc::clone(batch));
         let partitions = if is_small(batch) {
-            partitions_of(batch, count)
+            partitions_of(batch, &layout)
         } else {
-            let found = tokio::task::spawn_blocking(move || partitions_of(&own, count)).await;
+            let found = tokio::task::spawn_blocking(move || partitions_of(&own, &layout)).await;
             found.map_err(|panicked| unavailable(panicked.to_string()))?
         };
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let ask = |id: PartitionId| async move {
             let (partition, command) = (usize::from(id.0), read_reference_time(&batch.tenant));
-            let proposed = self.cluster.propose_in(id, generations.get(partition), command, sending).await;
+            let proposed = self.cluster.propose_in(id, route.generations.get(partition), command, sending).await;
             let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             let reference_ms = decode_reference_time(&response)
                 .map_err(|error| unavailable(format!("partition {id} returned an invalid reference time: {error}")))?;
@@ -61,9 +57,9 @@ fn outruns_itself(batch: &SampleBatch, window_ms: i64) -> bool {
     newest.saturating_sub(oldest) > allowed_ms
 }
 
-fn partitions_of(batch: &SampleBatch, count: u16) -> BTreeSet<PartitionId> {
+fn partitions_of(batch: &SampleBatch, layout: &Layout) -> BTreeSet<PartitionId> {
     let known = batch.known.chunk_by(|a, b| a.series == b.series);
     let known = known.map(|series| PartitionId(open_handle(series[0].series).0 as u16));
     let fresh = batch.fresh.chunk_by(|a, b| a.labels == b.labels);
-    known.chain(fresh.map(|series| partition::of_series(&batch.tenant, &series[0].labels, count))).collect()
+    known.chain(fresh.map(|series| layout.of_series(&batch.tenant, &series[0].labels))).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
-use pharos_model::{LabelSet, PartitionId, partition};
+use pharos_model::{LabelSet, Layout, PartitionId};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
 use super::open_handle;
@@ -76,9 +76,9 @@ pub(super) fn split(
     batch: &SampleBatch,
     selection: &Selection,
     terms: RecordRules,
-    partitions: u16,
+    layout: &Layout,
 ) -> Vec<PartitionParts> {
-    let mut splitter = Splitter::new(batch, selection, terms, partitions);
+    let mut splitter = Splitter::new(batch, selection, terms, layout);
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let mut histograms = batch.histograms.known.iter().peekable();
@@ -125,6 +125,7 @@ pub(super) fn split(
 struct Splitter<'a> {
     batch: &'a SampleBatch,
     selection: &'a Selection,
+    layout: &'a Layout,
     terms: RecordRules,
     /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
@@ -146,9 +147,10 @@ impl OpenRecord {
 }
 
 impl<'a> Splitter<'a> {
-    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, partitions: u16) -> Self {
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, layout: &'a Layout) -> Self {
+        let partitions = layout.cluster_partitions();
         let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
-        Self { batch, selection, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+        Self { batch, selection, layout, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
     }
 
     fn expect_known(&mut self, known: &[KnownSample]) {
@@ -161,7 +163,7 @@ impl<'a> Splitter<'a> {
         match self.last {
             Some((last, partition)) if last == series => partition,
             _ => {
-                let partition = partition::of_series(&self.batch.tenant, series, self.open.len() as u16);
+                let partition = self.layout.of_series(&self.batch.tenant, series);
                 let partition = usize::from(partition.0);
                 self.last = Some((series, partition));
                 partition

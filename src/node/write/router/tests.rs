@@ -105,7 +105,7 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
         &SampleBatch { fresh: samples.clone(), ..SampleBatch::default() },
         &Selection::default(),
         TERMS,
-        PARTITIONS,
+        &Layout::all(PARTITIONS),
     );
     let bytes: usize = parts.iter().flat_map(|of| &of.parts).map(|part| part.command.len()).sum();
     assert!(parts.len() == 1 && bytes > 2 * options.queue_bytes_max, "{bytes} bytes");
@@ -125,6 +125,21 @@ async fn late_samples_are_refused_where_the_batch_says_so() {
     };
     assert_eq!(late(true).await.unwrap().rejected, [(SamplePosition::Known(0), RejectReason::OutOfOrder)]);
     assert_eq!(late(false).await.unwrap().rejected, []);
+    bench.cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_needs_the_metadata_only_once_a_fence_has_refused_it() {
+    let (bench, series) = (Bench::open(ProposerOptions::default()).await, LabelSet::from_pairs([("__name__", "m")]));
+    let status = || bench.cluster.meta().registry_status();
+    bench.append(vec![sample(&series, NOW_MS)]).await.unwrap();
+    assert_eq!((status().epoch, status().tenants), (0, 0));
+    let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+    for partition in 0..PARTITIONS {
+        bench.cluster.propose(PartitionId(partition), fence::census(1), sending).await.unwrap();
+    }
+    let outcome = bench.append(vec![sample(&series, NOW_MS), sample(&series, NOW_MS + 1)]).await.unwrap();
+    assert_eq!((outcome.duplicates, outcome.rejected.len(), status().epoch, status().tenants), (1, 0, 1, 1));
     bench.cluster.shutdown().await;
 }
 
@@ -154,7 +169,7 @@ fn places_lead_back_to_the_batch() {
             .collect(),
         ..SampleBatch::default()
     };
-    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, PARTITIONS) {
+    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, &Layout::all(PARTITIONS)) {
         let [Part { positions, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
         assert_eq!(positions.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
         assert_eq!(positions.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
@@ -284,7 +299,7 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
         let ceilings = vec![Some(Ceiling::Bytes(7))];
         let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings };
-        let part = split(&batch, &selection, terms, 1).remove(0).parts.remove(0);
+        let part = split(&batch, &selection, terms, &Layout::all(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
         assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));
         assert_eq!(record.histograms, [(known as u32, histogram(2.0))]);

@@ -21,6 +21,7 @@ pub mod query;
 pub mod server;
 pub mod store;
 mod table;
+mod tenant;
 pub mod test;
 
 use std::ffi::OsString;
@@ -92,6 +93,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("convert", matches)) => convert::run(matches),
         Some(("import", matches)) => import::run(matches),
         Some(("store", matches)) => store::run(matches),
+        Some(("tenant", matches)) => tenant::run(matches),
         Some(("test", matches)) => test::run(matches),
         Some(("completion", matches)) => pages::complete(matches, command()),
         Some(("man", matches)) => pages::write_man(matches, command()),
@@ -186,6 +188,7 @@ fn command() -> Command {
         .subcommand(convert::command())
         .subcommand(import::command())
         .subcommand(store::command())
+        .subcommand(tenant::command())
         .subcommands(amtool::COMMANDS_OF_PHAROS.map(|command| command()))
         .subcommand(test::command())
         .subcommands(pages::commands())

@@ -77,6 +77,8 @@ pub fn router(state: HttpState) -> Router {
             .route("/federate", get(federate::federate))
             .route("/metrics", get(metrics::exposition))
             .route("/otlp/v1/metrics", post(otlp::export))
+            .route("/compactor/delete_tenant", post(api::tenant_deletion::begin))
+            .route("/compactor/delete_tenant_status", get(api::tenant_deletion::status))
             .route("/version", get(api::status::version))
             .route("/-/healthy", get(lifecycle::healthy))
             .route("/-/ready", get(lifecycle::ready))

@@ -57,6 +57,7 @@ pub use write::import_part;
 pub use maintenance::retention::{Retention, RetentionRules, default_retention};
 pub use maintenance::retention_rules::RETENTION_DOCUMENT;
 use maintenance::tasks::Tasks;
+pub use maintenance::tenant_deletion::TenantDeletionError;
 pub use memory_budget::MemoryShares;
 pub use open::NodeContext;
 use peer_api::PeerApi;

@@ -14,6 +14,7 @@ mod moves;
 mod recovery;
 mod resolve;
 
+mod deletions;
 mod documents;
 mod layouts;
 mod silences;
@@ -31,6 +32,7 @@ pub use client::{
     SwapError,
 };
 pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
+pub use deletions::{TenantDeletion, TenantDeletions};
 pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
     DocumentVersion, Documents,

@@ -288,6 +288,12 @@ impl Engine {
         self.usage.of(tenant, metric)
     }
 
+    /// Forgets the past queries of a deleted tenant.
+    pub fn forget_tenant(&self, tenant: &TenantId) {
+        self.usage.forget(tenant);
+        self.active.forget_slow(tenant);
+    }
+
     /// Cancels the query with the given number from [`Engine::active_queries`]. Returns whether it was still active.
     pub fn cancel(&self, number: u64) -> bool {
         self.active.cancel(number)

@@ -85,6 +85,16 @@ impl Client {
         self.send(Method::PUT, path, None, body.into()).await
     }
 
+    /// Sends a request for a path outside of `/api/v1`, whose response is empty or JSON without an envelope.
+    pub async fn call_plain(&self, method: Method, path: &str) -> Result<Value, ClientError> {
+        let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
+        let (status, text) = self.exchange(method, &url, None, Bytes::new()).await?;
+        match serde_json::from_str(if text.is_empty() { "null" } else { &text }) {
+            Ok(answer) if status.is_success() => Ok(answer),
+            _ => open_envelope(url, status, text),
+        }
+    }
+
     async fn send(
         &self,
         method: Method,
@@ -93,27 +103,43 @@ impl Client {
         body: Bytes,
     ) -> Result<Value, ClientError> {
         let url = format!("{}/{path}", self.base);
+        let (status, text) = self.exchange(method, &url, content_type, body).await?;
+        open_envelope(url, status, text)
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        url: &str,
+        content_type: Option<&'static str>,
+        body: Bytes,
+    ) -> Result<(StatusCode, String), ClientError> {
         let mut headers = HeaderMap::new();
         headers.extend(content_type.map(|value| (header::CONTENT_TYPE, HeaderValue::from_static(value))));
         headers.extend(self.tenant.clone().map(|tenant| (HeaderName::from_static(TENANT_HEADER), tenant)));
-        let answer = self.http.exchange(method, &url, headers, body);
+        let answer = self.http.exchange(method, url, headers, body);
         let answer = match self.timeout {
             Some(limit) => tokio::time::timeout(limit, answer).await.unwrap_or(Err(NoAnswer::Late(limit))),
             None => answer.await,
         };
-        let (status, text) = answer.map_err(|source| ClientError::Unreachable { url: url.clone(), source })?;
+        let (status, text) = answer.map_err(|source| ClientError::Unreachable { url: url.to_owned(), source })?;
         if status == StatusCode::UNAUTHORIZED {
-            return Err(ClientError::Unauthorized { url });
+            return Err(ClientError::Unauthorized { url: url.to_owned() });
         }
-        let Ok(answer) = serde_json::from_str::<Value>(&text) else {
-            return Err(ClientError::NotJson { url, status, text });
-        };
-        if answer["status"] != "success" {
-            let word = |name: &str, default: &str| answer[name].as_str().unwrap_or(default).to_owned();
-            return Err(ClientError::Refused { status, kind: word("errorType", "error"), text: word("error", &text) });
-        }
-        Ok(answer)
+        Ok((status, text))
     }
+}
+
+/// Returns a response of the API, or the error that it reports.
+fn open_envelope(url: String, status: StatusCode, text: String) -> Result<Value, ClientError> {
+    let Ok(answer) = serde_json::from_str::<Value>(&text) else {
+        return Err(ClientError::NotJson { url, status, text });
+    };
+    if answer["status"] != "success" {
+        let word = |name: &str, default: &str| answer[name].as_str().unwrap_or(default).to_owned();
+        return Err(ClientError::Refused { status, kind: word("errorType", "error"), text: word("error", &text) });
+    }
+    Ok(answer)
 }
 
 /// Returns the base URL of a server without a trailing slash. A bare address such as `localhost:9090` gets the scheme

@@ -5,7 +5,7 @@
 //! until it is complete, so it can be interrupted at any time and run again.
 
 mod config;
-mod confirm;
+pub(super) mod confirm;
 mod progress;
 mod recover;
 mod restart;

@@ -24,6 +24,7 @@ mod shipping;
 pub mod status;
 pub mod store;
 pub mod targets;
+pub mod tenant_deletion;
 mod tenant_usage;
 pub mod tenants;
 mod user_limits;

@@ -4,6 +4,7 @@
 //! has the role of the route. On a route that reads several tenants or applies matchers, it finds a `ReadScope`.
 
 pub mod credentials;
+mod deleted_tenants;
 mod routes;
 
 use std::sync::Arc;
@@ -46,6 +47,12 @@ pub async fn authorize(State(state): State<HttpState>, mut request: Request, nex
             return response;
         }
         request = Request::from_parts(parts, body);
+    }
+    let suspect = deleted_tenants::suspect(&state.app, &request);
+    if let Some(tenant) = suspect
+        && let Err(error) = Box::pin(deleted_tenants::confirm(&state.app, tenant)).await
+    {
+        return error.into_response();
     }
     next.run(request).await
 }

@@ -17,3 +17,4 @@ pub mod snapshot;
 pub mod state_backup;
 pub mod store_monitor;
 pub mod tasks;
+pub mod tenant_deletion;

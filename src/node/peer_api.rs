@@ -25,7 +25,7 @@ use crate::node::alerting::tenants::Tenants;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
 use crate::node::maintenance::deletion::DeleteQuestion;
-use crate::node::maintenance::{deletion, file_sizes, repair, shipping};
+use crate::node::maintenance::{deletion, file_sizes, repair, shipping, tenant_deletion};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
 use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
 use crate::node::read::index_query::WireRequest;
@@ -223,6 +223,7 @@ impl Service for PeerApi {
                 let answer = deletion::answer(&serving.local, &question).await;
                 Ok(encode(&answer))
             }
+            method::DROP_TENANT => Ok(encode(&tenant_deletion::worker::answer(&serving.local, &decode(&body)?).await)),
             method::REPAIR => Ok(encode(&repair::answer(&serving.local, &decode(&body)?).await)),
             _ => Err(unknown(method)),
         }

@@ -3,6 +3,8 @@
 //! A replica is read only after it has applied the Raft log up to its leader's read index.
 
 pub mod adoption;
+pub mod deletion_markers;
+pub mod dropped_tenants;
 pub mod fence;
 pub mod local_partitions;
 pub mod manifest_pointers;

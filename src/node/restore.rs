@@ -121,6 +121,7 @@ impl Restore<'_> {
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
         SavedState::restore_layouts(bucket, meta).await?;
+        self.adopter.apply_deletions().await?;
         let manifests = self.adopter.adopt_missing().await?;
         // The data files are back, and no write has been accepted yet.
         for partition in self.adopter.partitions() {

@@ -34,6 +34,7 @@ use crate::node::alerting::tenants::Tenants;
 use crate::node::applied_version::AppliedVersion;
 use crate::node::auth::{Authenticator, TokenHash, read_operator_token};
 use crate::node::maintenance::retention_rules;
+use crate::node::maintenance::tenant_deletion::DeletionTasks;
 use crate::node::read::lookup::LookupGate;
 use crate::node::read::query_log::QueryLogs;
 use crate::node::read::query_threads::QueryThreads;
@@ -214,6 +215,13 @@ pub async fn open(
     };
     let alerting_health = health_monitor.start(&registry)?;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
+    let deletions = DeletionTasks {
+        node: node.clone(),
+        engine: engine.clone(),
+        metadata: receiver.metadata().clone(),
+        delete_delay: flags.node.object_delete_delay,
+    };
+    deletions.start(begun.stop.clone(), &registry)?;
     config_metrics.show(&config);
     config::publish(&config, &node);
     Ok(Arc::new(App {

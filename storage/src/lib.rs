@@ -28,6 +28,7 @@ pub mod retention;
 pub mod seal;
 pub mod shipping;
 pub mod snapshot;
+pub mod tenant_objects;
 
 pub mod change_log;
 mod keys;

@@ -6,7 +6,7 @@
 //! `docs/format/manifest.md`.
 //!
 //! Invariants:
-//! - Versions increase by one, except when a manifest is [adopted](Change::adopt).
+//! - Versions increase by one, except when a manifest is [adopted](Change::adopt) or its tenant was deleted.
 //! - No two files of the same level cover the same time.
 //! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 

@@ -257,10 +257,19 @@ impl StorageMetrics {
 
     /// Removes a partition from the totals because another node has become its leader.
     pub fn forget(&self, partition: PartitionId) {
-        for ((_, tenant), totals) in self.manifests.lock().extract_if(|(of, _), _| *of == partition) {
+        self.forget_where(|(of, _)| *of == partition);
+    }
+
+    /// Removes a deleted tenant from the totals.
+    pub fn forget_tenant(&self, tenant: &TenantId) {
+        self.forget_where(|(_, of)| of == tenant);
+    }
+
+    fn forget_where(&self, is_gone: impl Fn(&(PartitionId, TenantId)) -> bool) {
+        for ((_, tenant), totals) in self.manifests.lock().extract_if(|key, _| is_gone(key)) {
             self.add(&tenant, &FileTotals::default().since(&totals));
         }
-        for (_, files) in self.pending_files.lock().extract_if(|(of, _), _| *of == partition) {
+        for (_, files) in self.pending_files.lock().extract_if(|key, _| is_gone(key)) {
             self.compaction_pending_files.sub(files);
         }
     }

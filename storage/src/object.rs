@@ -13,6 +13,7 @@ mod azure;
 mod claim;
 mod clients;
 mod credentials;
+mod empty_directories;
 mod gcs;
 mod metrics;
 mod multipart;

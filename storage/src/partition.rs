@@ -10,6 +10,7 @@
 mod checkpoint;
 mod checkpoint_store;
 mod counts;
+mod drop_tenant;
 mod export;
 mod import;
 mod late;
@@ -32,7 +33,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use pharos_fs::FileSystem;
-use pharos_model::{BlockSpan, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
@@ -323,6 +324,11 @@ impl Partition {
             }
             Command::DropLate { tenant, generation } => {
                 state.drop_late(&tenant, generation);
+                Vec::new()
+            }
+            Command::DropTenant { tenant } => {
+                self.change_log.note(&tenant, TimeRange::ALL);
+                self.metrics.counters().series_removed.inc_by(state.drop_tenant(&tenant));
                 Vec::new()
             }
             Command::ReadReferenceTime { tenant } => {

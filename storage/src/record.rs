@@ -15,7 +15,7 @@ pub use append::{
 };
 pub use control::{
     DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_and_remove_series, delete_series, drop_covered, drop_late,
-    freeze_late, read_reference_time, seal_floor,
+    drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 pub use response::{AppendResponse, RejectedSample, decode_delete_answer, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
@@ -63,6 +63,7 @@ const KIND_APPEND_VERSION_7: u8 = 14;
 const KIND_FREEZE_LATE: u8 = 15;
 const KIND_DROP_LATE: u8 = 16;
 const KIND_READ_REFERENCE_TIME: u8 = 17;
+const KIND_DROP_TENANT: u8 = 20;
 
 /// One decoded command.
 #[derive(Clone, Debug)]
@@ -91,6 +92,10 @@ pub enum Command {
         tenant: TenantId,
         generation: u64,
     },
+    /// See [`drop_tenant`].
+    DropTenant {
+        tenant: TenantId,
+    },
     /// See [`read_reference_time`].
     ReadReferenceTime {
         tenant: TenantId,
@@ -117,6 +122,7 @@ impl Command {
             }
             KIND_FREEZE_LATE => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
             KIND_DROP_LATE => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
+            KIND_DROP_TENANT => Ok(Self::DropTenant { tenant }),
             KIND_READ_REFERENCE_TIME => Ok(Self::ReadReferenceTime { tenant }),
             other => Err(RecordError::UnknownKind(other)),
         }
@@ -130,6 +136,7 @@ impl Command {
             | Self::DropCovered { tenant, .. }
             | Self::FreezeLate { tenant, .. }
             | Self::DropLate { tenant, .. }
+            | Self::DropTenant { tenant }
             | Self::ReadReferenceTime { tenant }
             | Self::DeleteSeries(DeleteCommand { tenant, .. }) => tenant,
         }
@@ -138,7 +145,10 @@ impl Command {
 
 /// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
 pub(crate) fn may_scan_head(command: &[u8]) -> bool {
-    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES | KIND_DROP_LATE)))
+    matches!(
+        command.first(),
+        Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES | KIND_DROP_LATE | KIND_DROP_TENANT))
+    )
 }
 
 /// Returns whether a command drops samples from a head because data files hold them.

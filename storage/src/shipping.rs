@@ -21,6 +21,7 @@ mod names;
 mod plan;
 
 pub use context::ShippingContext;
+pub(crate) use deletions::deletions_of_tenant;
 pub use deletions::record_deletion;
 pub use load::LoadError;
 pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};

@@ -24,6 +24,7 @@ mod series_limits;
 mod shipping;
 mod silences;
 mod tenant_alerting;
+mod tenant_deletion;
 mod tenant_limits;
 
 use std::fmt::Write as _;

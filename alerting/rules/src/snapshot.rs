@@ -59,6 +59,10 @@ impl ReplicatedGroups {
         ApplyResult::Applied
     }
 
+    pub fn drop_tenant(&self, tenant: &str) {
+        self.0.write().retain(|group, _| group.tenant != tenant);
+    }
+
     pub fn get(&self, group: &GroupKey) -> Option<Arc<ReplicatedGroup>> {
         self.0.read().get(group).cloned()
     }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::deletions::TenantDeletion;
 use super::documents::DocumentVersion;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
@@ -129,6 +130,11 @@ pub(super) enum Command {
         tenant: String,
         change: TenantChange,
         at_ms: i64,
+    },
+    /// Advances the deletion of a tenant, and removes what that covers.
+    DeleteTenant {
+        tenant: String,
+        deletion: TenantDeletion,
     },
     /// Raises the revision of the tenants' configuration to that of a backup that has been restored.
     AdvanceTenantRevision {

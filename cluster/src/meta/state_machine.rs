@@ -15,6 +15,7 @@ use super::checkpoint_file;
 use super::command::{
     Answer, Bootstrap, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
+use super::deletions::{TenantDeletion, TenantDeletions};
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::layouts::{LayoutChange, RegistryStatus, TenantLayouts};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
@@ -39,6 +40,7 @@ pub(crate) struct MetaStateMachine {
     documents: watch::Sender<Arc<Documents>>,
     silences: watch::Sender<Arc<Silences>>,
     tenant_configs: watch::Sender<Arc<TenantConfigs>>,
+    deletions: watch::Sender<Arc<TenantDeletions>>,
     registry: watch::Sender<RegistryStatus>,
     metrics: MetaMetrics,
 }
@@ -51,6 +53,7 @@ pub(super) struct State {
     pub silences: Arc<Silences>,
     tenant_configs: Arc<TenantConfigs>,
     layouts: TenantLayouts,
+    deletions: Arc<TenantDeletions>,
     manifests: BTreeMap<(u16, String), ManifestPointer>,
     /// The marker that identifies the cluster's object store.
     store: Option<String>,
@@ -79,6 +82,8 @@ struct CheckpointDocument {
     silences: Silences,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
+    #[serde(default, skip_serializing_if = "TenantDeletions::is_empty")]
+    deletions: Arc<TenantDeletions>,
     #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
     tenant_layouts: TenantLayouts,
 }
@@ -107,12 +112,14 @@ impl MetaStateMachine {
         let topology = watch::Sender::new(Arc::clone(&state.topology));
         let documents = watch::Sender::new(Arc::clone(&state.documents));
         let silences = watch::Sender::new(Arc::clone(&state.silences));
+        let deletions = watch::Sender::new(Arc::clone(&state.deletions));
         let tenant_configs = watch::Sender::new(Arc::clone(&state.tenant_configs));
         let registry = watch::Sender::new(state.layouts.status());
         let machine = Self {
             fs,
             path,
             state: RwLock::new(state),
+            deletions,
             registry,
             topology,
             documents,
@@ -164,6 +171,10 @@ impl MetaStateMachine {
         self.silences.subscribe()
     }
 
+    pub(crate) fn deletions(&self) -> &watch::Sender<Arc<TenantDeletions>> {
+        &self.deletions
+    }
+
     pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {
         self.tenant_configs.subscribe()
     }
@@ -193,6 +204,8 @@ impl MetaStateMachine {
         let members = publish(&self.topology, &state.topology);
         let documents = publish(&self.documents, &state.documents);
         let silences = publish(&self.silences, &state.silences);
+        // Whoever sees a configuration disappear must already see the deletion that removed it.
+        publish(&self.deletions, &state.deletions);
         publish(&self.tenant_configs, &state.tenant_configs);
         if members || documents || silences {
             self.count();
@@ -327,6 +340,10 @@ impl State {
             }
             Command::MarkStore { mark } => Answer::Store(self.store.get_or_insert(mark).clone()),
             Command::WriteSilences { writes, forget_before_ms } => self.write_silences(writes, forget_before_ms),
+            Command::DeleteTenant { tenant, deletion } => self.delete_tenant(&tenant, deletion),
+            Command::ChangeTenant { tenant, .. } if self.deletions.is_deleting(&tenant) => {
+                Answer::Refused(format!("tenant {tenant} is being deleted"))
+            }
             Command::ChangeTenant { tenant, change, at_ms } => Arc::make_mut(&mut self.tenant_configs)
                 .change(tenant, change, at_ms)
                 .map_or_else(rejected, |()| Answer::Done),
@@ -399,6 +416,9 @@ impl State {
         if partition >= partitions {
             return Answer::Refused(format!("there is no partition {partition}, the cluster has {partitions}"));
         }
+        if wanted.version <= self.deletions.version_floor(&tenant) {
+            return Answer::Refused(format!("tenant {tenant} has been deleted"));
+        }
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
         // Treat a retry of a swap that has already been applied as a success. The caller missed the first result.
@@ -413,6 +433,19 @@ impl State {
         }
         self.manifests.insert(key, wanted.clone());
         Answer::Swapped(wanted)
+    }
+
+    fn delete_tenant(&mut self, tenant: &str, deletion: TenantDeletion) -> Answer {
+        let was_deleting = self.deletions.is_deleting(tenant);
+        if Arc::make_mut(&mut self.deletions).advance(tenant, deletion) {
+            self.manifests.retain(|(_, of), pointer| of != tenant || pointer.version > deletion.version_floor());
+            Arc::make_mut(&mut self.tenant_configs).drop_tenant(tenant, deletion);
+            // If the metadata learns of a deletion only afterwards, the layout may be that of the tenant's successor.
+            if was_deleting && deletion.is_finished {
+                self.layouts.remove(tenant);
+            }
+        }
+        Answer::Done
     }
 
     fn write_silences(&mut self, writes: BTreeMap<String, SilenceWrite>, forget_before_ms: i64) -> Answer {
@@ -448,6 +481,7 @@ impl State {
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
             tenant_configs: Arc::clone(&self.tenant_configs),
+            deletions: Arc::clone(&self.deletions),
             tenant_layouts: self.layouts.clone(),
         })
     }
@@ -481,6 +515,7 @@ impl State {
             documents,
             silences,
             tenant_configs: document.tenant_configs,
+            deletions: document.deletions,
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,
             store,

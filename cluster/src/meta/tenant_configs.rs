@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::deletions::TenantDeletion;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
 
 /// Maximum size of a rule group or an Alertmanager configuration, so that its JSON encoding fits into a Raft entry.
@@ -102,6 +103,19 @@ impl TenantConfigs {
             self.tenants.insert(tenant, Arc::new(after));
         }
         Ok(())
+    }
+
+    /// Removes the configuration of a deleted tenant. One from after a finished deletion belongs to its successor.
+    pub(super) fn drop_tenant(&mut self, tenant: &str, deletion: TenantDeletion) {
+        let deleted_ms = i64::try_from(deletion.id).unwrap_or(i64::MAX);
+        if self.tenants.get(tenant).is_some_and(|config| !deletion.is_finished || config.at_ms < deleted_ms) {
+            self.tenants.remove(tenant);
+            self.revision = self.revision.saturating_add(1);
+        }
+        // A restore dates all configurations by this time, so it tells backups from before the deletion from later ones.
+        if !self.is_unused() {
+            self.at_ms = self.at_ms.max(deleted_ms);
+        }
     }
 
     fn check_growth(&self, bytes_before: usize, bytes: usize) -> Result<(), String> {

@@ -119,6 +119,10 @@ impl ActiveQueries {
         entries.by_number.iter().map(|(number, entry)| entry.seen(*number, now)).collect()
     }
 
+    pub(super) fn forget_slow(&self, tenant: &TenantId) {
+        self.0.lock().slow.retain(|slow| slow.query.tenant.split('|').all(|of| of != tenant.as_str()));
+    }
+
     /// Returns the recent slow queries, newest first.
     pub(super) fn slow(&self) -> Vec<SlowQuery> {
         self.0.lock().slow.iter().cloned().collect()

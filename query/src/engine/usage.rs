@@ -66,6 +66,10 @@ impl MetricUsage {
         evicted
     }
 
+    pub(super) fn forget(&self, tenant: &TenantId) {
+        self.0.lock().retain(|(of, ..), _| of != tenant);
+    }
+
     pub(super) fn of(&self, tenant: &TenantId, metric: &str) -> Vec<MetricUse> {
         let uses = self.0.lock();
         let from = uses.range((tenant.clone(), metric.to_owned(), String::new())..);

@@ -37,13 +37,15 @@ pub async fn list(State(app): State<Arc<App>>) -> Response {
         let configs = app.node.meta().tenant_configs().borrow().clone();
         let mut names: BTreeSet<String> = all.tenants.keys().chain(configs.tenants.keys()).cloned().collect();
         names.extend(app.node.meta().local_manifests().into_iter().map(|row| row.tenant));
+        let deletions = app.node.meta().deletions();
+        names.extend(deletions.iter().filter(|(_, it)| !it.is_finished).map(|(tenant, _)| tenant.to_owned()));
         let row = |tenant: TenantId| {
             let (usage, keys) =
                 (all.tenants.remove(tenant.as_str()).unwrap_or_default(), app.node.limits().of(&tenant));
             let (metric, metric_series) = usage.largest_metric().unwrap_or_default();
             json!({
                 "tenant": tenant.as_str(),
-                "state": "active",
+                "state": if deletions.is_deleting(tenant.as_str()) { "deleting" } else { "active" },
                 "series": usage.series(),
                 "seriesLimit": keys.max_global_series_per_user.unwrap_or(0),
                 "largestMetric": metric,

@@ -26,6 +26,7 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         "/version" | "/api/v2/{*path}" => Identity,
         "/federate" => Scoped,
         "/distributor/ha_tracker" => Tenant(Read),
+        "/compactor/delete_tenant" | "/compactor/delete_tenant_status" => Tenant(Admin),
         "/otlp/v1/metrics" => Tenant(Write),
         "/pushgateway/metrics" | "/pushgateway/api/v1/metrics" => Anonymous(Read),
         "/pushgateway/metrics/{*group}" => Anonymous(Write),

@@ -108,7 +108,12 @@ impl Tenants {
     /// Handles the messages of a peer, whose first line is the tenant.
     pub(crate) async fn receive(&self, from: NodeId, body: Bytes) -> Result<Bytes, CallError> {
         let line_end = body.iter().position(|byte| *byte == b'\n').ok_or_else(|| rejected("the tenant is missing"))?;
-        let alertmanager = self.running(&String::from_utf8_lossy(&body[..line_end]))?;
+        let header = String::from_utf8_lossy(&body[..line_end]).into_owned();
+        let tenant = header.split(' ').next().unwrap_or_default();
+        if header != self.node.alerts_header(tenant) {
+            return Err(rejected(format!("only one of the two nodes knows that tenant {tenant} was deleted")));
+        }
+        let alertmanager = self.running(tenant)?;
         // A message can start a notification, which must be rendered on the tenants' threads.
         let received =
             self.alertmanagers.runtime.spawn(async move { alertmanager.receive(from.0, &body[line_end + 1..]) });

@@ -53,6 +53,8 @@ pub(crate) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 #[derive(Debug)]
 struct ClusterPeers {
     tenant: Option<TenantId>,
+    /// See [`Node::alerts_header`].
+    header: Option<String>,
     cluster: Arc<cluster::RaftNode>,
     locator: PartitionLocator,
     rejections: RejectionCounts,
@@ -62,11 +64,18 @@ impl Node {
     /// Returns the interface through which the cluster's Alertmanager, or that of a tenant, reaches the other nodes.
     pub fn alertmanager_peers(&self, tenant: Option<TenantId>) -> Arc<dyn Peers> {
         Arc::new(ClusterPeers {
+            header: tenant.as_ref().map(|tenant| self.alerts_header(tenant.as_str())),
             tenant,
             cluster: Arc::clone(&self.cluster),
             locator: self.locator.clone(),
             rejections: RejectionCounts::default(),
         })
+    }
+
+    /// Returns the first line of a tenant's messages. It names the tenant's newest deletion, so that a node which has
+    /// missed that cannot pass the old alerts on.
+    pub(crate) fn alerts_header(&self, tenant: &str) -> String {
+        self.meta().deletions().get(tenant).map_or_else(|| tenant.to_owned(), |it| format!("{tenant} {}", it.id))
     }
 
     /// Starts delivering messages from peers to this node's Alertmanager.
@@ -115,8 +124,8 @@ impl Peers for ClusterPeers {
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
         let to = NodeId(to);
         let peers = self.locator.peers();
-        let (method, messages) = match &self.tenant {
-            Some(tenant) => (method::TENANT_ALERTS, [tenant.as_str().as_bytes(), b"\n", &messages].concat().into()),
+        let (method, messages) = match &self.header {
+            Some(header) => (method::TENANT_ALERTS, [header.as_bytes(), b"\n", &messages].concat().into()),
             None => (method::ALERTS, messages),
         };
         let sent = if messages.len() <= CALL_BYTES_MAX {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_cluster::StateMachine;
+use pharos_cluster::meta::LAYOUTS_SINCE;
 use pharos_cluster::node::{BoxError, PartitionRestart, RestartError};
 use pharos_cluster::status::PartitionState;
 use pharos_fs::Disk;
@@ -22,6 +23,7 @@ use crate::node::Node;
 use crate::node::replicas::fence;
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::stores::Stores;
+use crate::node::replicas::{deletion_markers, dropped_tenants};
 
 /// Interval between checks for partitions to restart.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,22 +78,26 @@ async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), 
 
 /// What the object store contributes to a replica that is being restarted.
 pub(crate) struct CatchUp {
+    /// The deletions of tenants, which the replica may have missed.
+    deletions: Vec<Bytes>,
     floors: Vec<Bytes>,
     replay: Replay,
 }
 
 impl CatchUp {
     pub(crate) async fn read(catalog: Arc<Catalog>, stores: &Stores) -> Result<Self, CommitError> {
+        let deletions = deletion_markers::read(catalog.bucket()).await?;
+        let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
         let floors = seal_floors(&catalog).await?;
         let scratch = stores.scratch_dir(catalog.partition());
-        Ok(Self { floors, replay: Replay { catalog, files: Arc::new(Disk), scratch } })
+        Ok(Self { deletions, floors, replay: Replay { catalog, files: Arc::new(Disk), scratch } })
     }
 
     /// Closes the sealed blocks and adds the shipped samples. A surviving replica needs them too, because it may have
     /// lagged, and its first upload as the leader replaces what was shipped.
     pub(crate) async fn apply(self, machine: Arc<dyn StateMachine>) -> Result<(), BoxError> {
-        let Self { floors, replay } = self;
-        for command in floors {
+        let Self { deletions, floors, replay } = self;
+        for command in [deletions, floors].concat() {
             apply_command(Arc::clone(&machine), command).await?;
         }
         let replayed = Box::pin(replay.run(move |command| apply_command(Arc::clone(&machine), command))).await?;
@@ -102,9 +108,10 @@ impl CatchUp {
 }
 
 async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
-    let command = fence::routed(fence::ANY_EPOCH, command);
+    // The command reaches no other node, so the protocol version of the cluster does not matter.
+    let command = fence::exempt(LAYOUTS_SINCE, command);
     let applied = tokio::task::spawn_blocking(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
-    applied.map_err(|panicked| panicked.to_string())
+    applied.map(dropped_tenants::ignore_refusal).map_err(|panicked| panicked.to_string())
 }
 
 /// Returns the commands that close a partition's heads for the time that its data files cover. A head that has missed

@@ -59,6 +59,8 @@ pub(crate) mod method {
     pub(crate) const COUNT_SERIES: Method = Method(0x128);
     /// A download: the series and the ingestion rates of tenants.
     pub(crate) const TENANT_USAGE: Method = Method(0x129);
+    /// A call: drops a deleted tenant from a partition that the node leads.
+    pub(crate) const DROP_TENANT: Method = Method(0x12a);
     /// A download: the state of WAL shipping in the partitions that the node leads.
     pub(crate) const SHIPPING: Method = Method(0x110);
     /// A call: returns the total sizes of the data files of a partition.

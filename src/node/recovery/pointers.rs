@@ -13,7 +13,7 @@ use pharos_storage::manifest::{Catalog, CommitError, ManifestPointer, MemoryPoin
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::stored_partitions;
 
-use crate::node::replicas::manifest_pointers;
+use crate::node::replicas::{deletion_markers, manifest_pointers};
 
 /// The grace period of catalogs that only read.
 const NEVER_DELETE_MS: i64 = i64::MAX;
@@ -43,6 +43,8 @@ impl NewestPointers {
                 newer_in_store += 1;
             }
         }
+        let deletions = deletion_markers::read(bucket).await?;
+        pointers.retain(|(_, tenant), pointer| pointer.version > deletions.version_floor(tenant.as_str()));
         Ok(Self { pointers, newer_in_store })
     }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_cluster::meta::ManifestRow;
+use pharos_cluster::meta::{ManifestRow, TenantDeletions};
 use pharos_cluster::node::RaftNode;
 use pharos_model::{Clock, PartitionId, TenantId};
 use pharos_storage::manifest::Catalog;
@@ -15,6 +15,7 @@ use pharos_storage::object::{Bucket, ObjectError};
 use pharos_storage::restore::{Adoption, newer_version, stored_partitions, stored_tenants};
 use pharos_storage::seal::HeadLog;
 
+use crate::node::replicas::deletion_markers;
 use crate::node::replicas::manifest_pointers::MetaPointers;
 use crate::node::replicas::replay::replay_shipped;
 use crate::node::restore_error::RestoreError;
@@ -44,6 +45,15 @@ pub(crate) struct Adopter {
 }
 
 impl Adopter {
+    /// Applies the deletions of tenants that the store records. This must precede adoptions and replays.
+    pub(crate) async fn apply_deletions(&self) -> Result<(), RestoreError> {
+        let stored = deletion_markers::read(&self.bucket).await?;
+        for (tenant, deletion) in deletion_markers::newer(&stored, &TenantDeletions::default()) {
+            Box::pin(deletion_markers::apply(&self.cluster, &tenant, deletion)).await?;
+        }
+        Ok(())
+    }
+
     /// Adopts every manifest in the store that the metadata has no pointer for, and returns how many there were.
     pub(crate) async fn adopt_missing(&self) -> Result<usize, RestoreError> {
         let known = Versions::of(self.cluster.meta().manifests().await?);
@@ -56,6 +66,7 @@ impl Adopter {
 
     /// Replays the shipped WAL of every partition, one at a time so that only one is in memory twice.
     pub(crate) async fn replay_shipped(&self) -> Result<(), RestoreError> {
+        self.apply_deletions().await?;
         for partition in self.partitions() {
             self.replay_partition(partition).await?;
         }
@@ -92,6 +103,11 @@ impl Adopter {
         partition: PartitionId,
         expected: u64,
     ) -> Result<(), RestoreError> {
+        // The store may have leftovers of a deleted tenant.
+        let floor = self.cluster.meta().deletions().version_floor(tenant.as_str());
+        if floor > 0 && newer_version(&self.bucket, &tenant, partition, floor).await?.is_none() {
+            return Ok(());
+        }
         let catalog = self.catalog(partition);
         let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
         let adoption = Adoption { log: &*self.log, node, expected, block_ms: self.block_ms, now_ms };
@@ -130,7 +146,8 @@ impl Adopter {
     pub(crate) async fn confirm(&self, mut suspects: Vec<Outdated>) -> Result<Vec<Outdated>, RestoreError> {
         let known = Versions::of(self.cluster.meta().manifests().await?);
         suspects.iter_mut().for_each(|of| of.known = known.get(&of.tenant, of.partition));
-        suspects.retain(|of| of.known < of.stored);
+        let deletions = self.cluster.meta().deletions();
+        suspects.retain(|of| of.known.max(deletions.version_floor(of.tenant.as_str())) < of.stored);
         Ok(suspects)
     }
 }

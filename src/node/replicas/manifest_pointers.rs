@@ -49,6 +49,10 @@ impl PointerStore for MetaPointers {
         }
     }
 
+    fn version_floor(&self, tenant: &TenantId) -> u64 {
+        self.0.deletions().version_floor(tenant.as_str())
+    }
+
     fn manifest_format(&self) -> ManifestFormat {
         ManifestFormat::of_protocol(self.0.topology().borrow().protocol())
     }

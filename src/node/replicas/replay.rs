@@ -11,6 +11,7 @@ use pharos_storage::manifest::Catalog;
 use pharos_storage::shipping::{Replay, ReplayError, Replayed};
 use tracing::{info, warn};
 
+use crate::node::replicas::dropped_tenants::ignore_refusal;
 use crate::node::replicas::fence;
 
 /// The directory in the storage path in which the shipped heads are rebuilt.
@@ -41,7 +42,7 @@ pub(crate) async fn replay_shipped(
         let sending =
             SendOptions { linger: Duration::ZERO, timeout: PROPOSAL_TIMEOUT, repeat: OnUnknownOutcome::Retry };
         let command = fence::exempt(cluster.protocol(), command);
-        cluster.propose(partition, command, sending).await.map_err(|error| error.to_string())
+        cluster.propose(partition, command, sending).await.map(ignore_refusal).map_err(|error| error.to_string())
     };
     let replayed = replay.run(propose).await?;
     let Replayed { until_ms, samples, rejected } = replayed;

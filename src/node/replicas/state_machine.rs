@@ -14,7 +14,9 @@ use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
 use pharos_rules::record::RECORD_KIND as RULE_RECORD;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
+use pharos_storage::record;
 
+use super::dropped_tenants::{self, DroppedTenants, RECORD_KIND as DELETION_RECORD};
 use super::fence::Fence;
 pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
@@ -28,6 +30,7 @@ pub(crate) struct PartitionStateMachine {
     pushed: Arc<Groups>,
     fence: Arc<Fence>,
     elections: Elections,
+    dropped: DroppedTenants,
 }
 
 impl PartitionStateMachine {
@@ -36,12 +39,12 @@ impl PartitionStateMachine {
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
     ) -> Result<(Self, Option<Bytes>), Malformed> {
-        let (AuxiliaryState { fence, rules, sent, pushed, elections }, raft_state) = match checkpoint {
+        let (AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, raft_state) = match checkpoint {
             Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
             None => (AuxiliaryState::default(), None),
         };
         let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
-        Ok((Self { partition, fence: Arc::new(fence), rules, sent, pushed, elections }, raft_state))
+        Ok((Self { partition, fence: Arc::new(fence), rules, sent, pushed, elections, dropped }, raft_state))
     }
 
     /// Returns a live handle to the state of the rule groups.
@@ -63,8 +66,21 @@ impl PartitionStateMachine {
         &self.fence
     }
 
+    /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
+    fn apply_deletion(&self, command: &Bytes) -> Bytes {
+        if let Some(tenant) = self.dropped.apply(command) {
+            self.partition.apply(&record::drop_tenant(&tenant));
+            self.rules.drop_tenant(tenant.as_str());
+            self.elections.drop_tenant(&tenant);
+        }
+        Bytes::new()
+    }
+
     /// Applies a sample command, and records the samples that are older than what remote write has already sent.
     fn apply_samples(&self, command: &Bytes) -> Vec<u8> {
+        if self.dropped.refuses(command) {
+            return dropped_tenants::REFUSED.to_vec();
+        }
         let Some(mut noting) = self.sent.noting() else { return self.partition.apply(command) };
         let (answer, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
         if let Some(behind) = behind {
@@ -76,7 +92,7 @@ impl PartitionStateMachine {
     /// Encodes the part of a checkpoint that is not samples.
     fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
         with_raft_state(
-            auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections),
+            auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections, &self.dropped),
             raft_state,
         )
     }
@@ -84,7 +100,7 @@ impl PartitionStateMachine {
 
 /// Returns whether the time to apply a command can be long regardless of its size.
 fn may_take_long(command: &Bytes) -> bool {
-    matches!(command.first(), Some(&(RULE_RECORD | PUSH_RECORD)))
+    matches!(command.first(), Some(&(RULE_RECORD | PUSH_RECORD | DELETION_RECORD)))
 }
 
 fn with_raft_state(mut beside: Vec<u8>, raft_state: &Bytes) -> Vec<u8> {
@@ -97,6 +113,7 @@ impl StateMachine for PartitionStateMachine {
         let apply = |command: &Bytes| match command.first() {
             Some(&RULE_RECORD) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
             Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
+            Some(&DELETION_RECORD) => self.apply_deletion(command),
             Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
             Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
             _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
@@ -129,7 +146,14 @@ impl StateMachine for PartitionStateMachine {
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
         // The Raft group's own state is sent separately from the export.
         Ok(Box::new(Outgoing {
-            beside: Bytes::from(auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections)),
+            beside: Bytes::from(auxiliary::encode(
+                &self.fence,
+                &self.rules,
+                &self.sent,
+                &self.pushed,
+                &self.elections,
+                &self.dropped,
+            )),
             samples: self.partition.export(),
         }))
     }
@@ -187,14 +211,18 @@ impl Import for Incoming {
     }
 
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
-        let Self { machine, beside: AuxiliaryState { fence, rules, sent, pushed, elections }, samples, .. } = *self;
-        let state = with_raft_state(auxiliary::encode(&fence, &rules, &sent, &pushed, &elections), &raft_state);
+        let Self {
+            machine, beside: AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, samples, ..
+        } = *self;
+        let state =
+            with_raft_state(auxiliary::encode(&fence, &rules, &sent, &pushed, &elections, &dropped), &raft_state);
         machine.partition.install(samples, &state).map_err(store_error)?;
         machine.rules.replace(rules);
         machine.sent.replace(sent);
         machine.pushed.replace(pushed);
         machine.fence.replace(&fence);
         machine.elections.replace(elections);
+        machine.dropped.replace(dropped);
         Ok(())
     }
 }

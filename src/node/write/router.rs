@@ -26,6 +26,7 @@ use pharos_cluster::proposer::ProposeError;
 use pharos_model::{Clock, Layout, PartitionId, TenantId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
 
+use crate::node::replicas::dropped_tenants;
 use crate::node::replicas::fence;
 use crate::node::replicas::stores::Stores;
 use crate::node::tenant_ids;
@@ -119,6 +120,17 @@ impl WriteRouter {
     /// Sets the series limits for subsequent appends.
     pub fn set_series_limits(&self, limits: SeriesLimits) {
         self.limits.store(Arc::new(limits));
+    }
+
+    /// Frees the place of a deleted tenant among the node's tenants, unless it has written again, and forgets its rates.
+    pub fn forget_tenant(&self, tenant: &TenantId) {
+        let has_samples =
+            self.stores.all().iter().any(|(_, store)| store.extent(tenant).is_some_and(|head| head.max_ts.is_some()));
+        if !has_samples || self.cluster.meta().deletions().is_deleting(tenant.as_str()) {
+            self.tenants.remove(tenant);
+        }
+        self.rates.all.remove(tenant);
+        self.rates.of_rules.remove(tenant);
     }
 
     pub fn health(&self) -> &AppendHealth {
@@ -288,6 +300,9 @@ impl Sink for WriteRouter {
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
+        if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
+            return Err(tenant_deleted());
+        }
         self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
         if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
             return Err(unavailable(
@@ -314,6 +329,9 @@ fn merge(
     let SamplePositions { known, fresh } = positions;
     if answer.is_empty() && fresh.is_empty() {
         return Ok(());
+    }
+    if *answer == dropped_tenants::REFUSED {
+        return Err(tenant_deleted());
     }
     let answer = AppendResponse::decode(answer)
         .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
@@ -361,6 +379,10 @@ fn append_error(partition: usize, error: ProposeError) -> AppendError {
         ProposeError::TooLarge { .. } => AppendError::TooLarge { reason: error.to_string() },
         other => unavailable(format!("partition {partition}: {other}")),
     }
+}
+
+fn tenant_deleted() -> AppendError {
+    unavailable("the tenant is being deleted".to_owned())
 }
 
 fn unavailable(reason: String) -> AppendError {

@@ -26,6 +26,12 @@ impl SampleRates {
         *windows.current.entry(tenant.clone()).or_default() += samples;
     }
 
+    pub(crate) fn remove(&self, tenant: &TenantId) {
+        let mut windows = self.0.lock();
+        windows.current.remove(tenant);
+        windows.previous.remove(tenant);
+    }
+
     /// Returns the samples per second of each tenant that has written lately.
     pub(crate) fn all(&self, now: Duration) -> HashMap<TenantId, f64> {
         let mut windows = self.0.lock();

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pharos_model::TenantId;
 use tracing::warn;
 
 use super::identity::FileIdentity;
@@ -15,6 +16,7 @@ use super::index::SharedTables;
 use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
 use crate::disk_cache::{DiskCache, allocated};
+use crate::keys::ROOT;
 use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
@@ -132,6 +134,12 @@ impl FileCache {
 
     pub(crate) fn is_readable(&self, key: &str, version: u64) -> bool {
         self.unreadable.lock().get(key) != Some(&version)
+    }
+
+    pub fn evict_tenant(&self, tenant: &TenantId) {
+        let folder = format!("{ROOT}/{tenant}/");
+        let keys: Vec<_> = self.kept.lock().files.keys().filter(|key| key.starts_with(&folder)).cloned().collect();
+        self.evict(&keys);
     }
 
     /// Evicts files that are no longer in any manifest.

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
-use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
@@ -128,6 +128,18 @@ impl Catalog {
         self.published.resign();
         self.leadership.resign();
         self.compaction.resign();
+    }
+
+    /// Forgets the manifests of a deleted tenant, whose versions end at `version_floor`.
+    pub async fn forget_deleted(&self, tenant: &TenantId, version_floor: u64) {
+        if self.known(tenant).is_some_and(|known| known.version <= version_floor) {
+            self.cached.lock().remove(tenant);
+            self.garbage.forget_tenant(tenant);
+            self.change_log.note(tenant, TimeRange::ALL);
+        }
+        if let Some(cache) = &self.local_cache {
+            cache.remove_up_to(tenant, version_floor).await;
+        }
     }
 
     pub fn partition(&self) -> PartitionId {

@@ -66,6 +66,12 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError>;
 
+    /// Returns the version up to which the tenant's manifests were deleted with the tenant, or `u64::MAX` during a
+    /// deletion. It is at least as recent as the last read of a pointer.
+    fn version_floor(&self, _tenant: &TenantId) -> u64 {
+        0
+    }
+
     /// Returns the newest format that every reader of these pointers understands.
     fn manifest_format(&self) -> ManifestFormat;
 }

@@ -5,8 +5,8 @@ use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_vari
 use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 
 use super::{
-    KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_DROP_LATE, KIND_FREEZE_LATE, KIND_READ_REFERENCE_TIME,
-    KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin,
+    KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_DROP_LATE, KIND_DROP_TENANT, KIND_FREEZE_LATE,
+    KIND_READ_REFERENCE_TIME, KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin,
 };
 
 /// Maximum number of matchers in a delete command.
@@ -56,6 +56,12 @@ fn of_late_head(kind: u8, tenant: &TenantId, generation: u64) -> Bytes {
     let mut out = begin(kind, tenant);
     put_varint(&mut out, generation);
     out.into()
+}
+
+/// Encodes a command that empties all heads of a tenant. Its response is empty. It needs version 7 of the cluster
+/// protocol.
+pub fn drop_tenant(tenant: &TenantId) -> Bytes {
+    begin(KIND_DROP_TENANT, tenant).into()
 }
 
 /// Encodes a command that changes nothing, and returns the time from which the age of the tenant's samples is measured.

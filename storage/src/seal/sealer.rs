@@ -10,6 +10,7 @@ use tracing::info;
 use super::{BlockFile, HeadLogError, OnDamage, SealError, SealStep, next_step};
 use crate::datafile::{FileCache, FileSummary};
 use crate::head::sealing::{HeadExtent, SealRule};
+use crate::keys::compacted_key;
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm, data_key};
 use crate::metrics::StorageMetrics;
 use crate::partition::Partition;
@@ -137,7 +138,11 @@ impl Sealer {
         let read_at_version = manifest.version;
         let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
         let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
-        let key = data_key(run.tenant, self.catalog.partition(), span, 0, run.owner);
+        let key = match change.version_floor {
+            0 => data_key(run.tenant, self.catalog.partition(), span, 0, run.owner),
+            // This leader may have sealed the same block for a deleted tenant of the same name, and caches go by key.
+            floor => compacted_key(run.tenant, self.catalog.partition(), span, 0, run.owner, floor),
+        };
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
         let Some(summary) = block.write(self.catalog.bucket()).await? else { return Ok(None) };

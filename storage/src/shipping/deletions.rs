@@ -38,7 +38,7 @@ pub async fn record_deletion(
     let is_obsolete = |name: RecordName| {
         Some(name.end_ms) < sealed_until_ms && now_ms.saturating_sub(name.deleted_at_ms) >= RECORD_AGE_MIN_MS
     };
-    let (bucket, folder) = (catalog.bucket(), tenant_folder(catalog.partition(), tenant));
+    let (bucket, folder) = (catalog.bucket(), deletions_of_tenant(catalog.partition(), tenant));
     if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
         let key = format!("{folder}/{}_{now_ms}_{:08x}{SUFFIX}", range.end_ms, crc32fast::hash(&command));
@@ -72,7 +72,7 @@ fn deletions_folder(partition: PartitionId) -> String {
     format!("{}/deletions", folder(partition))
 }
 
-fn tenant_folder(partition: PartitionId, tenant: &TenantId) -> String {
+pub(crate) fn deletions_of_tenant(partition: PartitionId, tenant: &TenantId) -> String {
     format!("{}/{tenant}", deletions_folder(partition))
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pharos_storage::record::{
     AppendRecord, AppendRecordBuilder, AppendResponse, Command, decode_delete_answer, delete_series, drop_covered,
-    drop_late, freeze_late, read_reference_time, seal_floor,
+    drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 
 fuzz_target!(|input: &[u8]| {
@@ -58,6 +58,7 @@ fn encode(command: &Command) -> Bytes {
         Command::DropCovered { tenant, until_ms } => drop_covered(tenant, *until_ms),
         Command::FreezeLate { tenant, generation } => freeze_late(tenant, *generation),
         Command::DropLate { tenant, generation } => drop_late(tenant, *generation),
+        Command::DropTenant { tenant } => drop_tenant(tenant),
         Command::ReadReferenceTime { tenant } => read_reference_time(tenant),
         Command::DeleteSeries(command) => {
             delete_series(&command.tenant, &command.matchers, command.range).expect("decoding bounds the matchers")

@@ -33,7 +33,7 @@ const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = "(POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
-    .* /mimir/api/v1/alerts|\
+    .* /mimir/api/v1/alerts|.* /compactor/.*|\
     .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\
     GET /api/v1/(rules|alerts|alertmanagers|status/notifications)";
@@ -67,7 +67,7 @@ fn matching(patterns: &[&str]) -> Routes {
 fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     let (mut served, mut text, now) = (Routes::new(), String::new(), now_ms() / 1000 + 1);
     let all = "%7B__name__%3D~%22marker.*%22%7D";
-    // Without `match[]`, a deletion fails only after it has been authorized.
+    // A deletion of series without `match[]`, and of a tenant with it, fails only after it has been authorized.
     let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
     let parameters = format!("{parameters}&selector={all}&label_names[]=__name__");
     // Deletions come last, so that the other routes have something to show.

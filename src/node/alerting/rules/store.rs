@@ -107,7 +107,11 @@ impl Store for ClusterStore {
     }
 
     fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.append(markers(series, ts), true).await.map(drop) })
+        // The markers of a removed group are written after a delay, and would recreate the series of a deleted tenant.
+        let is_deleted = self.node.meta().deletions().get(self.tenant.as_str()).is_some_and(|it| ts < it.id as i64);
+        Box::pin(
+            async move { if is_deleted { Ok(()) } else { self.append(markers(series, ts), true).await.map(drop) } },
+        )
     }
 }
 

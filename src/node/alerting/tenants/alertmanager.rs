@@ -159,9 +159,10 @@ impl TenantAlertmanager {
 
     fn open(&self, config: Arc<ActiveConfig>, senders: Senders) -> io::Result<Alertmanager> {
         let Context { node, settings, storage_path, .. } = &*self.context;
-        let (dir, peers) = (self.dir(), node.alertmanager_peers(Some(self.tenant.clone())));
+        let (dir, peers) = (self.state_dir(), node.alertmanager_peers(Some(self.tenant.clone())));
         // The new directories must survive a power loss, because alerts are acknowledged once they are in them.
         Disk.create_dir_all(&dir)?;
+        Disk.sync_dir(&self.dir())?;
         Disk.sync_dir(&storage_path.join(DIR))?;
         Disk.sync_dir(storage_path)?;
         let settings = Settings { observer: self.history().map(|history| Arc::new(history) as _), ..settings.clone() };
@@ -200,6 +201,12 @@ impl TenantAlertmanager {
 
     fn history(&self) -> Option<HistoryRecorder> {
         self.context.history.as_ref().map(|history| history.of_tenant(self.tenant.clone()))
+    }
+
+    /// A node that was down during a deletion still has the old state, which the name's next owner must not open.
+    fn state_dir(&self) -> PathBuf {
+        let deletion = self.context.node.meta().deletions().get(self.tenant.as_str());
+        deletion.map_or_else(|| self.dir(), |deletion| self.dir().join(deletion.id.to_string()))
     }
 
     fn dir(&self) -> PathBuf {

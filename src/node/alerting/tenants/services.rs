@@ -163,8 +163,17 @@ impl<S: Service> Services<S> {
 
     /// Applies each change of a tenant's configuration or limits, until the configuration is deleted.
     async fn follow(self: Arc<Self>, tenant: TenantId, service: Arc<S>, report: watch::Sender<Applied>) {
+        let deletion_id = || self.node.meta().deletions().get(tenant.as_str()).map(|deletion| deletion.id);
+        let started_after = deletion_id();
         loop {
             let ((revision, config), limits) = (self.config(&tenant), self.node.limits().of(&tenant));
+            if deletion_id() != started_after {
+                // The state of a deleted tenant is abandoned. A new service cleans up, or serves the name's next owner.
+                service.stop().await;
+                self.running.lock().remove(tenant.as_str());
+                self.metrics.services.with_label_values(&[S::NAME]).dec();
+                return self.ensure_started(&tenant);
+            }
             let error = catch_panic(service.apply(config.clone(), limits.clone())).await.flatten().err();
             let previous = report.send_replace(Applied { revision, error: error.clone() });
             if let Some(error) = &error {

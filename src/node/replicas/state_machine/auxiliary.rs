@@ -12,12 +12,13 @@ use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 
+use crate::node::replicas::dropped_tenants::DroppedTenants;
 use crate::node::replicas::fence::Fence;
 
 const MAGIC_BYTES: usize = 8;
 /// The magic numbers of the parts, in the order of the parts. Neither a Raft group's state nor a store's export starts
 /// with one of them.
-const MAGICS: [&[u8; MAGIC_BYTES]; 5] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01", b"PHELEC01", b"PHFENC01"];
+const MAGICS: [&[u8; MAGIC_BYTES]; 6] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01", b"PHELEC01", b"PHFENC01", b"PHDROP01"];
 const LENGTH_BYTES: usize = 8;
 const HEADER_BYTES: usize = MAGIC_BYTES + LENGTH_BYTES;
 
@@ -29,6 +30,7 @@ pub(super) struct AuxiliaryState {
     pub(super) pushed: Groups,
     pub(super) fence: Fence,
     pub(super) elections: Elections,
+    pub(super) dropped: DroppedTenants,
 }
 
 /// The error for auxiliary state that cannot be decoded.
@@ -42,8 +44,9 @@ pub(super) fn encode(
     sent: &Positions,
     pushed: &Groups,
     elections: &Elections,
+    dropped: &DroppedTenants,
 ) -> Vec<u8> {
-    let parts = [rules.encode(), sent.encode(), pushed.encode(), elections.encode(), fence.encode()];
+    let parts = [rules.encode(), sent.encode(), pushed.encode(), elections.encode(), fence.encode(), dropped.encode()];
     let parts = MAGICS.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
     parts.flat_map(|(magic, part)| [&magic[..], &(part.len() as u64).to_le_bytes(), part].concat()).collect()
 }
@@ -64,7 +67,8 @@ pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed>
     let pushed = Groups::decode(&parts[2]).map_err(|error| Malformed(error.to_string()))?;
     let elections = Elections::decode(&parts[3]).map_err(|error| Malformed(error.to_string()))?;
     let fence = Fence::decode(&parts[4]).map_err(|error| Malformed(error.to_string()))?;
-    Ok((AuxiliaryState { fence, rules, sent, pushed, elections }, rest))
+    let dropped = DroppedTenants::decode(&parts[5]).map_err(|error| Malformed(error.to_string()))?;
+    Ok((AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, rest))
 }
 
 /// Returns the length of the part at the start of `bytes`, if that part has this magic number.

@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use pharos_cluster::meta::TenantDeletion;
 use pharos_fs::Disk;
 use pharos_model::{LabelSet, TenantId};
 use pharos_remote_write::position::{Change as SentChange, Position, Recipient, Record as SentRecord};
@@ -70,6 +71,32 @@ fn checkpoints_have_rule_groups_and_the_position_in_the_log_together() {
     let (machine, raft_state) = open(dir.path());
     assert_eq!(newest(&machine), Some(RecordId { slot: 10, number: 10 }), "what came after it is in the log");
     assert_eq!(raft_state.as_deref(), Some(&b"\x01after"[..]));
+}
+
+#[test]
+fn a_deletion_drops_a_tenant_once_and_refuses_it_until_the_end() {
+    let (dir, tenant) = (tempfile::tempdir().unwrap(), TenantId::anonymous());
+    let append = || {
+        let mut record = AppendRecordBuilder::new(
+            tenant.clone(),
+            AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: 100, series_max: 10 },
+        );
+        record.push_fresh(&LabelSet::from_pairs([("__name__", "m")]), 1, 1.0);
+        record.finish()
+    };
+    let series = |machine: &PartitionStateMachine| machine.partition.extent(&tenant).unwrap().series;
+    let begin = Bytes::from_static(include_bytes!("deletion-7.bin"));
+    let finish = dropped_tenants::command(tenant.as_str(), TenantDeletion { id: 5000, is_finished: true });
+    let (machine, _) = open(dir.path());
+    machine.apply(&[append(), seal_floor(&tenant, 50), evaluated(None, 10), begin.clone()]);
+    machine.begin_checkpoint(Bytes::from_static(b"\x01")).unwrap()().unwrap();
+    drop(machine);
+
+    let (machine, _) = open(dir.path());
+    assert_eq!(machine.apply(&[append()])[0], dropped_tenants::REFUSED);
+    assert_eq!((series(&machine), newest(&machine)), (0, None));
+    machine.apply(&[finish.clone(), append(), begin, finish]);
+    assert_eq!(series(&machine), 1);
 }
 
 #[test]

@@ -21,6 +21,10 @@ impl TenantLimit {
         Self { tenants: RwLock::new(known.collect()), tenants_max }
     }
 
+    pub(super) fn remove(&self, tenant: &TenantId) {
+        self.tenants.write().remove(tenant);
+    }
+
     /// Admits a tenant unless it is new and the limit is reached. Stray tenants must not lock out `anonymous`, to which
     /// scrapes and rules write, or a tenant that the operator has configured.
     pub(super) fn admit(&self, tenant: &TenantId, is_configured: impl FnOnce() -> bool) -> Result<(), AppendError> {

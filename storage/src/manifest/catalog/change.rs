@@ -14,7 +14,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::{Catalog, CommitError};
 use crate::keys::{copy_key, manifest_key, pointer_key};
-use crate::manifest::{Edit, Manifest, ManifestPointer, Retired, SwapOutcome, WriterTerm};
+use crate::manifest::{Edit, Manifest, ManifestPointer, PointerError, Retired, SwapOutcome, WriterTerm};
 
 /// Number of conflicts after which a commit fails, on the assumption that another node leads the partition.
 pub const COMMIT_ATTEMPTS_MAX: usize = 5;
@@ -24,12 +24,15 @@ pub const COMMIT_ATTEMPTS_MAX: usize = 5;
 pub struct Change<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) tenant: TenantId,
+    /// The tenant's version floor when the change began. A deletion raises it, which voids the change.
+    pub(crate) version_floor: u64,
     _alone: OwnedMutexGuard<()>,
 }
 
 impl<'a> Change<'a> {
     pub(super) fn new(catalog: &'a Catalog, tenant: TenantId, alone: OwnedMutexGuard<()>) -> Self {
-        Self { catalog, tenant, _alone: alone }
+        let version_floor = catalog.pointers.version_floor(&tenant);
+        Self { catalog, tenant, version_floor, _alone: alone }
     }
 
     /// Commits an edit and returns the manifest version that contains it. An edit that is already applied changes
@@ -85,6 +88,10 @@ impl<'a> Change<'a> {
         now_ms: TimestampMs,
     ) -> Result<Option<Arc<Manifest>>, CommitError> {
         let Self { catalog, tenant, .. } = self;
+        if self.version_floor == u64::MAX || self.version_floor != catalog.pointers.version_floor(tenant) {
+            return Err(PointerError(format!("tenant {tenant} has been deleted")).into());
+        }
+        next.version = next.version.max(self.version_floor + 1);
         catalog.bucket.ensure_owned().await?;
         next.format = catalog.manifest_format();
         let bytes = Bytes::from(next.encode());

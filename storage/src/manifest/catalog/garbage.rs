@@ -114,6 +114,13 @@ impl Garbage {
         due
     }
 
+    pub(super) fn forget_tenant(&self, tenant: &TenantId) {
+        for keys in [&self.leftovers, &self.uncertain, &self.deleted] {
+            keys.lock().remove(tenant);
+        }
+        self.older.lock().remove(tenant);
+    }
+
     pub(super) fn resign(&self) {
         self.leftovers.lock().clear();
         self.uncertain.lock().clear();

@@ -52,6 +52,18 @@ impl LocalCache {
         Manifest::decode(&bytes, pointer.checksum).ok().filter(|manifest| manifest.version == pointer.version)
     }
 
+    /// Removes the tenant's manifest unless it is newer than `version`. A file that remains is never used.
+    pub(super) async fn remove_up_to(self: &Arc<Self>, tenant: &TenantId, version: u64) {
+        let (cache, path) = (Arc::clone(self), self.path(tenant.as_str()));
+        let remove = move || {
+            let _writing = cache.writing.lock();
+            let bytes = cache.fs.read(&path)?;
+            let is_newer = Manifest::decode(&bytes, crc32fast::hash(&bytes)).is_ok_and(|found| found.version > version);
+            if is_newer { io::Result::Ok(()) } else { cache.fs.remove_file(&path) }
+        };
+        let _ = tokio::task::spawn_blocking(remove).await;
+    }
+
     fn path(&self, tenant: &str) -> PathBuf {
         self.dir.join(format!("{tenant}.json"))
     }

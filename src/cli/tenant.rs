@@ -1,0 +1,87 @@
+//! `pharos tenant`: lists the tenants of a running cluster, and deletes one.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Arg, ArgMatches, Command};
+use http::Method;
+use pharos_model::TenantId;
+use serde_json::Value;
+
+use super::client::{Client, config_file_arg};
+use super::cluster::confirm;
+use super::{eprint_line, print_line, table};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub fn command() -> Command {
+    let url = Arg::new("url").long("url").value_name("URL").default_value("http://localhost:9090");
+    let connection = [url.help("URL of any node of the cluster."), config_file_arg()];
+    let list = Command::new("list")
+        .about("Show the usage of each tenant against its limits")
+        .args(connection.clone())
+        .after_help("Example: pharos tenant list");
+    let delete = Command::new("delete")
+        .about("Delete all samples, rules, silences and the Alertmanager of a tenant")
+        .arg(Arg::new("tenant").value_name("TENANT").required(true).help("The tenant to delete."))
+        .args(connection)
+        .args(confirm::args())
+        .after_help("The node must run with --web.enable-admin-api.\n\nExample: pharos tenant delete team-a");
+    Command::new("tenant").about("List and delete tenants").subcommand_required(true).subcommands([list, delete])
+}
+
+pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
+    let url = matches.get_one::<String>("url").expect("it has a default");
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let client = Client::new(url, matches)?.with_timeout(REQUEST_TIMEOUT);
+        if command == "list" { list(client).await } else { delete(client, matches).await }
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list(client: Client) -> anyhow::Result<()> {
+    let response = client.get("status/tenants").await?;
+    let mut rows = table::plain(&["TENANT", "STATE", "SERIES", "SAMPLES/S", "RULE GROUPS"]);
+    for row in response["data"].as_array().context("the response has no list of tenants")? {
+        let texts = ["tenant", "state"].map(|field| row[field].as_str().unwrap_or_default().to_owned());
+        let usage = ["series", "ingestionRate", "ruleGroups"].map(|field| against_limit(row, field));
+        rows.add_row([&texts[..], &usage[..]].concat());
+    }
+    table::right(&mut rows, &[2, 3, 4]);
+    for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        eprint_line(format_args!("warning: {warning}"));
+    }
+    Ok(print_line(table::shown(&rows))?)
+}
+
+fn against_limit(row: &Value, field: &str) -> String {
+    let used = row[field].as_f64().unwrap_or_default();
+    match row[format!("{field}Limit")].as_f64().filter(|limit| *limit > 0.0) {
+        Some(limit) => format!("{used:.0} of {limit}"),
+        None => format!("{used:.0}"),
+    }
+}
+
+async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
+    let tenant = TenantId::new(matches.get_one::<String>("tenant").expect("clap requires the tenant"))?;
+    let client = client.with_tenant(Some(tenant.to_string()))?;
+    print_line(format_args!("This deletes all samples, rules, silences and the Alertmanager of tenant {tenant}."))?;
+    if !confirm::proceed(matches)? {
+        return Ok(());
+    }
+    client.call_plain(Method::POST, "compactor/delete_tenant").await?;
+    print_line("Deleting, which takes about a minute. The cluster continues if this command is interrupted.")?;
+    loop {
+        match client.call_plain(Method::GET, "compactor/delete_tenant_status").await {
+            Ok(status) if status["blocks_deleted"] == true => break,
+            Ok(_) => {}
+            Err(error) if error.is_transient() => eprint_line(format_args!("{error}, retrying")),
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(print_line(format_args!("Tenant {tenant} is deleted, and its name can be used again."))?)
+}

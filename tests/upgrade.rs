@@ -6,6 +6,8 @@
 #[path = "node/harness.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the harness is shared with the whole-node tests, which use all of it")]
 mod harness;
+#[path = "upgrade/new_features.rs"]
+mod new_features;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -197,6 +199,7 @@ fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
     });
     assert_eq!(nodes[at].terminate(), 0);
     nodes[at].program = PathBuf::from(BINARY);
+    nodes[at].arguments.extend(new_features::FLAGS.map(str::to_owned));
     nodes[at].restart();
     clients.put_back(at);
     wait_at_rest(&nodes[other]);
@@ -257,8 +260,14 @@ fn a_rolling_upgrade_answers_throughout() {
         for at in 0..NODES {
             replace(&mut nodes, &peers, at, &clients);
             clients.wait_answers();
+            if at + 1 < NODES {
+                new_features::assert_refused(&nodes[at]);
+            }
         }
+        new_features::assert_tenants_work(&nodes);
+        clients.wait_answers();
     });
+    new_features::assert_auth_works(&nodes);
     let figures = clients.figures.into_inner().unwrap();
     println!(
         "{} queries: {} wrong, {} failed on new nodes, {} on released ones; {} rounds written, {} requests repeated",

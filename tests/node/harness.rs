@@ -27,7 +27,8 @@ pub struct Node {
     child: Child,
     log: Log,
     launcher: &'static [&'static str],
-    arguments: Vec<String>,
+    /// The flags of the next start.
+    pub arguments: Vec<String>,
     _own: Option<TempDir>,
 }
 

@@ -1,0 +1,86 @@
+//! The features that must wait until no node of the release is left.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Node, WRITE_HEADERS, binary, eventually, now_ms, send, write_request};
+
+/// The flags that the release does not know.
+pub(crate) const FLAGS: [&str; 1] = ["--web.enable-mimir-api"];
+const LIMITS: [&str; 9] = [
+    "ingestion_rate: 1000000",
+    "ingestion_tenant_shard_size: 1",
+    "max_global_series_per_user: 1000",
+    "max_global_series_per_metric: 1000",
+    "out_of_order_time_window: 1h",
+    "max_fetched_series_per_query: 1000",
+    "max_label_names_per_series: 30",
+    "accept_ha_samples: true",
+    "ruler_max_rules_per_rule_group: 10",
+];
+const GROUP: &str = "name: g\ninterval: 10s\nrules: [{record: recorded, expr: vector(7)}]\n";
+
+fn request(node: &Node, line: &str, header: (&str, &str), body: &str) -> (u16, String) {
+    send(&format!("{line} HTTP/1.1"), &node.address, &[header], body.as_bytes()).unwrap()
+}
+
+fn get(node: &Node, tenant: &str, path: &str) -> Value {
+    serde_json::from_str(&request(node, &format!("GET /api/v1/{path}"), ("x-scope-orgid", tenant), "").1).unwrap()
+}
+
+fn push(node: &Node, name: &str, text: &str) -> (u16, String) {
+    request(node, &format!("PUT /api/v1/config/documents/{name}?expected=0"), ("content-type", "text/yaml"), text)
+}
+
+fn upload_rules(node: &Node) -> (u16, String) {
+    request(node, "POST /mimir/prometheus/config/v1/rules/team", ("x-scope-orgid", "team-b"), GROUP)
+}
+
+fn write_with_new_id(node: &Node) -> (u16, String) {
+    let headers = [&WRITE_HEADERS[..], &[("x-scope-orgid", "team.a")]].concat();
+    node.post("/api/v1/write", &headers, &write_request(&[(&[("__name__", "written")], &[(now_ms(), 7.0)])]))
+}
+
+/// Returns an `auth.yml`, and the `Authorization` header of its operator.
+fn auth_document() -> (String, String) {
+    let output = binary().args(["auth", "token"]).output().unwrap();
+    let [token, line] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    let hash = line.trim().strip_prefix("token_sha256: ").unwrap();
+    let identity = json!({"name": "operator", "token_sha256": hash, "grants": [{"roles": ["operator"]}]});
+    (json!({"identities": [identity]}).to_string(), format!("Bearer {}", token.trim()))
+}
+
+/// Checks an upgraded node of a cluster that still has a node of the release.
+pub(crate) fn assert_refused(node: &Node) {
+    let limits = LIMITS.map(|key| push(node, "limits.yml", &format!("default: {{{key}}}")));
+    let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node)];
+    for (at, (status, body)) in limits.into_iter().chain(others).enumerate() {
+        assert!(matches!(status, 400 | 503) && body.contains("all nodes"), "request {at}: {status} {body}");
+    }
+}
+
+/// Uses the features that leave the cluster open to other clients.
+pub(crate) fn assert_tenants_work(nodes: &[Node]) {
+    let limits = format!("default: {{{}}}", LIMITS.join(", "));
+    eventually("the new keys are accepted", || push(&nodes[0], "limits.yml", &limits).0 == 200);
+    for node in nodes {
+        node.wait_for_log("using the limits");
+    }
+    assert_eq!(upload_rules(&nodes[1]).0, 202);
+    assert_eq!(write_with_new_id(&nodes[2]), (204, String::new()));
+    for node in nodes {
+        for (tenant, path) in [("team.a", "query?query=written"), ("team-b", "query?query=recorded")] {
+            eventually(path, || get(node, tenant, path)["data"]["result"][0]["value"][1] == "7");
+        }
+    }
+    let width = |tenant| get(&nodes[2], tenant, "user_limits")["partitions"].as_array().unwrap().len();
+    assert_eq!(["team.a", "anonymous"].map(width), [1, crate::PARTITIONS]);
+}
+
+pub(crate) fn assert_auth_works(nodes: &[Node]) {
+    let (document, authorization) = auth_document();
+    assert_eq!(push(&nodes[0], "auth.yml", &document).0, 200);
+    for node in nodes {
+        eventually("the node asks for credentials", || node.get("/api/v1/status/cluster").0 == 401);
+        assert_eq!(request(node, "GET /api/v1/status/cluster", ("authorization", &authorization), "").0, 200);
+    }
+}

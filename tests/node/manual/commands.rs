@@ -15,7 +15,7 @@ use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
-const READ_ONLY: [&str; 10] = [
+const READ_ONLY: [&str; 11] = [
     "pharos server",
     "pharos alertmanager",
     "cluster drain",
@@ -24,6 +24,7 @@ const READ_ONLY: [&str; 10] = [
     "cluster recover",
     "cluster rebalance",
     "config rollback",
+    "tenant delete",
     "--version",
     "node-1",
 ];

@@ -4,6 +4,7 @@ mod active;
 mod cached;
 mod explain;
 mod gate;
+mod inputs;
 mod log;
 mod metrics;
 mod parse;
@@ -31,6 +32,7 @@ pub use self::active::{ActiveQuery, SlowQuery};
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
 use self::gate::{Class, Gate, Permit};
+pub use self::inputs::ExpressionInputs;
 pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 use self::metrics::{QueryPhase, RunningQuery};
@@ -46,7 +48,7 @@ use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
 use crate::resolution::Resolution;
 use crate::session::Session;
-use crate::source::{RemoteStores, SeriesSource};
+use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};
 use crate::value::QueryOutcome;
 
 /// The scans shared by a group of queries may use one query's memory limit divided by this number.
@@ -134,6 +136,8 @@ pub struct QueryOptions {
     pub origin: Option<Arc<QueryOrigin>>,
     /// The chain of stores that the query has passed through by remote read. Only [`RemoteStores`] interprets it.
     pub read_path: String,
+    /// Series that the query sees in place of stored ones.
+    pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.
     pub scope: Option<ReadScope>,
 }

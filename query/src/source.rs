@@ -4,6 +4,7 @@ mod gathered;
 mod in_memory;
 mod kept_readers;
 mod local;
+mod overlay;
 mod remote_scope;
 mod remote_stores;
 mod scoped;
@@ -21,6 +22,8 @@ pub use pharos_storage::select::{Estimate, PastRawSpan, ReadError, ResolutionRea
 pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
 pub use self::local::{Local, Readers};
+pub use self::overlay::SeriesOverlay;
+pub(crate) use self::overlay::hide_replaced;
 pub use self::remote_scope::RemoteScope;
 pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};

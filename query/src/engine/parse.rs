@@ -44,7 +44,11 @@ fn parse_quickly(text: &str, parser: &ParserOptions, settings: &Settings) -> Opt
     (text.len() <= INLINE_TEXT_BYTES_MAX).then(|| (parse(), 0))
 }
 
-fn parse_and_lower(text: &str, parser: &ParserOptions, settings: &Settings) -> Result<(Expr, Lowered), QueryError> {
+pub(super) fn parse_and_lower(
+    text: &str,
+    parser: &ParserOptions,
+    settings: &Settings,
+) -> Result<(Expr, Lowered), QueryError> {
     let tree = pharos_promql::parse_expr(text, parser).map_err(|errors| QueryError::Parse(errors.to_string()))?;
     let lowered = lower(&tree, settings)?;
     Ok((tree, lowered))

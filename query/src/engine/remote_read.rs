@@ -1,4 +1,4 @@
-//! Evaluation of queries that include samples from remote stores (`remote_read`).
+//! Evaluation of queries that include samples from remote stores (`remote_read`) or from an overlay.
 //!
 //! All input of such a query is first gathered on this node, because the samples of one series may be spread over
 //! several stores and functions need them together.
@@ -16,7 +16,8 @@ use crate::lower::Lowered;
 use crate::memory::AnswerMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
 use crate::source::{
-    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged, read_in_scope,
+    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, hide_replaced, merged,
+    read_in_scope,
 };
 use crate::value::{Series, Value};
 
@@ -37,9 +38,11 @@ impl QueryRun<'_> {
         tree: &Expr,
         lowered: &Lowered,
     ) -> Result<RemoteOutcome, QueryError> {
-        let Some(stores) = self.engine.remote_stores.as_deref().filter(|stores| !stores.is_empty()) else {
+        let stores = self.engine.remote_stores.as_deref().filter(|stores| !stores.is_empty());
+        let overlay = self.options.overlay.as_deref();
+        if stores.is_none() && overlay.is_none() {
             return Ok(RemoteOutcome::default());
-        };
+        }
         let source = Arc::new(GatheredSource::default());
         let mut context = self.context(None);
         (context.source, context.shared_scans, context.keeps_matchers) = (source.clone(), None, true);
@@ -48,18 +51,26 @@ impl QueryRun<'_> {
         let prepared = self.prepare(lowered.query.clone(), &context).await?;
         let selectors = selectors(self.requests(&prepared, &context));
         let memory = RemoteMemory::new(context.reserve_result(), context.limits.memory_bytes_max);
-        let RemoteSeries { series, warnings } = match self.scope() {
-            Some(scope) => read_in_scope(stores, scope, &self.options.read_path, &selectors, &memory).await?,
-            None => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
+        let RemoteSeries { series, warnings } = match (stores, self.scope()) {
+            (None, _) => RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() },
+            (Some(stores), Some(scope)) => {
+                read_in_scope(stores, scope, &self.options.read_path, &selectors, &memory).await?
+            }
+            (Some(stores), None) => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
         };
-        if series.iter().flatten().all(Vec::is_empty) {
+        if overlay.is_none() && series.iter().flatten().all(Vec::is_empty) {
             return Ok(RemoteOutcome { warnings, evaluated: None });
         }
         let (mut gathered, mut paid) = (Vec::with_capacity(selectors.len()), Vec::new());
-        for (selector, remote) in selectors.into_iter().zip(series) {
-            let (own, memory) = self.own_samples(tree, &selector).await?;
-            paid.push(memory);
-            let series: InMemorySeries = merged(std::iter::once(own).chain(remote));
+        for (selector, mut parts) in selectors.into_iter().zip(series) {
+            let (own, own_memory) = self.own_samples(tree, &selector).await?;
+            paid.push(own_memory);
+            parts.insert(0, own);
+            if let Some(overlay) = overlay {
+                parts.iter_mut().flatten().for_each(|stored| hide_replaced(overlay, stored));
+                parts.push(overlay.select(&selector, &memory)?);
+            }
+            let series: InMemorySeries = merged(parts);
             gathered.push((selector, series));
         }
         source.fill(gathered);

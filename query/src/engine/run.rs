@@ -125,22 +125,7 @@ impl QueryRun<'_> {
     }
 
     pub(super) fn settings(&self) -> Settings {
-        let options = &self.engine.options;
-        let Times { start_ms, end_ms, step_ms } = self.times;
-        Settings {
-            start_ms,
-            end_ms,
-            step_ms,
-            lookback_ms: match self.options.staleness_markers {
-                true => RawRange::WITH_MARKERS,
-                false => positive_ms(self.options.lookback.unwrap_or(options.lookback)),
-            },
-            window_ms: self.options.resolution.window_ms(),
-            subquery_step_ms: self.engine.subquery_step_ms.load(Ordering::Relaxed),
-            delayed_names: options.delayed_name_removal,
-            type_and_unit_labels: options.type_and_unit_labels,
-            use_start_timestamps: options.use_start_timestamps,
-        }
+        self.engine.settings(self.times, self.options)
     }
 
     pub(super) fn context(&self, snapshot: Option<PlacementSnapshot>) -> QueryContext {
@@ -268,6 +253,27 @@ impl QueryRun<'_> {
                 rows.push(RowBatch::new(record).map_err(own)?).map_err(own)?;
             }
             Ok(rows)
+        }
+    }
+}
+
+impl Engine {
+    pub(super) fn settings(&self, times: Times, query: &QueryOptions) -> Settings {
+        let options = &self.options;
+        let Times { start_ms, end_ms, step_ms } = times;
+        Settings {
+            start_ms,
+            end_ms,
+            step_ms,
+            lookback_ms: match query.staleness_markers {
+                true => RawRange::WITH_MARKERS,
+                false => positive_ms(query.lookback.unwrap_or(options.lookback)),
+            },
+            window_ms: query.resolution.window_ms(),
+            subquery_step_ms: self.subquery_step_ms.load(Ordering::Relaxed),
+            delayed_names: options.delayed_name_removal,
+            type_and_unit_labels: options.type_and_unit_labels,
+            use_start_timestamps: options.use_start_timestamps,
         }
     }
 }

@@ -19,6 +19,7 @@ use super::record::RuleIdentity;
 use super::state::GroupState;
 use super::state_log::{GroupLog, LogError};
 use super::store::Store;
+pub(crate) use expand::TemplateExpander;
 use outcome::{RuleResult, accept};
 
 /// The dependencies and settings that a group's evaluations share.

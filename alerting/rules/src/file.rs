@@ -12,6 +12,14 @@ section! {
 }
 
 section! {
+    /// A rule file that may name its namespace, as mimirtool's do.
+    struct NamespacedFile as "rulefmt.RuleGroups" {
+        "namespace" namespace: String,
+        "groups" groups: Vec<Located<Group>>,
+    }
+}
+
+section! {
     struct Group as "rulefmt.RuleGroup" {
         "name" name: String,
         "interval" interval: Milliseconds,

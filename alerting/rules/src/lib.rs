@@ -11,6 +11,7 @@
 pub mod check;
 pub mod group;
 pub mod single_group;
+pub mod uploaded_file;
 
 mod file;
 
@@ -32,6 +33,7 @@ pub mod metrics;
 mod moved;
 pub mod notify;
 mod order;
+pub mod replay;
 pub mod restore;
 pub mod slot;
 pub mod status;

@@ -26,7 +26,7 @@ pub fn recorded(rule: &RecordingRule, result: Vec<Element>, limit: usize) -> Res
     Ok(recorded)
 }
 
-fn renamed(rule: &RecordingRule, labels: &LabelSet) -> LabelSet {
+pub(crate) fn renamed(rule: &RecordingRule, labels: &LabelSet) -> LabelSet {
     let mut labels = labels.to_builder();
     labels.set(METRIC_NAME, &rule.name);
     for (name, value) in &rule.labels {

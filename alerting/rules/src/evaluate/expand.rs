@@ -17,7 +17,7 @@ const QUERIES_MAX: usize = 1000;
 const ALERT_BYTES_MAX: usize = 256 << 10;
 
 /// Expands the templates of one evaluation of a rule, and caches the results of their queries.
-pub(super) struct TemplateExpander<'a> {
+pub(crate) struct TemplateExpander<'a> {
     context: &'a EvaluationContext<'a>,
     at: TimestampMs,
     query_results: QueryResults,
@@ -28,12 +28,12 @@ pub(super) struct TemplateExpander<'a> {
 }
 
 impl<'a> TemplateExpander<'a> {
-    pub(super) fn new(context: &'a EvaluationContext<'a>, at: TimestampMs) -> Self {
+    pub(crate) fn new(context: &'a EvaluationContext<'a>, at: TimestampMs) -> Self {
         Self { context, at, query_results: QueryResults::default(), expanded_bytes: 0, template_error: None }
     }
 
     /// Builds the alerts for a rule's query result.
-    pub(super) async fn active_alerts(
+    pub(crate) async fn active_alerts(
         &mut self,
         rule: &AlertingRule,
         result: Vec<Element>,

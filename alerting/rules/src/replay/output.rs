@@ -1,0 +1,148 @@
+//! The samples that replayed rules would have written, and how other rules read them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::matcher::all_match;
+use pharos_model::sample::stale_nan;
+use pharos_model::vector::Point;
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
+
+use crate::RuleError;
+use crate::alert::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE};
+use crate::configured_group::ConfiguredGroup;
+use crate::group::Rule;
+
+/// The samples and staleness markers of consecutive evaluations of one rule.
+#[derive(Debug)]
+pub struct Output {
+    pub series: Vec<OutputSeries>,
+    pub(super) range: TimeRange,
+    pub(super) bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct OutputSeries {
+    pub labels: LabelSet,
+    /// Sorted by time.
+    pub samples: Vec<(TimestampMs, Point)>,
+}
+
+/// The outputs of the rules that a query reads. They replace the stored series of those rules, which an earlier version
+/// of a rule may have written.
+#[derive(Clone, Debug, Default)]
+pub struct Overlay(pub(super) Vec<Layer>);
+
+/// The part of an overlay that comes from one rule.
+#[derive(Clone, Debug)]
+pub(super) struct Layer {
+    pub group: Arc<ConfiguredGroup>,
+    pub position: usize,
+    /// From the start of the rule's replay to the newest sample that the query may see.
+    pub range: TimeRange,
+    pub outputs: Vec<Arc<Output>>,
+}
+
+impl Overlay {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the time from which the stored samples of a series are replaced.
+    pub fn replaces_from(&self, labels: &LabelSet) -> Option<TimestampMs> {
+        let writes = |layer: &&Layer| {
+            may_write(&layer.group.group.rules[layer.position], |name, value| labels.get_or_empty(name) == value)
+        };
+        self.0.iter().filter(writes).map(|layer| layer.range.start_ms).min()
+    }
+
+    /// Returns the matching samples. A series may be returned in several parts.
+    pub fn select(&self, matchers: &[Matcher], range: TimeRange) -> Vec<(&LabelSet, &[(TimestampMs, Point)])> {
+        let mut parts = Vec::new();
+        for layer in &self.0 {
+            let end_ms = range.end_ms.min(layer.range.end_ms);
+            let series = layer.outputs.iter().flat_map(|output| &output.series);
+            for OutputSeries { labels, samples } in series.filter(|series| all_match(matchers, &series.labels)) {
+                let samples = &samples[samples.partition_point(|(ts, _)| *ts < range.start_ms)..];
+                let samples = &samples[..samples.partition_point(|(ts, _)| *ts <= end_ms)];
+                parts.extend((!samples.is_empty()).then_some((labels, samples)));
+            }
+        }
+        parts
+    }
+}
+
+/// Returns whether `accepts` holds for the labels that all series of a rule have.
+pub(super) fn may_write(rule: &Rule, accepts: impl Fn(&str, &str) -> bool) -> bool {
+    match rule {
+        Rule::Recording(rule) => {
+            accepts(METRIC_NAME, &rule.name) && rule.labels.iter().all(|(name, value)| accepts(name, value))
+        }
+        Rule::Alerting(rule) => {
+            (accepts(METRIC_NAME, ALERTS) || accepts(METRIC_NAME, ALERTS_FOR_STATE)) && accepts(ALERT_NAME, &rule.name)
+        }
+    }
+}
+
+/// Builds an output evaluation by evaluation. Series are identified by index, so that a sample needs no lookup.
+#[derive(Debug, Default)]
+pub(super) struct OutputBuilder {
+    series: Vec<OutputSeries>,
+    indexes: HashMap<LabelSet, usize>,
+    /// The newest evaluation that returned each series, even if that evaluation failed.
+    returned_at: Vec<Option<TimestampMs>>,
+    /// The series of the newest successful evaluation.
+    open: Vec<usize>,
+    pub bytes: usize,
+}
+
+impl OutputBuilder {
+    /// Continues after an output whose `open` series have no staleness marker yet.
+    pub(super) fn new(open: Vec<LabelSet>) -> Self {
+        let mut builder = Self::default();
+        let open = open.into_iter().map(|labels| builder.index_of(labels)).collect();
+        Self { open, ..builder }
+    }
+
+    pub(super) fn index_of(&mut self, labels: LabelSet) -> usize {
+        *self.indexes.entry(labels).or_insert_with_key(|labels| {
+            self.bytes += size_of::<OutputSeries>() + labels.as_bytes().len();
+            self.series.push(OutputSeries { labels: labels.clone(), samples: Vec::new() });
+            self.returned_at.push(None);
+            self.series.len() - 1
+        })
+    }
+
+    /// Adds the result of an evaluation, and marks the series that it no longer has as stale. An error adds nothing.
+    pub(super) fn push(
+        &mut self,
+        ts: TimestampMs,
+        elements: Vec<(usize, Point)>,
+        limit: usize,
+    ) -> Result<(), RuleError> {
+        if elements.iter().any(|(at, _)| self.returned_at[*at].replace(ts) == Some(ts)) {
+            return Err(RuleError::SameSeries);
+        }
+        if limit > 0 && elements.len() > limit {
+            return Err(RuleError::SeriesLimit { limit, series: elements.len() });
+        }
+        let before = std::mem::replace(&mut self.open, elements.iter().map(|(at, _)| *at).collect());
+        let ended = before.into_iter().filter(|at| self.returned_at[*at] != Some(ts));
+        for (at, point) in ended.map(|at| (at, Point::Float(stale_nan()))).chain(elements) {
+            self.bytes += size_of::<(TimestampMs, Point)>();
+            if let Point::Histogram(histogram) = &point {
+                self.bytes += histogram.size_bytes();
+            }
+            self.series[at].samples.push((ts, point));
+        }
+        Ok(())
+    }
+
+    /// Returns the output, and the series that have no staleness marker yet.
+    pub(super) fn finish(mut self, range: TimeRange) -> (Output, Vec<LabelSet>) {
+        let open = self.open.iter().map(|at| self.series[*at].labels.clone()).collect();
+        self.series.iter_mut().for_each(|series| series.samples.shrink_to_fit());
+        (Output { series: self.series, range, bytes: self.bytes }, open)
+    }
+}

@@ -1,0 +1,207 @@
+//! Decides which rules a replay evaluates, in which order, and from when.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{Matcher, TimeRange, TimestampMs};
+
+use super::history::{History, Inputs};
+use super::output::may_write;
+use crate::configured_group::ConfiguredGroup;
+use crate::group::Rule;
+
+const RULES_MAX: usize = 1000;
+const DEPENDENCIES_MAX: usize = 10_000;
+/// Maximum number of slots of all rules together.
+const EVALUATIONS_MAX: i64 = 200_000_000;
+
+/// What to replay.
+#[derive(Debug)]
+pub struct Request {
+    pub groups: Vec<Arc<ConfiguredGroup>>,
+    /// The slots whose results are wanted.
+    pub range: TimeRange,
+    /// How long before the range the rules start, so that they know which series end at its first slot.
+    pub overlap_ms: i64,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    pub range: TimeRange,
+    /// The rules in the order of their file. Other fields refer to them by index.
+    pub rules: Vec<PlannedRule>,
+    /// The rules that are evaluated a slice at a time. Each reads only rules of earlier levels.
+    pub(super) levels: Vec<Vec<usize>>,
+    /// The other rules, which are evaluated slot by slot.
+    pub(super) stepwise: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub struct PlannedRule {
+    pub group: Arc<ConfiguredGroup>,
+    /// The rule's index in its group.
+    pub(super) position: usize,
+    /// The rule is evaluated from this time on, which is early enough for the first slots of its readers.
+    pub(super) start_ms: TimestampMs,
+    /// The rules that this one reads, and how many milliseconds before its slot it reads each.
+    pub(super) reads: BTreeMap<usize, i64>,
+    /// The longest of those times among this rule's readers, if it has any.
+    pub(super) read_for_ms: Option<i64>,
+    pub(super) needs_instant_queries: bool,
+}
+
+impl PlannedRule {
+    pub fn rule(&self) -> &Rule {
+        &self.group.group.rules[self.position]
+    }
+
+    pub(super) fn offset_ms(&self) -> i64 {
+        self.group.group.query_offset_ms.unwrap_or(0)
+    }
+
+    /// Returns the rule's first slot that is not before `from_ms`.
+    pub(super) fn first_slot(&self, from_ms: TimestampMs) -> TimestampMs {
+        self.group.slots().next(from_ms.max(self.start_ms) - 1)
+    }
+
+    /// Returns how long before a slot of `reader` this rule's samples must be, to have been written by then.
+    pub(super) fn delay_ms(&self, reader: &Self) -> i64 {
+        let is_later = Arc::ptr_eq(&self.group, &reader.group) && self.position >= reader.position;
+        self.offset_ms() + i64::from(is_later)
+    }
+}
+
+impl Plan {
+    /// Plans the rules that `is_wanted` selects, and the rules that those read.
+    pub fn new(
+        request: &Request,
+        is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
+        history: &dyn History,
+    ) -> Result<Self, String> {
+        let rules = needed_rules(request, is_wanted, history)?;
+        let mut plan = Self { range: request.range, stepwise: (0..rules.len()).collect(), rules, levels: Vec::new() };
+        plan.assign_levels();
+        plan.assign_starts();
+        let slots = |rule: &PlannedRule| plan.range.end_ms.saturating_sub(rule.start_ms) / rule.group.interval_ms;
+        let evaluations = plan.rules.iter().map(slots).fold(0, i64::saturating_add);
+        if evaluations > EVALUATIONS_MAX {
+            return Err(format!(
+                "the rules need {evaluations} evaluations, the limit is {EVALUATIONS_MAX}: use a shorter range"
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// Returns a warning if some rules need a query for each slot.
+    pub fn warning(&self) -> Option<String> {
+        let is_slow = |at: &usize| self.rules[*at].needs_instant_queries || self.stepwise.contains(at);
+        let names: Vec<&str> = (0..self.rules.len()).filter(is_slow).map(|at| self.rules[at].rule().name()).collect();
+        let reason = "they depend on themselves, on a rule that is evaluated after them, or on the query's range";
+        (!names.is_empty()).then(|| format!("these rules are slow to evaluate, because {reason}: {}", names.join(", ")))
+    }
+
+    pub(super) fn next_stepwise_slot(&self, from_ms: TimestampMs) -> Option<TimestampMs> {
+        self.stepwise.iter().map(|at| self.rules[*at].first_slot(from_ms)).min()
+    }
+
+    /// Moves the rules for which range queries are exact from `stepwise` to `levels`. A range query sees all samples up
+    /// to each step, so it is not exact if some of them would have been written only later.
+    fn assign_levels(&mut self) {
+        loop {
+            let is_ready = |at: &usize| {
+                let rule = &self.rules[*at];
+                rule.reads.keys().all(|read| {
+                    self.stepwise.binary_search(read).is_err() && self.rules[*read].delay_ms(rule) <= rule.offset_ms()
+                })
+            };
+            let (level, rest): (Vec<usize>, Vec<usize>) = self.stepwise.iter().copied().partition(is_ready);
+            if level.is_empty() {
+                return;
+            }
+            self.levels.push(level);
+            self.stepwise = rest;
+        }
+    }
+
+    /// Starts each recording rule early enough for its readers. The rules of a cycle start together, from their stored
+    /// samples.
+    fn assign_starts(&mut self) {
+        let inputs: Vec<Vec<bool>> = (0..self.rules.len()).map(|at| self.transitive_inputs(at)).collect();
+        let mut pending: Vec<usize> = (0..self.rules.len()).collect();
+        while !pending.is_empty() {
+            for reader in std::mem::take(&mut pending) {
+                for (read, reach_ms) in self.rules[reader].reads.clone() {
+                    let lead_ms = if inputs[read][reader] { 0 } else { reach_ms };
+                    let start_ms = self.rules[reader].start_ms.saturating_sub(lead_ms).max(0);
+                    let rule = &mut self.rules[read];
+                    rule.read_for_ms = rule.read_for_ms.max(Some(reach_ms));
+                    if start_ms < rule.start_ms && matches!(rule.rule(), Rule::Recording(_)) {
+                        rule.start_ms = start_ms;
+                        pending.push(read);
+                    }
+                }
+            }
+            pending.sort_unstable();
+            pending.dedup();
+        }
+    }
+
+    /// Returns for each rule whether the rule `at` depends on it.
+    fn transitive_inputs(&self, at: usize) -> Vec<bool> {
+        let (mut found, mut pending) = (vec![false; self.rules.len()], vec![at]);
+        while let Some(reader) = pending.pop() {
+            let reads = self.rules[reader].reads.keys().copied();
+            pending.extend(reads.filter(|read| !std::mem::replace(&mut found[*read], true)));
+        }
+        found
+    }
+}
+
+fn needed_rules(
+    request: &Request,
+    is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
+    history: &dyn History,
+) -> Result<Vec<PlannedRule>, String> {
+    let mut all: Vec<(&Arc<ConfiguredGroup>, usize, &Rule)> = Vec::new();
+    for group in &request.groups {
+        all.extend(group.group.rules.iter().enumerate().map(|(position, rule)| (group, position, rule)));
+    }
+    let mut pending: Vec<usize> = (0..all.len()).filter(|at| is_wanted(all[*at].0, all[*at].2)).collect();
+    let (mut needed, mut dependencies) = (BTreeMap::<usize, PlannedRule>::new(), 0);
+    while let Some(at) = pending.pop() {
+        if needed.contains_key(&at) {
+            continue;
+        }
+        let (group, position, rule) = all[at];
+        let Inputs { selectors, needs_instant_queries } =
+            history.inputs(rule.source()).map_err(|error| format!("rule {}: {error}", rule.name()))?;
+        let offset_ms = group.group.query_offset_ms.unwrap_or(0);
+        let read = |other: usize| Some((other, reach_ms(&selectors, all[other].2)?.saturating_add(offset_ms)));
+        let reads: BTreeMap<usize, i64> = (0..all.len()).filter_map(read).collect();
+        dependencies += reads.len();
+        if needed.len() == RULES_MAX || dependencies > DEPENDENCIES_MAX {
+            return Err(format!(
+                "there are more than {RULES_MAX} rules or {DEPENDENCIES_MAX} dependencies between them: split the file"
+            ));
+        }
+        pending.extend(reads.keys());
+        let (group, start_ms) = (Arc::clone(group), request.range.start_ms - request.overlap_ms);
+        needed.insert(at, PlannedRule { group, position, start_ms, reads, read_for_ms: None, needs_instant_queries });
+    }
+    let indexes: BTreeMap<usize, usize> = needed.keys().copied().zip(0..).collect();
+    for rule in needed.values_mut() {
+        rule.reads = rule.reads.iter().map(|(read, reach_ms)| (indexes[read], *reach_ms)).collect();
+    }
+    Ok(needed.into_values().collect())
+}
+
+/// Returns how far back the selectors read the series of a rule, if they read them. A selector without a metric name
+/// does not count, because it would make its rule depend on all rules, including itself.
+fn reach_ms(selectors: &[(Vec<Matcher>, i64)], rule: &Rule) -> Option<i64> {
+    let selects = |matchers: &[Matcher]| {
+        matchers.iter().any(|matcher| matcher.name == METRIC_NAME)
+            && may_write(rule, |name, value| matchers.iter().all(|it| it.name != name || it.matches(value)))
+    };
+    selectors.iter().filter(|(matchers, _)| selects(matchers)).map(|(_, reach_ms)| *reach_ms).max()
+}

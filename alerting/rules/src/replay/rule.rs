@@ -1,0 +1,225 @@
+//! Evaluates one rule at consecutive slots, with as few queries as possible.
+
+use std::cell::Cell;
+use std::mem::take;
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use tokio::task::coop::consume_budget;
+
+use super::alerting::{AlertChange, AlertStepper};
+use super::history::{RangeResult, ReplayError, Steps};
+use super::output::{Layer, Output, OutputBuilder, Overlay};
+use super::plan::{Plan, PlannedRule};
+use super::{Context, RESIZE_FACTOR};
+use crate::RuleError;
+use crate::alert::{self, Alerts};
+use crate::group::{AlertingRule, RecordingRule, Rule};
+use crate::recording::renamed;
+
+/// The evaluations of a rule within the requested range.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RuleCounts {
+    pub evaluations: u64,
+    pub failures: u64,
+    pub last_error: Option<String>,
+}
+
+/// What a rule keeps from one slice to the next.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RuleState {
+    pub counts: RuleCounts,
+    alerts: Alerts,
+    /// The series that the rule has written and not marked stale.
+    open: Vec<LabelSet>,
+}
+
+#[derive(Debug)]
+pub(super) struct Evaluated {
+    pub state: RuleState,
+    pub outputs: Vec<Arc<Output>>,
+    pub changes: Vec<AlertChange>,
+}
+
+/// Counts the size of a slice's results.
+#[derive(Debug)]
+pub(super) struct SliceMemory {
+    /// The size of the outputs of earlier slices.
+    retained: usize,
+    used: Cell<usize>,
+    max: usize,
+}
+
+impl SliceMemory {
+    pub(super) fn new(retained: usize, max: usize) -> Self {
+        Self { retained, used: Cell::new(0), max }
+    }
+
+    pub(super) fn used(&self) -> usize {
+        self.used.get()
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Evaluator<'a> {
+    pub plan: &'a Plan,
+    pub context: &'a Context<'a>,
+    /// The outputs of all rules so far.
+    pub outputs: &'a [Vec<Arc<Output>>],
+    pub memory: &'a SliceMemory,
+    /// The rule's index in the plan.
+    pub at: usize,
+}
+
+impl<'a> Evaluator<'a> {
+    /// Evaluates the rule's slots in `range`. One bad slot fails a whole range query, so queries shrink until the slots
+    /// that fail are found, and grow again afterwards.
+    pub(super) async fn run(self, state: RuleState, range: TimeRange) -> Result<Evaluated, ReplayError> {
+        let (planned, interval_ms) = (self.planned(), self.planned().group.interval_ms);
+        let mut done = Evaluated { state, outputs: Vec::new(), changes: Vec::new() };
+        let mut count_max = if planned.needs_instant_queries { 1 } else { usize::MAX };
+        let (mut start_ms, mut count) = (planned.first_slot(range.start_ms), count_max);
+        while start_ms <= range.end_ms {
+            consume_budget().await;
+            count = count.min(count_max).min(((range.end_ms - start_ms) / interval_ms) as usize + 1);
+            let slots = Steps { start_ms, interval_ms, count };
+            let steps = Steps { start_ms: start_ms - planned.offset_ms(), ..slots };
+            match self.context.history.query(planned.rule().source(), steps, self.overlay(slots)).await {
+                Ok(result) => {
+                    self.apply(slots, result, &mut done).await?;
+                    count *= RESIZE_FACTOR;
+                }
+                Err(error @ ReplayError::Unavailable(_)) => return Err(error),
+                Err(error) if count > 1 => {
+                    count = count.div_ceil(RESIZE_FACTOR);
+                    if matches!(error, ReplayError::TooLarge(_)) {
+                        count_max = count;
+                    }
+                    continue;
+                }
+                Err(ReplayError::Failed(error)) => self.count(start_ms, Err(RuleError::Store(error)), &mut done.state),
+                // The live rule may have other limits, so its result at this slot is unknown.
+                Err(error) => return Err(ReplayError::Failed(format!("rule {}: {error}", planned.rule().name()))),
+            }
+            start_ms = slots.end_ms() + interval_ms;
+        }
+        Ok(done)
+    }
+
+    fn planned(self) -> &'a PlannedRule {
+        &self.plan.rules[self.at]
+    }
+
+    fn overlay(self, slots: Steps) -> Overlay {
+        let layer = |(read, reach_ms): (&usize, &i64)| {
+            let (writer, outputs) = (&self.plan.rules[*read], &self.outputs[*read]);
+            let first = outputs.partition_point(|it| it.range.end_ms < slots.start_ms.saturating_sub(*reach_ms));
+            let end_ms = slots.end_ms() - writer.delay_ms(self.planned());
+            Layer {
+                group: Arc::clone(&writer.group),
+                position: writer.position,
+                range: TimeRange::new(writer.start_ms - writer.offset_ms(), end_ms),
+                outputs: outputs[first..].iter().take_while(|it| it.range.start_ms <= end_ms).cloned().collect(),
+            }
+        };
+        Overlay(self.planned().reads.iter().map(layer).collect())
+    }
+
+    async fn apply(self, slots: Steps, result: RangeResult, done: &mut Evaluated) -> Result<(), ReplayError> {
+        let mut builder = OutputBuilder::new(take(&mut done.state.open));
+        match self.planned().rule() {
+            Rule::Recording(rule) => self.record(rule, slots, result, &mut builder, &mut done.state)?,
+            Rule::Alerting(rule) => self.alert(rule, slots, result, &mut builder, done).await?,
+        }
+        let offset_ms = self.planned().offset_ms();
+        let (output, open) = builder.finish(TimeRange::new(slots.start_ms - offset_ms, slots.end_ms() - offset_ms));
+        done.state.open = open;
+        if !output.series.is_empty() {
+            done.outputs.push(Arc::new(output));
+        }
+        Ok(())
+    }
+
+    fn record(
+        self,
+        rule: &RecordingRule,
+        slots: Steps,
+        result: RangeResult,
+        builder: &mut OutputBuilder,
+        state: &mut RuleState,
+    ) -> Result<(), ReplayError> {
+        let (group, mut indexes) = (&self.planned().group.group, Vec::new());
+        for labels in &result.series {
+            indexes.push(self.build(builder, |builder| builder.index_of(renamed(rule, labels)))?);
+        }
+        for (step, mut elements) in result.steps.into_iter().enumerate() {
+            elements.iter_mut().for_each(|(at, _)| *at = indexes[*at]);
+            let ts = group.samples_at(slots.at(step));
+            let outcome = self.build(builder, |builder| builder.push(ts, elements, group.limit))?;
+            self.count(slots.at(step), outcome, state);
+        }
+        Ok(())
+    }
+
+    async fn alert(
+        self,
+        rule: &AlertingRule,
+        slots: Steps,
+        result: RangeResult,
+        builder: &mut OutputBuilder,
+        done: &mut Evaluated,
+    ) -> Result<(), ReplayError> {
+        let (group, Evaluated { state, changes, .. }) = (&self.planned().group.group, done);
+        let mut stepper =
+            AlertStepper::new(self.context, self.at, rule, group.limit, &result.series, self.overlay(slots));
+        for (step, elements) in result.steps.iter().enumerate() {
+            let (slot, mut outcome) = (slots.at(step), Ok(()));
+            if !elements.is_empty() || !state.alerts.is_empty() {
+                outcome = stepper.step(slot, elements, &mut state.alerts, changes).await;
+                self.charge(take(&mut stepper.new_bytes))?;
+            }
+            if outcome.is_ok() && self.planned().read_for_ms.is_some() {
+                outcome = self.build(builder, |builder| {
+                    let series = alert::series(&state.alerts).into_iter();
+                    let elements = series.map(|element| (builder.index_of(element.labels), element.point)).collect();
+                    builder.push(group.samples_at(slot), elements, 0)
+                })?;
+            }
+            self.count(slot, outcome, state);
+        }
+        self.charge(state.alerts.keys().map(|labels| size_of::<alert::Alert>() + labels.as_bytes().len()).sum())
+    }
+
+    fn count(self, slot: TimestampMs, outcome: Result<(), RuleError>, state: &mut RuleState) {
+        if self.plan.range.contains(slot) {
+            state.counts.evaluations += 1;
+            if let Err(error) = outcome {
+                state.counts.failures += 1;
+                state.counts.last_error = Some(error.to_string());
+            }
+        }
+    }
+
+    /// Changes a builder, and charges for its growth.
+    fn build<T>(
+        self,
+        builder: &mut OutputBuilder,
+        change: impl FnOnce(&mut OutputBuilder) -> T,
+    ) -> Result<T, ReplayError> {
+        let before = builder.bytes;
+        let result = change(builder);
+        self.charge(builder.bytes - before).map(|()| result)
+    }
+
+    fn charge(self, bytes: usize) -> Result<(), ReplayError> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        let SliceMemory { retained, used, max } = self.memory;
+        used.set(used.get() + bytes);
+        if used.get() > *max {
+            return Err(ReplayError::TooLarge(format!("the results of a slice exceed {max} bytes")));
+        }
+        self.context.history.reserve(retained + used.get())
+    }
+}

@@ -2,6 +2,7 @@
 //! network and receivers.
 
 mod counts;
+mod dry_run;
 mod journal;
 mod notify;
 mod outbox;
@@ -43,6 +44,7 @@ pub use crate::send::Senders;
 use crate::send::metrics::Metrics;
 
 pub use counts::Counts;
+pub use dry_run::DryRun;
 use journal::Journal;
 pub use notify::{AlertLabels, forward};
 use outbox::Outbox;

@@ -170,6 +170,12 @@ impl Dispatcher {
         dispatcher
     }
 
+    /// Creates a dispatcher with the same configuration and silences, and no other state.
+    pub(crate) fn without_alerts(&self, ctx: &Context) -> Self {
+        let empty = Self::new(self.me, self.options.clone(), self.active_config.clone(), Vec::new(), ctx);
+        Self { silences: self.silences.clone(), ..empty }
+    }
+
     pub fn active_config(&self) -> &Arc<ActiveConfig> {
         &self.active_config
     }
@@ -286,6 +292,12 @@ impl Dispatcher {
         });
         let monotonic = self.timers.first().map_or(gossip_at, |(at, _)| gossip_at.min(*at));
         flush.min(monotonic.saturating_sub(ctx.monotonic))
+    }
+
+    /// Returns the time of the next flush or lease timer. A node without peers has no other reason to tick.
+    pub(crate) fn next_due_at(&self, ctx: &Context) -> Option<TimestampMs> {
+        let timer = self.timers.first().map(|(at, _)| at.saturating_sub(ctx.monotonic).as_nanos().div_ceil(1_000_000));
+        timer.map(|ms| ctx.now + ms as i64).into_iter().chain(self.flushes.first().map(|(at, _)| *at)).min()
     }
 
     /// Removes outdated alerts and log entries that need no further notification. Must be called every

@@ -40,7 +40,7 @@ impl AlertLabels {
         }
     }
 
-    fn alerts(&self, batch: &AlertBatch, now: TimestampMs) -> Arc<[Arc<Alert>]> {
+    pub(super) fn alerts(&self, batch: &AlertBatch, now: TimestampMs) -> Arc<[Arc<Alert>]> {
         let relabel = |labels: &mut _| relabel::process(labels, &self.relabel, self.validation);
         let labelled = labelled::for_all(batch, &self.external_labels, relabel);
         let alert = |(labels, alert): (LabelSet, &pharos_alerting::notifier::Alert)| {

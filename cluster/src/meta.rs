@@ -14,6 +14,7 @@ mod moves;
 mod recovery;
 mod resolve;
 
+mod backfills;
 mod deletions;
 mod documents;
 mod layouts;
@@ -27,6 +28,7 @@ mod state_machine;
 #[cfg(test)]
 mod tests;
 
+pub use backfills::{Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule};
 pub use client::{
     DocumentError, LAYOUTS_SINCE, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError,
     SwapError,

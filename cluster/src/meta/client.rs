@@ -1,6 +1,7 @@
 //! The client for reading and changing the metadata. It is linearizable: a read sees every change that was acknowledged
 //! before the read started (promise M1 in `docs/promises.md`).
 
+mod backfills;
 mod deletions;
 mod layouts;
 mod tenants;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::backfills::BackfillChange;
 use super::deletions::TenantDeletion;
 use super::documents::DocumentVersion;
 use super::layouts::LayoutChange;
@@ -126,6 +127,7 @@ pub(super) enum Command {
         writes: BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
     },
+    ChangeBackfill(BackfillChange),
     ChangeTenant {
         tenant: String,
         change: TenantChange,

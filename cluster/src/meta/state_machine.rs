@@ -11,6 +11,7 @@ use pharos_model::PartitionId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::backfills::{BackfillChange, Backfills};
 use super::checkpoint_file;
 use super::command::{
     Answer, Bootstrap, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
@@ -40,6 +41,7 @@ pub(crate) struct MetaStateMachine {
     documents: watch::Sender<Arc<Documents>>,
     silences: watch::Sender<Arc<Silences>>,
     tenant_configs: watch::Sender<Arc<TenantConfigs>>,
+    backfills: watch::Sender<Arc<Backfills>>,
     deletions: watch::Sender<Arc<TenantDeletions>>,
     registry: watch::Sender<RegistryStatus>,
     metrics: MetaMetrics,
@@ -51,6 +53,7 @@ pub(super) struct State {
     pub topology: Arc<Topology>,
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
+    pub backfills: Arc<Backfills>,
     tenant_configs: Arc<TenantConfigs>,
     layouts: TenantLayouts,
     deletions: Arc<TenantDeletions>,
@@ -80,6 +83,8 @@ struct CheckpointDocument {
     protocol: Option<u32>,
     #[serde(default, skip_serializing_if = "Silences::is_empty")]
     silences: Silences,
+    #[serde(default, skip_serializing_if = "Backfills::is_empty")]
+    backfills: Arc<Backfills>,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
     #[serde(default, skip_serializing_if = "TenantDeletions::is_empty")]
@@ -118,6 +123,7 @@ impl MetaStateMachine {
         let machine = Self {
             fs,
             path,
+            backfills: watch::Sender::new(Arc::clone(&state.backfills)),
             state: RwLock::new(state),
             deletions,
             registry,
@@ -175,6 +181,10 @@ impl MetaStateMachine {
         &self.deletions
     }
 
+    pub(crate) fn backfills(&self) -> watch::Receiver<Arc<Backfills>> {
+        self.backfills.subscribe()
+    }
+
     pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {
         self.tenant_configs.subscribe()
     }
@@ -207,6 +217,7 @@ impl MetaStateMachine {
         // Whoever sees a configuration disappear must already see the deletion that removed it.
         publish(&self.deletions, &state.deletions);
         publish(&self.tenant_configs, &state.tenant_configs);
+        publish(&self.backfills, &state.backfills);
         if members || documents || silences {
             self.count();
         }
@@ -350,6 +361,12 @@ impl State {
             Command::ChangeLayouts(change) => {
                 self.change_layouts(change).map_or_else(Answer::Refused, |()| Answer::Done)
             }
+            Command::ChangeBackfill(BackfillChange::Create(job)) if self.deletions.is_deleting(&job.tenant) => {
+                Answer::Refused(format!("tenant {} is being deleted", job.tenant))
+            }
+            Command::ChangeBackfill(change) => {
+                Arc::make_mut(&mut self.backfills).change(change).map_or_else(Answer::Refused, |()| Answer::Done)
+            }
             Command::AdvanceTenantRevision { to } => {
                 let configs = Arc::make_mut(&mut self.tenant_configs);
                 configs.revision = configs.revision.max(to);
@@ -440,6 +457,7 @@ impl State {
         if Arc::make_mut(&mut self.deletions).advance(tenant, deletion) {
             self.manifests.retain(|(_, of), pointer| of != tenant || pointer.version > deletion.version_floor());
             Arc::make_mut(&mut self.tenant_configs).drop_tenant(tenant, deletion);
+            Arc::make_mut(&mut self.backfills).drop_tenant(tenant);
             // If the metadata learns of a deletion only afterwards, the layout may be that of the tenant's successor.
             if was_deleting && deletion.is_finished {
                 self.layouts.remove(tenant);
@@ -481,6 +499,7 @@ impl State {
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
             tenant_configs: Arc::clone(&self.tenant_configs),
+            backfills: Arc::clone(&self.backfills),
             deletions: Arc::clone(&self.deletions),
             tenant_layouts: self.layouts.clone(),
         })
@@ -515,6 +534,7 @@ impl State {
             documents,
             silences,
             tenant_configs: document.tenant_configs,
+            backfills: document.backfills,
             deletions: document.deletions,
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,

@@ -1,0 +1,53 @@
+use std::sync::Arc;
+
+use super::{Backfill, BackfillChange, BackfillProgress, Backfills, ENDED_PER_TENANT_MAX, RUNNING_PER_TENANT_MAX};
+use crate::meta::state_machine::State;
+
+/// Commands, and on the last line the checkpoint that they lead to.
+const FIXTURE: &str = include_str!("protocol-7.jsonl");
+
+fn checkpoint() -> State {
+    State::from_json(FIXTURE.lines().last().unwrap().as_bytes()).unwrap()
+}
+
+fn create(jobs: &mut Backfills, tenant: &str, id: usize) -> Result<(), String> {
+    let template = Backfill::clone(checkpoint().backfills.get("a", "1").unwrap());
+    jobs.change(BackfillChange::Create(Arc::new(Backfill { tenant: tenant.into(), id: id.to_string(), ..template })))
+}
+
+#[test]
+fn the_commands_of_protocol_7_lead_to_its_checkpoint_even_if_they_are_repeated() {
+    let (commands, _) = FIXTURE.trim_end().rsplit_once('\n').unwrap();
+    let mut state = State::default();
+    for command in commands.lines().chain(commands.lines()) {
+        state.apply_command(serde_json::from_str(command).unwrap());
+    }
+    assert_eq!(State::from_json(&state.to_json()).unwrap().backfills, checkpoint().backfills);
+}
+
+#[test]
+fn a_report_cannot_move_a_job_backwards_revive_it_or_reach_another_tenant() {
+    let mut jobs = Backfills::clone(&checkpoint().backfills);
+    for (tenant, id, next_ms) in [("a", "1", 4999), ("a", "2", 7000), ("b", "1", 7000)] {
+        let progress = BackfillProgress { next_ms, ..BackfillProgress::default() };
+        jobs.change(BackfillChange::Report { tenant: tenant.into(), id: id.into(), progress }).unwrap();
+    }
+    assert_eq!(jobs, *checkpoint().backfills);
+}
+
+#[test]
+fn the_jobs_of_a_tenant_are_bounded_and_run_in_order() {
+    let mut jobs = Backfills::default();
+    for id in 100..150 {
+        create(&mut jobs, "a", id).unwrap();
+        jobs.change(BackfillChange::Cancel { tenant: "a".into(), id: id.to_string() }).unwrap();
+    }
+    (0..RUNNING_PER_TENANT_MAX).for_each(|id| create(&mut jobs, "a", id).unwrap());
+    assert!(create(&mut jobs, "a", 9).unwrap_err().contains("limit"));
+    assert_eq!(jobs.iter().count(), ENDED_PER_TENANT_MAX + RUNNING_PER_TENANT_MAX);
+    create(&mut jobs, "b", 9).unwrap();
+    let current: Vec<&str> = jobs.iter().filter(|job| jobs.is_current(job)).map(|job| job.id.as_str()).collect();
+    assert_eq!(current, ["0", "9"]);
+    jobs.drop_tenant("a");
+    assert_eq!(jobs.iter().count(), 1);
+}

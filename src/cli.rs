@@ -18,6 +18,7 @@ pub mod import;
 mod pages;
 mod printable;
 pub mod query;
+mod rules;
 pub mod server;
 pub mod store;
 mod table;
@@ -89,6 +90,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("auth", _)) => auth::run(),
         Some(("check", matches)) => check::run(matches),
         Some(("query", matches)) => query::run(matches),
+        Some(("rules", matches)) => rules::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("convert", matches)) => convert::run(matches),
         Some(("import", matches)) => import::run(matches),
@@ -184,6 +186,7 @@ fn command() -> Command {
         .subcommand(auth::command())
         .subcommand(check::command())
         .subcommand(query::command())
+        .subcommand(rules::command())
         .subcommand(cluster::command())
         .subcommand(convert::command())
         .subcommand(import::command())
@@ -200,6 +203,7 @@ fn command() -> Command {
              pharos check alertmanager alertmanager.yml\n  \
              pharos check retention retention.yml\n  \
              pharos query instant http://localhost:9090 'up == 0'\n  \
+             pharos rules backtest alerts.yml --since=30d\n  \
              pharos cluster status\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
              pharos store usage ./data\n  \

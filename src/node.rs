@@ -42,7 +42,7 @@ mod tenant_limits;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use alerting::{cluster_move, silences, tenants};
+pub use alerting::{backfill, backtest, cluster_move, silences, tenants};
 pub use open_error::OpenError;
 use pharos_cluster::member::Member;
 use pharos_cluster::node as cluster;
@@ -97,6 +97,7 @@ use read::query_threads::QueryThreads;
 use write::scraping::Scraping;
 
 pub use alerting::instance::AlertmanagerInstance;
+pub use alerting::replay::{ReplayRefused, RuleSet};
 pub use alerting::rules::elements;
 pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
@@ -280,6 +281,7 @@ pub struct App {
     pub receiver: Arc<Receiver>,
     pub ha_tracker: Arc<Tracker>,
     pub rules: Rules,
+    backtests: backtest::BacktestGate,
     /// The external Alertmanagers.
     pub alertmanagers: Alertmanagers,
     pub alertmanager: Arc<OwnAlertmanager>,

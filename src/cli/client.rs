@@ -81,6 +81,10 @@ impl Client {
         self.send(Method::POST, path, Some("application/octet-stream"), body).await
     }
 
+    pub async fn delete(&self, path: &str) -> Result<Value, ClientError> {
+        self.send(Method::DELETE, path, None, Bytes::new()).await
+    }
+
     pub async fn put(&self, path: &str, body: String) -> Result<Value, ClientError> {
         self.send(Method::PUT, path, None, body.into()).await
     }

@@ -2,6 +2,8 @@
 
 mod active_queries;
 pub mod admin;
+mod backfills;
+mod backtest;
 pub mod blocks;
 mod cardinality;
 pub mod cluster;
@@ -60,6 +62,9 @@ pub fn routes() -> Router<HttpState> {
         .route("/scrape_pools", get(targets::scrape_pools))
         .route("/scrape_pools/config", get(relabel_steps::pool_config))
         .route("/rules", get(rules::rules))
+        .route("/rules/backtest", post(backtest::run))
+        .route("/rules/backfills", get(backfills::list).post(backfills::create))
+        .route("/rules/backfills/{id}", get(backfills::show).delete(backfills::cancel))
         .route("/alerts", get(rules::alerts))
         .route("/alertmanagers", get(rules::alertmanagers))
         .route("/status/notifications", get(notifications::notifications))

@@ -9,12 +9,13 @@ use pharos_cluster::proposer::ProposeError;
 use pharos_model::causes::with_causes;
 use pharos_query::QueryError;
 use pharos_query::memory::MemoryError;
+use pharos_rules::replay::ReplayError;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::select::ReadError;
 use serde_json::json;
 
 use super::body::BodyError;
-use crate::node::LimitError;
+use crate::node::{LimitError, ReplayRefused};
 
 /// The `Retry-After` of temporary errors, which is about the duration of an election.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -179,6 +180,19 @@ impl From<BodyError> for ApiError {
         };
         let retry_after = error.retry_after();
         Self { retry_after, ..Self::new(kind, format!("error parsing form values: {error}")) }
+    }
+}
+
+impl From<ReplayRefused> for ApiError {
+    fn from(error: ReplayRefused) -> Self {
+        match error {
+            ReplayRefused::Invalid(reason) => Self::bad_data(reason),
+            ReplayRefused::Limit(error) => error.into(),
+            ReplayRefused::Busy(reason) => Self::new(ErrorType::TooManyRequests, reason),
+            ReplayRefused::Timeout { .. } => Self::new(ErrorType::Timeout, error.to_string()),
+            ReplayRefused::Replay(ReplayError::Unavailable(reason)) => Self::temporary(reason),
+            ReplayRefused::Replay(error) => Self::new(ErrorType::Execution, error.to_string()),
+        }
     }
 }
 

@@ -27,6 +27,8 @@ use tokio_util::sync::CancellationToken;
 use crate::flags::ServerFlags;
 use crate::log;
 use crate::node::alerting::alertmanager::OwnAlertmanager;
+use crate::node::alerting::backfill;
+use crate::node::alerting::backtest::BacktestGate;
 use crate::node::alerting::health::HealthMonitor;
 use crate::node::alerting::rules;
 use crate::node::alerting::rules::{ClusterStore, RuleFiles, Rules};
@@ -203,7 +205,7 @@ pub async fn open(
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
     let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
     rules.apply(rule_files, loaded).await;
-    let tenants = Tenants::start(store, led, &rules, &alertmanager, &flags, &registry)?;
+    let tenants = Tenants::start(store, led.clone(), &rules, &alertmanager, &flags, &registry)?;
     let health_monitor = HealthMonitor {
         node: node.clone(),
         rules: rules.manager().clone(),
@@ -224,7 +226,8 @@ pub async fn open(
     deletions.start(begun.stop.clone(), &registry)?;
     config_metrics.show(&config);
     config::publish(&config, &node);
-    Ok(Arc::new(App {
+    let app = Arc::new(App {
+        backtests: BacktestGate::register(&registry)?,
         parser_options: parser_options(|name| flags.feature(name)),
         auth: Arc::new(Authenticator::new(
             node.meta().documents(),
@@ -260,7 +263,9 @@ pub async fn open(
         query_logs,
         limits,
         retention_rules,
-    }))
+    });
+    backfill::start(&app, led)?;
+    Ok(app)
 }
 
 /// Returns the address at which users reach this node: the external URL, or else the host name and the first listen

@@ -7,6 +7,8 @@ mod alertmanager;
 mod amtool;
 mod api;
 mod auth;
+mod backfill;
+mod backtest;
 mod bad_input;
 mod cluster;
 mod command_line;

@@ -2,6 +2,7 @@
 //! is tolerated.
 
 mod auth;
+mod backfill;
 mod bad_day;
 mod deltas;
 mod ha_pairs;

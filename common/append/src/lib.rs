@@ -65,6 +65,8 @@ pub struct SampleBatch {
     /// window. This is for staleness markers: if the series has continued in the meantime, a marker between its samples
     /// would create a gap.
     pub in_order_only: bool,
+    /// Accepts samples that are older than the out-of-order window. This is for backfills.
+    pub may_be_any_age: bool,
     /// Whether the values are deltas, which the store adds to the newest value of their series. A sample whose
     /// timestamp the series already has was sent twice, and counts as a duplicate.
     pub is_delta: bool,

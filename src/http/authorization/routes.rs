@@ -17,7 +17,7 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         return of_mimir(method, route, is_read);
     }
     if let Some(route) = route.strip_prefix("/prometheus").unwrap_or(route).strip_prefix("/api/v1/") {
-        return of_api(route);
+        return of_api(route, is_read);
     }
     match route.trim_end_matches('/') {
         "/-/healthy" | "/-/ready" | "/pushgateway/-/healthy" | "/pushgateway/-/ready" => Nothing,
@@ -51,7 +51,7 @@ fn of_mimir(method: &Method, route: &str, is_read: bool) -> Requirement {
     match (route, route.strip_prefix("prometheus/api/v1/")) {
         (_, Some("rules" | "alerts")) => Tenants,
         (_, Some("status/notifications")) => Tenant(Read),
-        (_, Some(route)) => of_api(route),
+        (_, Some(route)) => of_api(route, is_read),
         ("api/v1/status/buildinfo", _) => Identity,
         // Reading the Alertmanager configuration needs this role too, because it holds secrets.
         ("api/v1/alerts", _) => Tenant(Admin),
@@ -61,7 +61,7 @@ fn of_mimir(method: &Method, route: &str, is_read: bool) -> Requirement {
     }
 }
 
-fn of_api(route: &str) -> Requirement {
+fn of_api(route: &str, is_read: bool) -> Requirement {
     match route {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
         "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
@@ -72,6 +72,8 @@ fn of_api(route: &str) -> Requirement {
         "user_limits" => Tenant(Read),
         "user_stats" | "status/tsdb" | "status/tsdb/blocks" | "status/metric_usage" | "notifications" => Tenant(Read),
         "write" | "push" | "otlp/v1/metrics" | "import" => Tenant(Write),
+        "rules/backtest" => Tenant(Read),
+        "rules/backfills" | "rules/backfills/{id}" => Tenant(if is_read { Read } else { Admin }),
         "admin/tsdb/delete_series" | "admin/tsdb/clean_tombstones" => Tenant(Admin),
         "status/active_queries" | "status/slow_queries" => TenantOrOperator(Read),
         "status/active_queries/cancel" => TenantOrOperator(Admin),

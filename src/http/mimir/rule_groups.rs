@@ -16,10 +16,8 @@ use super::upload::{ConfigStore, PlainError, not_found, yaml};
 use crate::http::api::success;
 use crate::http::authorization::caller;
 use crate::http::error::ApiError;
-use crate::node::tenants::check_names;
+use crate::node::tenants::{INTERVAL_MS_DEFAULT, check_names};
 
-/// The interval of a group that sets none. It is Mimir's, and does not depend on a node's configuration file.
-const INTERVAL_MS_DEFAULT: i64 = 60_000;
 /// Grafana recognizes the API by these texts.
 const NO_GROUP: &str = "group does not exist";
 const NO_NAMESPACE: &str = "no rule groups found";

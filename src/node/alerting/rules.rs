@@ -77,7 +77,7 @@ pub fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions) -> Res
 #[derive(Debug)]
 pub struct Rules {
     manager: Arc<RuleManager>,
-    external_url: Arc<str>,
+    pub(super) external_url: Arc<str>,
     outage: OutageOptions,
     metrics: RuleMetrics,
 }

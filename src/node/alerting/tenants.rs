@@ -15,12 +15,14 @@ use pharos_alertmanager::dispatch::StaleRules;
 use pharos_model::{LabelSet, NodeId, TenantId};
 use pharos_query::memory::Account;
 use pharos_rpc::peers::CallError;
+use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, Settings};
 use pharos_rules::status::GroupStatus;
 use prometheus::Registry;
 
 use self::alertmanager::TenantAlertmanager;
 pub use self::group_names::check_names;
+pub(super) use self::group_names::file as namespace_file;
 use self::ruler::TenantRuler;
 use self::services::{Metrics, Services};
 use super::alertmanager::OwnAlertmanager;
@@ -30,6 +32,8 @@ use crate::flags::ServerFlags;
 use crate::node::peers::client::rejected;
 use crate::node::{Node, OwnedPartitions};
 
+/// The interval of a group that sets none. It is Mimir's, and does not depend on a node's configuration file.
+pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
 /// Maximum size of the names of tenants' stale rules in a health report, which must fit into one response.
 const STALE_NAMES_BYTES_MAX: usize = 128 << 10;
 
@@ -89,6 +93,10 @@ impl Tenants {
             .into_iter()
             .map(|group| GroupStatus { file: group.file[prefix_bytes..].to_owned(), ..group })
             .collect())
+    }
+
+    pub(super) async fn configured_groups(&self, tenant: &TenantId) -> Result<Vec<Arc<ConfiguredGroup>>, String> {
+        Ok(self.rulers.current(tenant).await?.map(|ruler| ruler.manager.configured()).unwrap_or_default())
     }
 
     /// Returns a tenant's Alertmanager, or `None` if it has no configuration.

@@ -153,8 +153,9 @@ impl WriteRouter {
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
     fn terms_of(&self, batch: &SampleBatch) -> RecordRules {
+        let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
         let limits = AppendLimits {
-            out_of_order_window_ms: if batch.in_order_only { 0 } else { self.window_ms_of(&batch.tenant) },
+            out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant),
         };

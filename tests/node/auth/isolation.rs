@@ -22,7 +22,8 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
-const READ: &str = "GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
+const READ: &str = "POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
+    GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
     cardinality/.*|targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
@@ -32,7 +33,8 @@ const SCOPED: &str = "GET /federate|\
 const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1/(rules|alerts)";
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
-const ADMIN: &str = "(POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
+const ADMIN: &str = "(POST|DELETE) /api/v1/rules/backfills.*|\
+    (POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
     .* /mimir/api/v1/alerts|.* /compactor/.*|\
     .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\

@@ -5,7 +5,7 @@ use pharos_model::TenantId;
 const NAME_BYTES_MAX: usize = 512;
 
 /// Returns the file name that stands for a namespace. It differs between tenants.
-pub(super) fn file(tenant: &TenantId, namespace: &str) -> String {
+pub(crate) fn file(tenant: &TenantId, namespace: &str) -> String {
     format!("tenant:{tenant}/{namespace}")
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_model::{Clock, TimestampMs};
+use pharos_model::{Clock, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 

@@ -149,6 +149,8 @@ fn a_node_that_was_paused_while_tenants_registered_reads_and_writes_their_partit
     let (paused, ts, tenants) = (&cluster.nodes[3], now_ms(), ["a", "b", "c", "d"]);
     set_limits(&cluster.nodes);
     paused.signal("STOP");
+    // The lookup waits for the elections, which the census would otherwise have to outlast.
+    get(&cluster.nodes[0], "a", "labels", &[]);
     tenants.iter().for_each(|tenant| write(&cluster.nodes[0], tenant, "m", ts));
     std::thread::scope(|scope| {
         for tenant in tenants {
@@ -186,4 +188,22 @@ fn imports_scrapes_rules_and_deletions_follow_the_layout() {
     assert_eq!(node.number("count(deleted)", None), None);
     let checked = binary().args(["store", "check"]).arg(node.folder.join("data/objects")).output().unwrap();
     assert!(checked.status.success(), "{checked:?}");
+}
+
+#[test]
+fn a_deleted_tenant_gets_a_new_layout() {
+    let node =
+        Node::start(NO_SCRAPES, &["--web.enable-admin-api", "--query.timeout=2s", "--object-store.delete-delay=3s"]);
+    let (ts, header) = (now_ms(), [("x-scope-orgid", "a")]);
+    write(&node, "a", "m", ts);
+    set_limits(std::slice::from_ref(&node));
+    write(&node, "a", "m", ts + 1);
+    assert!(partitions(&node, "a").len() > 1);
+    assert_eq!(node.post("/compactor/delete_tenant", &header, b"").0, 200);
+    let status = || send("GET /compactor/delete_tenant_status HTTP/1.1", &node.address, &header, b"").unwrap().1;
+    eventually("the tenant is deleted", || status().contains("\"deleted\""));
+    // The receiver still has handles of series in the former partitions.
+    write(&node, "a", "m", ts + 2);
+    assert_eq!(partitions(&node, "a"), [0]);
+    assert_complete(&node, "a", "m", ts + 2);
 }

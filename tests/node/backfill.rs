@@ -12,7 +12,7 @@ const ENDLESS: &str = "groups: [{name: g, rules: [{record: steps, expr: steps + 
 
 #[test]
 fn sealed_blocks_are_filled_in_dependency_order_and_stored_values_are_kept() {
-    let node = Node::start(NO_SCRAPES, &["--storage.seal-interval=30m"]);
+    let node = Node::start(NO_SCRAPES, &["--storage.seal-interval=2m"]);
     let start_ms = minute_ago(300 * MINUTE_MS);
     let samples: Vec<_> = (0..300).map(|at| (start_ms + at * MINUTE_MS, 1.0)).collect();
     assert_eq!(node.write(&[(&[("__name__", "m"), ("instance", "i"), ("job", "j")], &samples)]).0, 204);

@@ -2,6 +2,7 @@
 
 mod active_queries;
 pub mod admin;
+mod alert_history;
 mod backfills;
 mod backtest;
 pub mod blocks;
@@ -84,6 +85,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/metric_usage", get(metric_usage::list))
         .route("/status/self_metrics", get(self_metrics::self_metrics))
         .route("/status/walreplay", get(status::wal_replay))
+        .route("/alert_history", get(alert_history::alert_history))
         .route("/user_limits", get(user_limits::user_limits))
         .route("/user_stats", get(tenant_usage::user_stats))
         .route("/status/tenants", get(tenant_usage::list))

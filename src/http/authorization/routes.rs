@@ -66,7 +66,7 @@ fn of_api(route: &str, is_read: bool) -> Requirement {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
         "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
         "query" | "query_range" | "query_exemplars" | "explain" | "read" => Scoped,
-        "labels" | "label/{name}/values" | "series" => Scoped,
+        "labels" | "label/{name}/values" | "series" | "alert_history" => Scoped,
         "cardinality/label_names" | "cardinality/label_values" | "cardinality/active_series" => Scoped,
         "metadata" => Tenants,
         "user_limits" => Tenant(Read),

@@ -29,7 +29,7 @@ const READ: &str = "POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|\
-    .* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|cardinality/.*)";
+    .* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|alert_history|cardinality/.*)";
 const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1/(rules|alerts)";
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";

@@ -57,6 +57,12 @@ impl Backtest {
     }
 
     async fn replay(&self, app: &App, memory: &Account) -> Result<Report, ReplayRefused> {
+        // The caller need not be allowed to read those tenants, and its own series would give a wrong result.
+        let (groups, federated): (Vec<_>, Vec<_>) =
+            self.groups.iter().cloned().partition(|it| it.group.source_tenants.is_empty());
+        if federated.iter().any(|it| it.group.rules.iter().any(|rule| self.selects(it, rule))) {
+            return Err(ReplayRefused::Invalid("a group with source_tenants cannot be backtested".to_owned()));
+        }
         let scope = app.node.limits().limit_reads(ReadScope::of(self.tenant.clone()));
         // Hidden samples would look like an outage.
         if scope.limits.oldest_ms.is_some_and(|oldest_ms| self.range.start_ms < oldest_ms) {
@@ -64,7 +70,7 @@ impl Backtest {
         }
         let options = QueryOptions { scope: Some(scope), origin: Some(self.origin.clone()), ..QueryOptions::default() };
         let history = ClusterHistory::new(app, self.tenant.clone(), options);
-        let request = Request { groups: self.groups.clone(), range: self.range, overlap_ms: 0 };
+        let request = Request { groups, range: self.range, overlap_ms: 0 };
         let plan =
             Plan::new(&request, |group, rule| self.selects(group, rule), &history).map_err(ReplayRefused::Invalid)?;
         check_limits(app, &self.tenant, &plan)?;

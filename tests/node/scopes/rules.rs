@@ -54,6 +54,11 @@ fn lists_are_the_union_of_their_tenants_and_changes_are_refused() {
     assert_eq!(tenants.map(|tenant| Tenant(&node, tenant).set_group("n", &group).0), [202, 202, 202, 400]);
     let federated = format!("{group}source_tenants: [b]");
     assert_eq!(["a", "c"].map(|tenant| Tenant(&node, tenant).set_group("n", &federated).0), [400, 202]);
+    eventually("a backtest of the group is refused", || {
+        let (status, body) =
+            Tenant(&node, "c").send("POST", "/prometheus/api/v1/rules/backtest?file=n&group=Same&since=1m", "");
+        status == 400 && body.contains("source_tenants")
+    });
 
     let data = |route: &str| Tenant(&node, "a|b").json(&format!("/prometheus/api/v1/{route}"))["data"].take();
     assert_eq!(data("metadata").as_object().unwrap().keys().collect::<Vec<_>>(), ["of_a", "of_b"]);

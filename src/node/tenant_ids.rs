@@ -1,4 +1,4 @@
-//! Keeps tenant IDs that an older release cannot read out of Raft logs, manifests and documents.
+//! Refuses valid tenant IDs where they do harm: before all nodes can read them, and where they look like a pattern.
 
 use pharos_model::TenantId;
 
@@ -16,6 +16,15 @@ pub(crate) fn check(tenant: &TenantId, protocol: u32) -> Result<(), String> {
     Ok(())
 }
 
+/// Reads an ID in a document. One such as `team-*` is almost certainly meant as a pattern, and would silently match
+/// nothing.
+pub(crate) fn in_document(name: &str) -> Result<TenantId, String> {
+    if name.starts_with('*') || name.ends_with('*') {
+        return Err(format!("tenant id `{name}` looks like a pattern, which is not supported: name each tenant"));
+    }
+    TenantId::new(name).map_err(|error| error.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -25,5 +34,10 @@ mod tests {
         let passes = |id: &str| [6, 7].map(|protocol| check(&TenantId::new(id).unwrap(), protocol).is_ok());
         assert_eq!([passes("team-a_1"), passes(&"x".repeat(64))], [[true, true]; 2]);
         assert_eq!([passes("team.a"), passes(&"x".repeat(65))], [[false, true]; 2]);
+    }
+
+    #[test]
+    fn a_document_may_not_name_what_looks_like_a_pattern() {
+        assert_eq!(["team-*", "*-prod", "a/b", "a*b"].map(|id| in_document(id).is_ok()), [false, false, false, true]);
     }
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer};
 use super::identity::{Grant, Identity, Role};
 use super::oidc::{ProviderEntry, Providers};
 use super::token::TokenHash;
+use crate::node::tenant_ids;
 
 /// Stands for every tenant in a grant.
 const ALL_TENANTS: &str = "*";
@@ -168,7 +169,7 @@ impl GrantEntry {
         }
         let mut grants = Vec::new();
         for name in &self.tenants {
-            let tenant = (name != ALL_TENANTS).then(|| TenantId::new(name)).transpose();
+            let tenant = (name != ALL_TENANTS).then(|| tenant_ids::in_document(name)).transpose();
             let tenant = tenant.map_err(|error| format!("tenant {name:?}: {error}"))?;
             grants.extend(self.roles.iter().map(|role| Grant { role: *role, tenant: tenant.clone() }));
         }

@@ -10,7 +10,7 @@ use pharos_model::TenantId;
 use serde::Deserialize;
 
 use super::rates::{Rate, Rates};
-use crate::node::{GlobalLimits, SeriesLimits, WriteLimits};
+use crate::node::{GlobalLimits, SeriesLimits, WriteLimits, tenant_ids};
 
 /// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
 const INGESTION_BURST_DEFAULT: f64 = 200_000.0;
@@ -216,7 +216,7 @@ impl Limits {
         let has_new_keys = overrides.is_some() || default.has_new_keys() || tenants.values().any(Keys::has_new_keys);
         let default = default.or(Self::of_flags(series_limit).default);
         let tenant = |(name, keys): (String, Keys)| {
-            let tenant = TenantId::new(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
+            let tenant = tenant_ids::in_document(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
             let keys = keys.or(default.clone());
             keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
             Ok((tenant, keys))

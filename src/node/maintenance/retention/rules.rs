@@ -10,6 +10,8 @@ use pharos_promql::{ParserOptions, parse_metric_selector};
 use pharos_storage::retention::{SelectorRetention, SeriesRetention};
 use serde::{Deserialize, Deserializer};
 
+use crate::node::tenant_ids;
+
 /// The whole document.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -65,10 +67,10 @@ impl RetentionRules {
         let document: Option<Document> = parse(text).map_err(|error| error.to_string())?;
         let rule = |(at, text): (usize, RuleText)| {
             let within = |error: String| format!("rule {} of retention: {error}", at + 1);
-            let tenant = text.tenant.map(|tenant| TenantId::new(&tenant)).transpose();
+            let tenant = text.tenant.map(|tenant| tenant_ids::in_document(&tenant)).transpose();
             let matchers = text.selector.map(|selector| parse_metric_selector(&selector, options)).transpose();
             Ok(Rule {
-                tenant: tenant.map_err(|error| within(error.to_string()))?,
+                tenant: tenant.map_err(within)?,
                 matchers: matchers.map_err(|error| within(format!("match: {error}")))?,
                 keep_ms: Some(text.keep.0).filter(|keep_ms| *keep_ms > 0),
             })

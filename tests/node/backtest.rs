@@ -218,7 +218,7 @@ fn the_command_shows_how_two_versions_differ() {
 
 #[test]
 fn a_tenant_gets_its_own_samples_routing_and_limits() {
-    let (node, webhook) = (Node::start(NO_SCRAPES, &[MIMIR_API]), Webhook::start());
+    let (node, webhook) = (Node::start(NO_SCRAPES, &[MIMIR_API, "--web.enable-admin-api"]), Webhook::start());
     set_limits(std::slice::from_ref(&node), "  max_total_query_length: 1d\n");
     assert_eq!(node.write(&[(&[("__name__", "secret")], &[(now_ms() - 5 * MINUTE_MS, 1.0)])]).0, 204);
     assert_eq!(Tenant(&node, "a").set_alertmanager(&webhook_config(&webhook.address)).0, 201);

@@ -1,5 +1,7 @@
 //! Tests of backfills in a cluster.
 
+use std::net::TcpListener;
+
 use serde_json::Value;
 
 use super::Cluster;
@@ -8,15 +10,16 @@ use crate::backtest::data;
 use crate::harness::{Node, eventually, eventually_some, now_ms};
 use crate::late_samples::metric;
 
-const SLOTS: i64 = 400;
+const SLOTS: i64 = 200;
 const INTERVAL_MS: i64 = 500;
 /// Each instance comes and goes, which takes staleness markers.
 const SPARSE: &str = "input % 3 > 0";
 
-/// The last rule reads itself. That makes the job slow enough to interrupt, and shows if a slot is lost or repeated.
+/// The last rule reads itself, which shows if a slot is lost or repeated.
 fn rules(prefix: &str) -> String {
     format!(
         "groups: [{{name: g, interval: {INTERVAL_MS}ms, query_offset: 130ms, rules: [
+           {{record: {prefix}_remote, expr: 'remote{{reader=\"{prefix}\"}}'}},
            {{record: {prefix}_sparse, expr: '{SPARSE}'}},
            {{record: {prefix}_rate, expr: 'rate(input[5s])'}},
            {{record: {prefix}_sum, expr: 'sum({prefix}_sparse * input)'}},
@@ -39,7 +42,15 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let own = tempfile::tempdir().unwrap();
     let file = own.path().join("rules.yml");
     std::fs::write(&file, rules("live")).unwrap();
-    let mut cluster = Cluster::with(own, 3, &format!("rule_files: ['{}']\n", file.display()), |_| Vec::new());
+    // Each slice of the job reads from this store, so the test can hold the job between two slices.
+    let store = TcpListener::bind("127.0.0.1:0").unwrap();
+    store.set_nonblocking(true).unwrap();
+    let config = format!(
+        "rule_files: ['{}']\nremote_read: [{{url: 'http://{}', read_recent: true, required_matchers: {{reader: filled}}}}]",
+        file.display(),
+        store.local_addr().unwrap()
+    );
+    let mut cluster = Cluster::with(own, 3, &config, |_| Vec::new());
     // The input reaches into the future, so that no live evaluation races with a write.
     let (node, written_ms) = (&cluster.nodes[0], now_ms());
     for (offset, instance) in [(0, "a"), (1, "b"), (2, "c")] {
@@ -59,12 +70,15 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let [start, end] = [end_ms - SLOTS * INTERVAL_MS + 1, end_ms].map(|ms| (ms as f64 / 1000.0).to_string());
     let job = data(node.post_form(PATH, &[("rules", &rules("filled")), ("start", &start), ("end", &end)]));
     let path = format!("{PATH}/{}", job["id"].as_str().unwrap());
-    eventually("a part is stored", || node.data(&path)["samples"] != 0);
+    let held =
+        eventually_some("a slice is stored", || store.accept().ok().filter(|_| node.data(&path)["samples"] != 0));
     let runs_it = |node: &Node| metric(node, "pharos_backfill_jobs") == 1.0;
     let owner = eventually_some("a node runs the job", || cluster.nodes.iter().position(runs_it));
     cluster.nodes.remove(owner).kill();
+    drop((store, held));
     let node = &cluster.nodes[0];
     eventually("the job is done", || node.get(&path).1.contains(r#""state":"done""#));
+    assert!(node.get(&path).1.contains("warning: "), "the failed remote reads are reported");
     assert!(cluster.nodes.iter().any(|node| metric(node, "pharos_backfill_samples_total") > 0.0));
 
     for name in ["sparse", "rate", "sum"] {

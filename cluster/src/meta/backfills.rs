@@ -48,7 +48,7 @@ pub struct BackfillProgress {
     pub next_ms: i64,
     pub samples: u64,
     pub failed_evaluations: u64,
-    /// The error of one of the failed evaluations.
+    /// The error of one of the failed evaluations, or else a warning of a query.
     pub rule_error: String,
     /// Why the job has failed or is being retried.
     pub error: String,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillState};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
-use pharos_model::{TenantId, metrics};
+use pharos_model::{ReadScope, TenantId, metrics};
 use pharos_query::QueryOptions;
 use pharos_rules::manager::Leadership;
 use pharos_rules::replay::{Replay, ReplayError};
@@ -118,7 +118,7 @@ impl Worker {
     async fn fill(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
         let app = &*self.app;
         let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
-        let history = ClusterHistory::new(app, tenant.clone(), QueryOptions::default());
+        let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant));
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
         let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
         while let Some(slice) = replay.next_slice().await? {
@@ -130,6 +130,9 @@ impl Worker {
                 let Some(error) = &counts.last_error else { continue };
                 progress.failed_evaluations += counts.failures;
                 progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
+            }
+            if let Some(warning) = history.warnings().first().filter(|_| progress.rule_error.is_empty()) {
+                progress.rule_error = shortened(&format!("warning: {warning}"));
             }
             self.report(job, progress).await?;
             if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {
@@ -147,6 +150,13 @@ impl Worker {
         let changed = self.app.node.meta().change_backfill(change).await;
         changed.map(drop).map_err(|error| ReplayError::Unavailable(with_causes(&error)))
     }
+}
+
+/// Applies the tenant's limits, except for its lookback: hiding samples from a rule would store wrong results.
+fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
+    let mut scope = app.node.limits().limit_reads(ReadScope::of(tenant.clone()));
+    scope.limits.oldest_ms = None;
+    QueryOptions { scope: Some(scope), ..QueryOptions::default() }
 }
 
 fn shortened(error: &str) -> String {

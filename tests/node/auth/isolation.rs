@@ -25,7 +25,7 @@ const ANY_IDENTITY: &str = "GET /version|\
 const READ: &str = "POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
     GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
-    cardinality/.*|targets|targets/metadata|scrape_pools|\
+    alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|\

@@ -27,6 +27,7 @@ mod receive;
 mod remote;
 mod scope;
 mod trailer;
+mod transport;
 mod worker;
 mod worker_request;
 
@@ -42,7 +43,9 @@ pub use fragment::WorkerContext;
 pub use in_process::{InProcess, LocalAndRemote};
 pub(crate) use inline_shared::inline_shared;
 pub(crate) use receive::ReceiveExec;
-pub use remote::{ByteStream, Remote, Transport};
+pub use remote::Remote;
+pub(crate) use remote::scan_on_worker;
+pub use transport::{ByteStream, Transport};
 pub use worker::Worker;
 pub(crate) use worker_request::estimate_on_worker;
 

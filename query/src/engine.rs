@@ -13,6 +13,7 @@ mod remote_read;
 mod result;
 mod run;
 mod samples;
+mod sql;
 mod task;
 mod tenant_load;
 mod usage;
@@ -26,6 +27,7 @@ use parking_lot::{Mutex, Once, RwLock};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
 
 use self::active::{ActiveQueries, Listed};
 pub use self::active::{ActiveQuery, SlowQuery};
@@ -37,6 +39,7 @@ pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 use self::metrics::{QueryPhase, RunningQuery};
 use self::run::QueryRun;
+pub use self::sql::SqlRequest;
 use self::tenant_load::{Counted, TenantLoads};
 use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
@@ -49,6 +52,7 @@ use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
 use crate::resolution::Resolution;
 use crate::session::Session;
 use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};
+use crate::sql::SqlSession;
 use crate::value::QueryOutcome;
 
 /// The scans shared by a group of queries may use one query's memory limit divided by this number.
@@ -159,6 +163,7 @@ pub struct Engine {
     subquery_step_ms: AtomicI64,
     clock: Arc<dyn Clock>,
     session: Session,
+    sql: OnceCell<Arc<SqlSession>>,
     workers: Option<Workers>,
     remote_stores: Option<Arc<dyn RemoteStores>>,
     /// Held while a plan runs on its caller's thread, so that queries occupy at most one of those threads.
@@ -225,6 +230,7 @@ impl Engine {
             subquery_step_ms: AtomicI64::new(positive_ms(options.subquery_step)),
             clock,
             session,
+            sql: OnceCell::new(),
             workers: None,
             remote_stores: None,
             inline_turn: Mutex::default(),

@@ -26,6 +26,8 @@ mod point;
 pub mod resolution;
 pub mod results_cache;
 mod session;
+pub mod sql;
+mod table_scan;
 mod wire;
 
 pub mod memory_source;

@@ -18,6 +18,7 @@ use futures::{StreamExt, TryStreamExt};
 use http::HeaderMap;
 use url::Url;
 
+use super::transport::Transport;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
@@ -30,6 +31,11 @@ pub trait Channels: fmt::Debug + Send + Sync {
     async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>>;
     /// Sends a request other than a plan fragment to the worker's [`super::Worker::answer`] and returns the response.
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>>;
+
+    /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.
+    fn transport(&self) -> Option<Arc<dyn Transport>> {
+        None
+    }
 }
 
 /// A channel resolver that attributes every channel error to the worker. The query's own errors arrive in stream

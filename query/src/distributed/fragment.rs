@@ -94,7 +94,7 @@ impl Settings {
         }
     }
 
-    fn context(&self, worker_context: &WorkerContext) -> Result<QueryContext> {
+    pub(super) fn context(&self, worker_context: &WorkerContext) -> Result<QueryContext> {
         let tenant = TenantId::new(&self.tenant).map_err(|error| DataFusionError::External(Box::new(error)))?;
         let limits = Limits {
             samples_max: self.samples_max,

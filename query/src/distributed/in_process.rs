@@ -17,6 +17,7 @@ use futures::stream::BoxStream;
 use http::HeaderMap;
 
 use super::channel::{Channels, WorkerChannel};
+use super::transport::Transport;
 use super::worker::Worker;
 use crate::error::QueryError;
 use crate::error::fail;
@@ -71,6 +72,10 @@ impl Channels for LocalAndRemote {
 
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
         self.to(worker).ask(worker, question).await
+    }
+
+    fn transport(&self) -> Option<Arc<dyn Transport>> {
+        self.far.transport()
     }
 }
 

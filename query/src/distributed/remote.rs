@@ -1,9 +1,10 @@
 //! Channels to remote workers over any byte transport.
 //!
-//! A worker sends two kinds of streams to the coordinator, each opened by one `Request`:
+//! A worker sends three kinds of streams to the coordinator, each opened by one `Request`:
 //! - A *plan* stream sends one chunk to confirm that the worker has the plan. It stays open until the coordinator drops
 //!   it, and the worker then discards the plan.
 //! - A *task* stream carries the batches of one partition of a plan, in Arrow's IPC stream format, split into frames.
+//! - A *scan* stream carries the rows of a SQL table in the same frames.
 //!
 //! A transport delivers the bytes in order. It may split and merge chunks, and may omit empty ones.
 //!
@@ -13,8 +14,8 @@ mod message;
 #[cfg(test)]
 mod released_tests;
 mod rows;
+mod table;
 
-use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -33,28 +34,17 @@ use http::HeaderMap;
 use tokio::sync::oneshot;
 
 use self::message::{PlanRequest, Request, TaskRequest};
+pub(crate) use self::table::scan_on_worker;
 use super::channel::{Channels, WorkerChannel};
+use super::transport::{ByteStream, Transport};
 use super::worker::Worker;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
 use crate::wire::WireFormat;
 
-/// A stream of byte chunks. An error gives the reason why the stream ended.
-pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
-
 /// The response that confirms that a plan was accepted.
 const ACCEPTED: &[u8] = b"1";
-
-/// A byte transport to workers, implemented by a node's connections to its peers. Errors are human-readable strings.
-#[async_trait]
-pub trait Transport: fmt::Debug + Send + Sync {
-    /// Sends a request to [`Worker::answer`] and returns the response.
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String>;
-    /// Sends a request to [`Worker::serve`] and returns the response chunks in order. Dropping the stream also drops it
-    /// on the worker.
-    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String>;
-}
 
 /// Channels to the workers that a transport can reach.
 #[derive(Clone, Debug)]
@@ -68,6 +58,10 @@ impl Channels for Remote {
 
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
         self.0.ask(worker, question).await.map_err(to_text)
+    }
+
+    fn transport(&self) -> Option<Arc<dyn Transport>> {
+        Some(Arc::clone(&self.0))
     }
 }
 
@@ -138,6 +132,7 @@ impl Worker {
         let served = match Request::from_bytes(request).map_err(|error| error.to_string())? {
             Request::Plan(request) => self.take_plan(request).await,
             Request::Task(request) => self.run_task(request).await,
+            Request::Scan(request) => self.scan_table(request),
         };
         served.map_err(|error| error.to_string())
     }

@@ -19,7 +19,7 @@ use crate::source::{ChangesSince, SeriesSource, estimate};
 #[derive(Clone)]
 pub struct Worker {
     pub(super) inner: datafusion_distributed::Worker,
-    worker_context: Arc<WorkerContext>,
+    pub(super) worker_context: Arc<WorkerContext>,
     incarnation: u64,
 }
 
@@ -89,7 +89,7 @@ impl Worker {
     }
 
     /// Rejects partitions that do not exist.
-    fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
+    pub(super) fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
         let count = self.worker_context.source.partitions();
         match partitions.iter().find(|partition| **partition >= count) {
             Some(unknown) => Err(unknown_partition(*unknown, count)),

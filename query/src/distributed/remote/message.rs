@@ -6,15 +6,29 @@ use datafusion::common::{Result, exec_datafusion_err};
 use datafusion::execution::TaskContext;
 use datafusion_distributed::{ExecuteTaskRequest, MaybeEncoded, ProducerHead, SetPlanRequest, TaskKey};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use pharos_model::ReadScope;
 use url::Url;
 use uuid::Uuid;
 
+use crate::distributed::fragment::Settings;
+use crate::table_scan::TableScan;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
 #[derive(Debug)]
 pub(super) enum Request {
     Plan(PlanRequest),
     Task(TaskRequest),
+    /// Added in protocol version 7.
+    Scan(ScanRequest),
+}
+
+/// A request to read some partitions of a SQL table.
+#[derive(Debug)]
+pub(super) struct ScanRequest {
+    pub settings: Settings,
+    pub scope: Option<ReadScope>,
+    pub scan: TableScan,
+    pub partitions: Vec<usize>,
 }
 
 /// A plan fragment, which the worker stores for its tasks.
@@ -44,7 +58,8 @@ struct Header {
     value: Vec<u8>,
 }
 
-wire_enum!(Request { 0 = Plan(plan), 1 = Task(task) });
+wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan) });
+wire_struct!(ScanRequest { settings, scope, scan, partitions });
 wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, begun_ns });
 wire_struct!(TaskRequest { key, partition });
 wire_struct!(Header { name, value });

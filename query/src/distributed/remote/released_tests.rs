@@ -109,6 +109,7 @@ fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
             let task = ExecuteTaskRequest::from(task);
             (task.task_key.stage_id, task.task_key.task_number, Some(task.target_partition_start))
         }
+        Request::Scan(_) => panic!("PromQL scans no tables"),
     }
 }
 

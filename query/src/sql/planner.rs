@@ -1,0 +1,187 @@
+//! Turns a statement into a logical plan.
+//!
+//! DataFusion's planner cannot wait, but the columns of a table come from the index or from a PromQL result. An attempt
+//! therefore fails at the first table that is not known yet, which is looked up before the next attempt.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use datafusion::catalog::TableProvider;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::{DFSchema, Result, TableReference, plan_err};
+use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner};
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, ScalarUDF, TableSource, WindowUDF};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::sql::planner::SqlToRel;
+use parking_lot::Mutex;
+
+use super::columns::Columns;
+use super::functions::{REMOVED, restrict};
+use super::host::{PromqlCall, SqlContext};
+use super::information_schema::{CATALOG, Listing, ListingTable, SCHEMA};
+use super::parse::parse;
+use super::plan_size::PlanSize;
+use super::promql::{PromqlTable, call_of};
+use super::table::{MetricTable, labels_of};
+use super::views::{VIEWS, View};
+use crate::error::fail;
+
+pub(super) async fn plan(text: &str, state: &SessionState, context: &Arc<SqlContext>) -> Result<LogicalPlan> {
+    let mut known = Known::default();
+    loop {
+        context.query.checkpoint().await?;
+        let planned = Tables { state, context, known: &known, view: None }.plan(text);
+        match known.missing.get_mut().take().filter(|_| planned.is_err()) {
+            None => return planned,
+            Some(Missing::Metric(name)) => {
+                let labels = labels_of(context, &name).await?;
+                known.metrics.insert(name, labels);
+            }
+            Some(Missing::Promql(call)) => {
+                let table = PromqlTable::evaluate(context, &call).await?;
+                known.results.insert(call, Arc::new(table));
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Known {
+    /// The labels of each metric, or `None` if it does not exist.
+    metrics: HashMap<String, Option<Vec<String>>>,
+    results: HashMap<PromqlCall, Arc<dyn TableProvider>>,
+    /// The last table that an attempt lacked. Earlier ones were names of common table expressions.
+    missing: Mutex<Option<Missing>>,
+}
+
+enum Missing {
+    Metric(String),
+    Promql(PromqlCall),
+}
+
+#[derive(Clone, Copy)]
+struct Tables<'a> {
+    state: &'a SessionState,
+    context: &'a Arc<SqlContext>,
+    known: &'a Known,
+    /// The view that is being planned.
+    view: Option<&'static View>,
+}
+
+impl Tables<'_> {
+    fn plan(&self, text: &str) -> Result<LogicalPlan> {
+        SqlToRel::new(self).sql_statement_to_plan(parse(text).map_err(fail)?)
+    }
+
+    fn lack<T>(&self, missing: Missing) -> Result<T> {
+        *self.known.missing.lock() = Some(missing);
+        plan_err!("a table has not been looked up yet")
+    }
+
+    fn view(&self, view: &'static View) -> Result<Arc<dyn TableProvider>> {
+        Ok(Arc::new(ViewTable::new(Self { view: Some(view), ..*self }.plan(view.sql)?, None)))
+    }
+
+    fn metric(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
+        let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
+        let declared = self.view.and_then(|view| view.metrics.iter().find(|(metric, _)| *metric == name));
+        if stored.is_none() && declared.is_none() {
+            return plan_err!("table '{name}' not found");
+        }
+        let mut labels = stored.clone().unwrap_or_default();
+        labels.extend(declared.into_iter().flat_map(|(_, labels)| labels.iter().map(|label| (*label).to_owned())));
+        labels.sort();
+        labels.dedup();
+        let (context, columns) = (Arc::clone(self.context), Columns::of_labels(&labels));
+        Ok(Arc::new(MetricTable { context, metric: name.to_owned(), columns, buckets: None }))
+    }
+
+    fn listing(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
+        let listing = match name.to_lowercase().as_str() {
+            "schemata" => Listing::Schemata,
+            "tables" => Listing::Tables,
+            "columns" => Listing::Columns(VIEWS.iter().map(|it| Ok(self.view(it)?.schema())).collect::<Result<_>>()?),
+            _ => return plan_err!("table 'information_schema.{name}' not found"),
+        };
+        Ok(Arc::new(ListingTable { context: Arc::clone(self.context), listing }))
+    }
+}
+
+impl ContextProvider for Tables<'_> {
+    fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
+        let view = VIEWS.iter().find(|view| view.name == name.table() && self.view.is_none());
+        let table = match (name.catalog().unwrap_or(CATALOG), name.schema().unwrap_or(SCHEMA).to_lowercase().as_str()) {
+            (CATALOG, SCHEMA) => view.map_or_else(|| self.metric(name.table()), |view| self.view(view)),
+            (CATALOG, "information_schema") => self.listing(name.table()),
+            _ => plan_err!("table '{name}' not found"),
+        };
+        table.map(provider_as_source)
+    }
+
+    fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> Result<Arc<dyn TableSource>> {
+        if !name.eq_ignore_ascii_case("promql") {
+            return plan_err!("table function '{name}' not found: the only one is promql()");
+        }
+        let context = SimplifyContext::builder()
+            .with_config_options(Arc::clone(self.state.config_options()))
+            .with_query_execution_start_time(self.state.execution_props().query_execution_start_time);
+        let simplifier = ExprSimplifier::new(context.build());
+        let simplify = |arg: Expr| {
+            PlanSize::default().terms(&arg)?;
+            simplifier.simplify(simplifier.coerce(arg, &DFSchema::empty())?)
+        };
+        let call = call_of(&args.into_iter().map(simplify).collect::<Result<Vec<_>>>()?, self.context.now_ms)?;
+        match self.known.results.get(&call) {
+            Some(table) => Ok(provider_as_source(Arc::clone(table))),
+            None => self.lack(Missing::Promql(call)),
+        }
+    }
+
+    fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
+        self.state.expr_planners()
+    }
+
+    fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        self.state.scalar_functions().get(name).and_then(restrict)
+    }
+
+    fn get_higher_order_meta(&self, _: &str) -> Option<Arc<HigherOrderUDF>> {
+        None
+    }
+
+    fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
+        self.state.aggregate_functions().get(name).filter(|it| !REMOVED.contains(&it.name())).cloned()
+    }
+
+    fn get_window_meta(&self, name: &str) -> Option<Arc<WindowUDF>> {
+        self.state.window_functions().get(name).cloned()
+    }
+
+    fn get_variable_type(&self, _: &[String]) -> Option<DataType> {
+        None
+    }
+
+    fn options(&self) -> &ConfigOptions {
+        self.state.config_options()
+    }
+
+    fn udf_names(&self) -> Vec<String> {
+        self.state.scalar_functions().keys().cloned().collect()
+    }
+
+    fn higher_order_function_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn udaf_names(&self) -> Vec<String> {
+        self.state.aggregate_functions().keys().cloned().collect()
+    }
+
+    fn udwf_names(&self) -> Vec<String> {
+        self.state.window_functions().keys().cloned().collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! Spreads the scan of a table over local threads and over the nodes that hold the other partitions.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::execution::memory_pool::MemoryReservation;
+use pharos_model::duration::format_ms;
+
+use super::host::SqlContext;
+use crate::distributed::{WorkerId, WorkerPartitions, scan_on_worker};
+use crate::error::{QueryError, fail};
+use crate::source::{ReadError, partitions_of_matchers};
+use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
+
+/// The scan of one table, in shares that run in parallel.
+pub(super) struct Scans {
+    context: Arc<SqlContext>,
+    scan: TableScan,
+    shares: Vec<Share>,
+}
+
+struct Share {
+    /// `None` for this node.
+    worker: Option<WorkerId>,
+    partitions: Vec<usize>,
+}
+
+impl Scans {
+    pub(super) fn plan(context: Arc<SqlContext>, scan: TableScan, threads: usize) -> Result<Arc<Self>> {
+        let may_match = partitions_of_matchers(&*context.query.source, &context.query.tenant, &scan.matchers);
+        let partitions: Vec<usize> = may_match.filter(|_| !scan.range.is_empty()).collect();
+        let mut shares = Vec::new();
+        for Share { worker, partitions } in assign(&context, &partitions, &[])? {
+            // A connection has a limited number of streams, and those with samples may wait for a slow client.
+            let streams = if worker.is_some() && scan.buckets.is_none() { 1 } else { threads };
+            let parts = partitions.chunks(partitions.len().div_ceil(streams).max(1));
+            shares.extend(parts.map(|part| Share { worker: worker.clone(), partitions: part.to_vec() }));
+        }
+        if shares.is_empty() {
+            shares.push(Share { worker: None, partitions: Vec::new() });
+        }
+        Ok(Arc::new(Self { context, scan, shares }))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.shares.len()
+    }
+
+    pub(super) fn open(self: &Arc<Self>, at: usize, memory: MemoryReservation) -> ChunkStream {
+        let scans = Arc::clone(self);
+        produce(&self.context.threads, move |mut out| async move {
+            scans.read_with_retry(&scans.shares[at], &memory, &mut out).await
+        })
+    }
+
+    /// Reads a share. If its node fails before it has returned a row, other replicas are tried once.
+    async fn read_with_retry(&self, share: &Share, memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
+        let Err(error) = self.read(share, memory, out).await else { return Ok(()) };
+        let lost = match QueryError::from_datafusion(&error, 0) {
+            QueryError::Worker { worker, .. } => Some(worker),
+            QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => {
+                self.context.placement.as_ref().and_then(|placement| placement.local_worker())
+            }
+            _ => None,
+        };
+        let Some(worker) = lost.filter(|_| out.rewind()) else { return Err(error) };
+        let Ok(others) = assign(&self.context, &share.partitions, std::slice::from_ref(&worker)) else {
+            return Err(error);
+        };
+        tracing::warn!(%worker, %error, "SQL scan retried without a node that failed");
+        self.context.host.count_retry();
+        for other in &others {
+            self.read(other, memory, out).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&self, share: &Share, memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
+        let SqlContext { query, transport, .. } = &*self.context;
+        let Some(worker) = &share.worker else { return self.scan.read(query, &share.partitions, memory, out).await };
+        let transport = transport.as_ref().ok_or_else(|| internal_datafusion_err!("no transport reaches {worker}"))?;
+        let share = WorkerPartitions::new(worker.clone(), share.partitions.clone());
+        scan_on_worker(&**transport, &share, &self.scan, query, out).await
+    }
+}
+
+/// Assigns each partition to one node that is not lost.
+fn assign(context: &SqlContext, partitions: &[usize], lost: &[WorkerId]) -> Result<Vec<Share>> {
+    let all_local = || Ok(vec![Share { worker: None, partitions: partitions.to_vec() }]);
+    let Some(placement) = &context.placement else { return all_local() };
+    let Some(snapshot) = placement.snapshot(lost).map_err(fail)? else { return all_local() };
+    let own = placement.local_worker();
+    let shares = snapshot.shares().iter().map(|share| Share {
+        worker: Some(share.worker.clone()).filter(|worker| Some(worker) != own.as_ref()),
+        partitions: share.partitions.iter().copied().filter(|it| partitions.contains(it)).collect(),
+    });
+    Ok(shares.filter(|share| !share.partitions.is_empty()).collect())
+}
+
+impl fmt::Display for Scans {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TableScan { matchers, range, labels, buckets } = &self.scan;
+        let matchers: Vec<_> = matchers.iter().map(ToString::to_string).collect();
+        write!(f, "MetricScan: {{{}}}, labels=[{}]", matchers.join(","), labels.join(","))?;
+        for (name, ms, open) in [("start_ms", range.start_ms, i64::MIN), ("end_ms", range.end_ms, i64::MAX)] {
+            if ms != open {
+                write!(f, ", {name}={ms}")?;
+            }
+        }
+        match buckets {
+            Some(Buckets::Single) => f.write_str(", aggregated")?,
+            Some(Buckets::Every(width_ms)) => write!(f, ", aggregated per {}", format_ms(*width_ms))?,
+            None => {}
+        }
+        let remote = self.shares.iter().filter(|share| share.worker.is_some()).map(|share| share.partitions.len());
+        write!(f, ", remote_partitions={}", remote.sum::<usize>())
+    }
+}

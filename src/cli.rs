@@ -20,6 +20,7 @@ mod printable;
 pub mod query;
 mod rules;
 pub mod server;
+mod sql;
 pub mod store;
 mod table;
 mod tenant;
@@ -90,6 +91,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("auth", _)) => auth::run(),
         Some(("check", matches)) => check::run(matches),
         Some(("query", matches)) => query::run(matches),
+        Some(("sql", matches)) => sql::run(matches),
         Some(("rules", matches)) => rules::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("convert", matches)) => convert::run(matches),
@@ -186,6 +188,7 @@ fn command() -> Command {
         .subcommand(auth::command())
         .subcommand(check::command())
         .subcommand(query::command())
+        .subcommand(sql::command())
         .subcommand(rules::command())
         .subcommand(cluster::command())
         .subcommand(convert::command())

@@ -101,6 +101,8 @@ pub fn router(state: HttpState) -> Router {
             .route("/", get(pages::to_prefix))
     };
     prefixed
+        // A gRPC client cannot add a prefix.
+        .route("/arrow.flight.protocol.FlightService/{call}", post(api::sql::flight))
         .fallback(not_found)
         .layer(middleware::from_fn_with_state(state.clone(), authorization::authorize))
         .layer(CompressionLayer::new().quality(GZIP_LEVEL))

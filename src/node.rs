@@ -103,6 +103,7 @@ pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use off_thread::off_thread;
 pub use read::lookup::{look_up, parse_patterns};
+pub use read::sql::SqlCaller;
 pub use recovery::Recovery;
 pub use signals::Signals;
 pub use start::{ConfigFiles, ProcessContext, open};

@@ -29,6 +29,9 @@ use crate::functions::function_annotation::rfc3339;
 use crate::source::{SampleColumns, SelectRequest, Selection, SeriesSamples};
 use crate::wire::wire_struct;
 
+/// The words by which a warning reports lost samples, here and in PromQL.
+pub(crate) const INCOMPLETE: &str = "the result may be incomplete";
+
 pub(crate) type ChunkStream = BoxStream<'static, Result<Chunk>>;
 
 /// What to read of one table.
@@ -166,7 +169,7 @@ fn rows_of<'a>(samples: &'a SeriesSamples<'a>) -> impl Iterator<Item = Row> + Se
 fn warn_of_gaps(selection: &dyn Selection, query: &QueryContext) {
     for lost in selection.lost() {
         let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
-        let text = format!("the result may be incomplete: a data file with samples between {from} and {to} was lost");
+        let text = format!("{INCOMPLETE}: a data file with samples between {from} and {to} was lost");
         query.annotations.warn(text, Span::default());
     }
     if selection.resolution().is_past_raw {

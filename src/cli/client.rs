@@ -77,6 +77,23 @@ impl Client {
         self.send(Method::POST, path, Some("application/x-www-form-urlencoded"), body.into()).await
     }
 
+    /// Posts a form, and returns a successful response before its body has been read.
+    pub async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
+        let url = format!("{}/{path}", self.base);
+        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        let headers = self.headers(Some("application/x-www-form-urlencoded"));
+        let sent = self.http.send(Method::POST, &url, headers, body.into()).await;
+        let response = sent.map_err(|source| ClientError::Unreachable { url: url.clone(), source })?;
+        match response.status() {
+            StatusCode::OK => Ok(response),
+            StatusCode::UNAUTHORIZED => Err(ClientError::Unauthorized { url }),
+            status => {
+                let answer = open_envelope(url, status, response.text().await.unwrap_or_default())?;
+                Err(ClientError::Refused { status, kind: status.to_string(), text: answer.to_string() })
+            }
+        }
+    }
+
     pub async fn post_bytes(&self, path: &str, body: Bytes) -> Result<Value, ClientError> {
         self.send(Method::POST, path, Some("application/octet-stream"), body).await
     }
@@ -111,6 +128,13 @@ impl Client {
         open_envelope(url, status, text)
     }
 
+    fn headers(&self, content_type: Option<&'static str>) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.extend(content_type.map(|value| (header::CONTENT_TYPE, HeaderValue::from_static(value))));
+        headers.extend(self.tenant.clone().map(|tenant| (HeaderName::from_static(TENANT_HEADER), tenant)));
+        headers
+    }
+
     async fn exchange(
         &self,
         method: Method,
@@ -118,10 +142,7 @@ impl Client {
         content_type: Option<&'static str>,
         body: Bytes,
     ) -> Result<(StatusCode, String), ClientError> {
-        let mut headers = HeaderMap::new();
-        headers.extend(content_type.map(|value| (header::CONTENT_TYPE, HeaderValue::from_static(value))));
-        headers.extend(self.tenant.clone().map(|tenant| (HeaderName::from_static(TENANT_HEADER), tenant)));
-        let answer = self.http.exchange(method, url, headers, body);
+        let answer = self.http.exchange(method, url, self.headers(content_type), body);
         let answer = match self.timeout {
             Some(limit) => tokio::time::timeout(limit, answer).await.unwrap_or(Err(NoAnswer::Late(limit))),
             None => answer.await,

@@ -24,6 +24,7 @@ pub mod rules;
 pub mod self_metrics;
 pub mod series;
 mod shipping;
+pub mod sql;
 pub mod status;
 pub mod store;
 pub mod targets;
@@ -48,6 +49,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/query_range", get(query::range).post(query::range))
         .route("/explain", get(explain::explain).post(explain::explain))
         .route("/query_exemplars", get(query::exemplars).post(query::exemplars))
+        .route("/sql", get(sql::run).post(sql::run))
         .route("/format_query", get(query::format).post(query::format))
         .route("/parse_query", get(query::parse).post(query::parse))
         .route("/labels", get(series::labels).post(series::labels))

@@ -4,13 +4,14 @@
 use http::{HeaderMap, Method, Request, Uri, header};
 
 /// The routes that accept POST but only read.
-const READING_ROUTES: [&str; 10] = [
+const READING_ROUTES: [&str; 11] = [
     "query",
     "query_range",
     "query_exemplars",
     "format_query",
     "parse_query",
     "explain",
+    "sql",
     "labels",
     "series",
     "read",

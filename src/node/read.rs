@@ -14,3 +14,4 @@ pub mod query_log;
 pub mod query_threads;
 pub mod remote_read;
 pub mod scoped;
+pub mod sql;

@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::error::QueryError;
+use crate::table_scan::INCOMPLETE;
 
 /// The rows of a statement. Dropping them cancels it.
 #[derive(Debug)]
@@ -48,5 +49,14 @@ impl SqlRows {
             self.warnings = ended.map_err(|error| QueryError::Internal(error.to_string()))??;
         }
         Ok(self.batches.try_recv().ok())
+    }
+
+    /// Like [`Self::next`], for a format that cannot carry warnings. The warning of lost samples becomes an error.
+    pub(super) async fn next_without_warnings(&mut self) -> Result<Option<RecordBatch>, QueryError> {
+        let batch = self.next().await?;
+        match self.warnings.iter().find(|warning| warning.contains(INCOMPLETE)) {
+            Some(lost) => Err(QueryError::Execution(format!("{lost}: exclude that time, or use the format json"))),
+            None => Ok(batch),
+        }
     }
 }

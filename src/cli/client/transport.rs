@@ -1,4 +1,4 @@
-//! Sends HTTP requests with the user's client configuration and returns the response bodies as strings.
+//! Sends HTTP requests with the user's client configuration.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -65,12 +65,23 @@ impl Transport {
         headers: HeaderMap,
         body: Bytes,
     ) -> Result<(StatusCode, String), NoAnswer> {
+        let answer = self.send(method, url, headers, body).await?;
+        Ok((answer.status(), answer.text().await?))
+    }
+
+    /// Returns the response before its body has been read.
+    pub async fn send(
+        &self,
+        method: Method,
+        url: &str,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<reqwest::Response, NoAnswer> {
         let url = reqwest::Url::parse(url).map_err(|error| NoAnswer::Url(error.to_string()))?;
-        let answer = match self {
+        Ok(match self {
             Self::Plain(http) => http.request(method, url).headers(headers).body(body).send().await?,
             Self::Configured(http) => http.send(method, &url, &headers, body).await?,
-        };
-        Ok((answer.status(), answer.text().await?))
+        })
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) fn requirement(method: &Method, route: &str) -> Requirement {
         path if pages::is_static(path) => Nothing,
         "/version" | "/api/v2/{*path}" => Identity,
         "/federate" => Scoped,
+        // This route is outside of the prefix, whose removal may have shortened it.
+        flight if flight.ends_with("FlightService/{call}") => Scoped,
         "/distributor/ha_tracker" => Tenant(Read),
         "/compactor/delete_tenant" | "/compactor/delete_tenant_status" => Tenant(Admin),
         "/otlp/v1/metrics" => Tenant(Write),
@@ -65,7 +67,7 @@ fn of_api(route: &str, is_read: bool) -> Requirement {
     match route {
         "format_query" | "parse_query" | "features" | "notifications/live" => Identity,
         "status/buildinfo" | "status/identity" | "status/walreplay" => Identity,
-        "query" | "query_range" | "query_exemplars" | "explain" | "read" => Scoped,
+        "query" | "query_range" | "query_exemplars" | "explain" | "sql" | "read" => Scoped,
         "labels" | "label/{name}/values" | "series" | "alert_history" => Scoped,
         "cardinality/label_names" | "cardinality/label_values" | "cardinality/active_series" => Scoped,
         "metadata" => Tenants,

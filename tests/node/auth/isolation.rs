@@ -22,14 +22,14 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
-const READ: &str = "POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
+const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
     GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
-    GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|\
+    GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
-const SCOPED: &str = "GET /federate|\
-    .* /api/v1/(query|query_range|query_exemplars|explain|read|labels|label/.*|series|alert_history|cardinality/.*)";
+const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
+    .* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|alert_history|cardinality/.*)";
 const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1/(rules|alerts)";
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
@@ -77,7 +77,8 @@ fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     for route in reads.into_iter().chain(changes) {
         let selector = if route.contains("delete_series") { String::new() } else { format!("&match[]={all}") };
         let path = route.replace("{name}", "__name__").replace("{id}", "1").replace("{*group}", "job/j");
-        let path = path.replace("{namespace}", "n").replace("{group}", "g");
+        let path = path.replace("{namespace}", "n").replace("{group}", "g").replace("{call}", "DoGet");
+        let parameters = if route.ends_with("/sql") { "query=SHOW+TABLES" } else { parameters.as_str() };
         let mimir = if PER_TENANT.contains(&&*route) { path.clone() } else { below_mimir(&path) };
         let mut refusals = BTreeSet::new();
         for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), mimir, path]) {

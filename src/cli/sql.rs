@@ -1,0 +1,102 @@
+//! `pharos sql URL STATEMENT`: runs SQL on a server, and prints a table or streams an export.
+
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use clap::{Arg, ArgMatches, Command};
+use serde_json::Value;
+
+use super::client::{Client, config_file_arg};
+use super::{eprint_line, print_line, print_text, table};
+
+/// A table is laid out in memory, so it shows at most this many rows by default.
+const TABLE_ROWS_MAX: &str = "10000";
+/// The flags that are sent as parameters of the same name.
+const PARAMETERS: [(&str, &str, &str); 4] = [
+    ("start", "TIME", "Ignore samples before this time, in RFC 3339 or Unix seconds."),
+    ("end", "TIME", "Ignore samples after this time."),
+    ("limit", "ROWS", "Maximum number of rows, or 0 for all. Default: 10000 for a table, and otherwise all."),
+    ("timeout", "DURATION", "A timeout shorter than that of the server."),
+];
+
+pub fn command() -> Command {
+    let output = Arg::new("output").short('o').long("output").value_name("FORMAT").help("Output format.");
+    Command::new("sql")
+        .about("Run a SQL query against a server")
+        .arg(Arg::new("url").value_name("URL").required(true).help("URL of the server, such as http://localhost:9090."))
+        .arg(Arg::new("statement").value_name("STATEMENT").required(true).help("SQL, or - to read standard input."))
+        .arg(output.value_parser(["table", "json", "csv", "arrow", "parquet"]).default_value("table"))
+        .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
+        .args(PARAMETERS.map(|(name, value, help)| Arg::new(name).long(name).value_name(value).help(help)))
+        .arg(config_file_arg())
+        .after_help(
+            "Examples:\n  \
+             pharos sql http://localhost:9090 'SELECT job, avg(value) FROM up GROUP BY job'\n  \
+             pharos sql http://localhost:9090 'SELECT * FROM up' -o parquet > up.parquet",
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let text = |name: &str| matches.get_one::<String>(name).cloned();
+    let [url, mut statement, format] = ["url", "statement", "output"].map(|name| text(name).unwrap_or_default());
+    if statement == "-" {
+        statement = io::read_to_string(io::stdin()).context("standard input")?;
+    }
+    let is_binary = matches!(format.as_str(), "arrow" | "parquet");
+    ensure!(!(is_binary && io::stdout().is_terminal()), "{format} is a binary format: redirect the output to a file");
+    let mut form = vec![("query", statement)];
+    form.extend(PARAMETERS.iter().filter_map(|(name, ..)| Some((*name, text(name)?))));
+
+    let client = Client::new(&url, matches)?.with_tenant(text("tenant"))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if format == "table" {
+        form.extend(text("limit").is_none().then(|| ("limit", TABLE_ROWS_MAX.to_owned())));
+        print_table(&runtime.block_on(client.post("sql", &form))?)?;
+    } else {
+        form.push(("format", format));
+        runtime.block_on(async { export(client.download("sql", &form).await?).await })?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_table(answer: &Value) -> io::Result<()> {
+    let columns = items(&answer["data"]["columns"]);
+    let mut shown = table::plain(&columns.iter().filter_map(|column| column["name"].as_str()).collect::<Vec<_>>());
+    let numbers = (0..columns.len()).filter(|at| matches!(columns[*at]["type"].as_str(), Some("double" | "integer")));
+    table::right(&mut shown, &numbers.collect::<Vec<_>>());
+    for row in items(&answer["data"]["rows"]) {
+        shown.add_row(items(row).iter().map(cell).collect::<Vec<_>>());
+    }
+    print_line(table::shown(&shown))?;
+    items(&answer["warnings"]).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
+    Ok(())
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "NULL".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+async fn export(mut response: reqwest::Response) -> anyhow::Result<()> {
+    const INCOMPLETE: &str =
+        "the output is incomplete: its last line, or the server's slow queries, may give the reason";
+    let mut out = io::stdout();
+    if out.is_terminal() {
+        return Ok(print_text(response.text().await.context(INCOMPLETE)?)?);
+    }
+    while let Some(bytes) = response.chunk().await.context(INCOMPLETE)? {
+        match out.write_all(&bytes) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            written => written?,
+        }
+    }
+    Ok(out.flush()?)
+}

@@ -75,7 +75,8 @@ fn bad_requests_are_refused_and_failed_evaluations_are_reported() {
 
 #[test]
 fn deleting_a_tenant_stops_and_drops_its_jobs() {
-    let node = Node::start(NO_SCRAPES, &["--web.enable-admin-api", "--object-store.delete-delay=1s"]);
+    let node =
+        Node::start(NO_SCRAPES, &["--web.enable-admin-api", "--query.timeout=2s", "--object-store.delete-delay=3s"]);
     data(post_as(&node, "a", PATH, &[("rules", ENDLESS), ("since", "1y")]));
     eventually("the job runs", || metric(&node, "pharos_backfill_samples_total") > 0.0);
     assert_eq!(post_as(&node, "a", "/compactor/delete_tenant", &[]).0, 200);

@@ -29,6 +29,8 @@ const SLICE_SLOTS_FIRST: i64 = 64;
 const SLICE_SLOTS_MAX: i64 = 4096;
 /// A slice whose results exceed this size is evaluated again in shorter slices.
 const SLICE_BYTES_MAX: usize = 128 << 20;
+/// A slice may take the memory limit of a request divided by this number, which leaves room for its queries.
+const SLICE_MEMORY_DIVISOR: usize = 4;
 /// The factor by which slices and queries grow and shrink.
 const RESIZE_FACTOR: usize = 4;
 /// One rule's query runs while the result of another is being processed.
@@ -91,6 +93,10 @@ impl<'a> Replay<'a> {
         while self.next_ms < start_ms {
             self.advance(start_ms - 1).await?;
         }
+        if self.next_ms == start_ms {
+            // The slices before the range had only some of the rules, so they say little about the size of this one.
+            self.slice_slots = self.slice_slots.min(SLICE_SLOTS_FIRST);
+        }
         if self.next_ms > end_ms { Ok(None) } else { self.advance(end_ms).await.map(Some) }
     }
 
@@ -99,15 +105,16 @@ impl<'a> Replay<'a> {
         self.forget_outputs();
         let interval_ms = self.plan.rules.iter().map(|rule| rule.group.interval_ms).min().unwrap_or(1);
         let retained_bytes = self.outputs.iter().flatten().map(|output| output.bytes).sum();
+        let slice_bytes_max = SLICE_BYTES_MAX.min(self.context.history.memory_bytes_max() / SLICE_MEMORY_DIVISOR);
         loop {
+            self.context.history.reserve(retained_bytes)?;
             let before = (self.states.clone(), self.outputs.clone());
             let end_ms = self.next_ms.saturating_add(interval_ms.saturating_mul(self.slice_slots) - 1).min(until_ms);
-            let bytes_max = if self.slice_slots > 1 { SLICE_BYTES_MAX } else { usize::MAX };
-            let memory = SliceMemory::new(retained_bytes, bytes_max);
+            let memory = SliceMemory::new(retained_bytes, (self.slice_slots > 1).then_some(slice_bytes_max));
             match self.evaluate(TimeRange::new(self.next_ms, end_ms), &memory).await {
                 Ok(slice) => {
                     // A fifth of the limit is left for new series.
-                    let growth = (SLICE_BYTES_MAX / 5 * 4 / memory.used().max(1)).clamp(1, RESIZE_FACTOR);
+                    let growth = (slice_bytes_max / 5 * 4 / memory.used().max(1)).clamp(1, RESIZE_FACTOR);
                     self.slice_slots = (self.slice_slots * growth as i64).min(self.slice_slots_max);
                     self.next_ms = end_ms + 1;
                     return Ok(slice);

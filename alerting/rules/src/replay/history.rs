@@ -22,6 +22,9 @@ pub trait History: fmt::Debug + Send + Sync {
         overlay: Overlay,
     ) -> BoxFuture<'a, Result<RangeResult, ReplayError>>;
 
+    /// Returns the most that [`Self::reserve`] can grant.
+    fn memory_bytes_max(&self) -> usize;
+
     /// Sets the memory that the replay is charged for, in addition to that of its queries.
     fn reserve(&self, bytes: usize) -> Result<(), ReplayError>;
 }

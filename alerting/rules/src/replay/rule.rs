@@ -47,11 +47,12 @@ pub(super) struct SliceMemory {
     /// The size of the outputs of earlier slices.
     retained: usize,
     used: Cell<usize>,
-    max: usize,
+    /// `None` if the slice cannot be made shorter.
+    max: Option<usize>,
 }
 
 impl SliceMemory {
-    pub(super) fn new(retained: usize, max: usize) -> Self {
+    pub(super) fn new(retained: usize, max: Option<usize>) -> Self {
         Self { retained, used: Cell::new(0), max }
     }
 
@@ -217,9 +218,10 @@ impl<'a> Evaluator<'a> {
         }
         let SliceMemory { retained, used, max } = self.memory;
         used.set(used.get() + bytes);
-        if used.get() > *max {
-            return Err(ReplayError::TooLarge(format!("the results of a slice exceed {max} bytes")));
+        let reserved = self.context.history.reserve(retained + used.get());
+        if max.is_some_and(|max| used.get() > max || reserved.is_err()) {
+            return Err(ReplayError::TooLarge("the results of a slice do not fit into memory".to_owned()));
         }
-        self.context.history.reserve(retained + used.get())
+        reserved
     }
 }

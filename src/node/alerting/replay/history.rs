@@ -62,7 +62,7 @@ impl ClusterHistory {
         let step = Duration::from_millis(steps.interval_ms.unsigned_abs());
         let range = QueryRange { start_ms: steps.start_ms, end_ms: steps.end_ms(), step };
         self.engine.range(&self.tenant, text, range, options).await.map_err(|error| match error {
-            QueryError::Timeout { .. } => ReplayError::TooLarge(error.to_string()),
+            QueryError::Timeout { .. } | QueryError::Memory(_) => ReplayError::TooLarge(error.to_string()),
             error => replay_error(error),
         })
     }
@@ -87,6 +87,10 @@ impl History for ClusterHistory {
             warnings.extend(outcome.warnings.drain(..));
             by_step(outcome, steps)
         })
+    }
+
+    fn memory_bytes_max(&self) -> usize {
+        self.memory.limit()
     }
 
     fn reserve(&self, bytes: usize) -> Result<(), ReplayError> {

@@ -16,18 +16,18 @@ fn sealed_blocks_are_filled_in_dependency_order_and_stored_values_are_kept() {
     let start_ms = minute_ago(300 * MINUTE_MS);
     let samples: Vec<_> = (0..300).map(|at| (start_ms + at * MINUTE_MS, 1.0)).collect();
     assert_eq!(node.write(&[(&[("__name__", "m"), ("instance", "i"), ("job", "j")], &samples)]).0, 204);
-    eventually("blocks are sealed", || node.data_files() >= 3);
-    let range = format!("--start={} --end={}", start_ms / 1000 + 30 * 60, start_ms / 1000 + 290 * 60);
+    eventually("blocks are sealed", || node.data_files() >= 5);
+    let range = format!("--start={} --end={}", start_ms / 1000 + 2 * 60, start_ms / 1000 + 262 * 60);
     for factor in [2, 3] {
         let rules = format!(
-            "groups: [{{name: a, rules: [{{record: summed, expr: 'sum_over_time(scaled[10m])'}}, {{alert: A, expr: m}}]}},
+            "groups: [{{name: a, rules: [{{record: summed, expr: 'sum_over_time(scaled[2m])'}}, {{alert: A, expr: m}}]}},
                       {{name: b, rules: [{{record: scaled, expr: m * {factor}}}]}}]"
         );
         std::fs::write(node.folder.join("new.yml"), rules).unwrap();
         let (code, text) = rules_command(&node, &format!("backfill new.yml {range}"));
         assert!(code == 0 && text.contains("100%") && text.contains("is not loaded"), "{text}");
         let sums = ["scaled", "summed", "ALERTS"].map(|name| node.number(&format!("sum_over_time({name}[1d])"), None));
-        assert_eq!(sums, [Some(260.0 * 2.0), Some(260.0 * 20.0), None]);
+        assert_eq!(sums, [Some(260.0 * 2.0), Some(260.0 * 4.0), None]);
     }
     assert!(metric(&node, "pharos_storage_late_samples_total") > 0.0);
 }

@@ -17,7 +17,7 @@ debian_packages=(
 	chromium curl mount procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
-python_packages=(cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pyspark pytest ruff==0.17.8)
+python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pyspark pytest ruff==0.17.8)
 command -v java >/dev/null || debian_packages+=(default-jre-headless)
 command -v systemd-analyze >/dev/null || debian_packages+=(systemd)
 

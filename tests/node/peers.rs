@@ -7,6 +7,7 @@ mod alertmanager_routes;
 mod alertmanager_takeover;
 mod pushgateway;
 mod remote_read;
+mod sql;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -203,6 +203,9 @@ impl Tenants {
     fn paths(&self, expressions: &[&str], selectors: &[&str]) -> Vec<String> {
         let mut paths = vec![self.instant("m[5m]"), "/api/v1/query_exemplars?query=1".into(), "/federate".into()];
         paths.extend(expressions.iter().flat_map(|query| [self.instant(query), self.range(query)]));
+        let statements =
+            ["SHOW TABLES", "DESCRIBE m", "SELECT team, count(*), max(value) FROM m GROUP BY 1 ORDER BY 1"];
+        paths.extend(statements.map(|query| url("/api/v1/sql", &[("query", query)])));
         let of_labels =
             ["labels", "label/team/values", "label/__tenant_id__/values", "label/original___tenant_id__/values"];
         paths.extend(of_labels.map(|route| format!("/api/v1/{route}")));

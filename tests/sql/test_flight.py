@@ -1,0 +1,81 @@
+"""Arrow Flight SQL with the ADBC client, and authorization on both interfaces."""
+
+import json
+import subprocess
+
+import pytest
+from adbc_driver_flightsql import dbapi
+from cramjam import snappy
+from dataset import NEW_MS, PHAROS, ask, encode, expected_table, rows, start
+from servers import WRITE_HEADERS, Server, Servers, eventually
+
+
+def connect(node: Server, headers: dict[str, str] = {}) -> dbapi.Connection:
+    options = {f"adbc.flight.sql.rpc.call_header.{name}": value for name, value in headers.items()}
+    return dbapi.connect(f"grpc://127.0.0.1:{node.port}", db_kwargs=options, autocommit=True)
+
+
+def fetch(node: Server, query: str, headers: dict[str, str] = {}) -> list[list[object]]:
+    with connect(node, headers) as connection, connection.cursor() as cursor:
+        cursor.execute(query)
+        return [list(row) for row in cursor.fetchall()]
+
+
+def test_adbc_reads_rows_and_metadata(node: Server) -> None:
+    expected = expected_table("cpu").sort_by([("ts", "ascending"), ("instance", "ascending")])
+    with connect(node) as connection, connection.cursor() as cursor:
+        cursor.execute("SELECT * FROM cpu ORDER BY ts, instance")
+        assert cursor.fetch_arrow_table() == expected
+        assert cursor.adbc_execute_schema("SELECT * FROM cpu") == connection.adbc_get_table_schema("cpu") == expected.schema
+        assert connection.adbc_get_info()["vendor_name"] == "Pharos"
+        assert connection.adbc_get_table_types() == ["BASE TABLE", "VIEW"]
+        [catalog] = connection.adbc_get_objects(table_name_filter="od%").read_all().to_pylist()
+        [table] = catalog["catalog_db_schemas"][0]["db_schema_tables"]
+        assert [column["column_name"] for column in table["table_columns"]] == ["ts", "value", "kind"]
+    assert fetch(node, "SELECT * FROM cpu WHERE job = 'none'") == []
+
+
+def test_adbc_reports_errors_also_after_the_first_rows(node: Server) -> None:
+    with pytest.raises(dbapi.ProgrammingError, match="1:8: column 'nope' not found"):
+        fetch(node, "SELECT nope FROM cpu")
+    with pytest.raises(Exception, match="Divide by zero"):
+        fetch(node, "SELECT 1 / (40000 - CAST(row_number() OVER () AS INT)) FROM cpu a, cpu b")
+
+
+def push(node: Server, name: str, document: object, headers: dict[str, str] = {}) -> None:
+    status, body = node.ask("PUT", f"/api/v1/config/documents/{name}?expected=0", json.dumps(document).encode(), headers)
+    assert status == 200, body
+
+
+def identity(name: str, grant: dict[str, object]) -> tuple[dict[str, str], dict[str, object]]:
+    made = subprocess.run([PHAROS, "auth", "token"], capture_output=True, text=True, check=True)
+    return {"authorization": f"Bearer {made.stdout.strip()}"}, {"name": name, "token_sha256": made.stderr.split()[-1], "grants": [grant]}
+
+
+def test_a_caller_sees_only_its_tenants_and_series_on_every_node(group: Servers) -> None:
+    nodes = start(group, 4)
+    own = [{"__name__": "m", "team": "x", "instance": str(host)} for host in range(20)]
+    hidden = [{**labels, "team": "y", "secret": "1"} for labels in own] + [{"__name__": "hidden"}]
+    for tenant in "abc":
+        body = bytes(snappy.compress_raw(encode((labels, [(NEW_MS, 1.0)]) for labels in own + hidden)))
+        eventually("the write succeeds", lambda: nodes[0].ask("POST", "/api/v1/write", body, {**WRITE_HEADERS, "X-Scope-OrgID": tenant})[0] == 204)
+    operator, first = identity("operator", {"roles": ["operator"]})
+    reader, second = identity("reader", {"roles": ["read"], "tenants": ["a", "b"], "matchers": '{team="x"}'})
+    push(nodes[0], "auth.yml", {"identities": [first, second]}, operator)
+    eventually("the policy is in effect", lambda: all(ask(node, "SELECT 1")[0] == 401 for node in nodes))
+
+    of_a, of_both, of_c = ({**reader, "x-scope-orgid": tenants} for tenants in ["a", "a|b", "c"])
+    for node, run in zip(nodes, [rows, fetch] * 2):
+        assert run(node, "SELECT count(*) FROM m", of_a) == [[20]]
+        assert run(node, "SELECT __tenant_id__, count(*) FROM m GROUP BY 1 ORDER BY 1", of_both) == [["a", 20], ["b", 20]]
+        assert run(node, f"SELECT value FROM promql('count(m)', {NEW_MS / 1000})", of_a) == [[20]]
+        listed = str(run(node, "SELECT * FROM information_schema.columns", of_both))
+        assert "team" in listed and "secret" not in listed and "hidden" not in listed
+    assert b"not found" in ask(nodes[0], "SELECT * FROM hidden", of_both)[1]
+    for headers, refusal in [({}, "UNAUTHENTICATED"), (of_c, "UNAUTHORIZED")]:
+        with pytest.raises(dbapi.Error, match=refusal):
+            fetch(nodes[0], "SELECT 1", headers)
+
+    push(nodes[0], "limits.yml", {"default": {"max_total_query_length": "1d", "max_fetched_series_per_query": 19}}, operator)
+    eventually("the limits are in effect", lambda: b"max_total_query_length" in ask(nodes[0], "SELECT * FROM m", of_a)[1])
+    assert b"max_fetched_series_per_query" in ask(nodes[0], "SELECT count(*) FROM m WHERE ts > now() - INTERVAL '2 hours'", of_a)[1]

@@ -71,7 +71,9 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
       <span class="grow" />
       {onEnded && (may("admin") || may("operator")) && <button type="button" onClick={end}>Cancel</button>}
     </div>
-    <ExpressionLink expr={query.query} />
+    {/\/sql$|FlightService/.test(query.httpRequest?.path ?? "")
+      ? <a class="mono expression" href={`sql?${new URLSearchParams({ query: query.query })}`}>{query.query}</a>
+      : <ExpressionLink expr={query.query} />}
     <div class="soft">
       <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono">{query.node}</span>
       {query.httpRequest && <>, client {query.httpRequest.clientIP}</>}

@@ -15,8 +15,9 @@ use pharos_model::{LabelSet, Sample, TimestampMs};
 
 use self::events::{Notification, SilenceVersion};
 use self::periods::{Period, Periods};
-use crate::error::MemoryError;
+use crate::error::{MemoryError, QueryError};
 use crate::memory::Account;
+use crate::value::Value;
 
 /// The metric that rules write for pending and firing alerts.
 pub const ALERTS: &str = "ALERTS";
@@ -39,8 +40,13 @@ impl History {
         Self { periods: BTreeMap::new(), notifications: Vec::new(), silences: Vec::new(), memory }
     }
 
-    /// Adds samples, including staleness markers. Series of other metrics are ignored.
-    pub fn add(&mut self, series: &LabelSet, samples: &[Sample]) -> Result<(), MemoryError> {
+    /// Adds a result of [`crate::Engine::samples`]. Series of other metrics are ignored.
+    pub fn add_all(&mut self, samples: &Value) -> Result<(), QueryError> {
+        let Value::Matrix(matrix) = samples else { unreachable!("samples are a matrix") };
+        Ok(matrix.iter().try_for_each(|series| self.add(&series.labels, &series.samples))?)
+    }
+
+    fn add(&mut self, series: &LabelSet, samples: &[Sample]) -> Result<(), MemoryError> {
         let entry_bytes = ENTRY_BYTES + series.as_bytes().len();
         let events = samples.iter().copied().filter(|sample| !is_stale(sample.value));
         match (series.metric_name(), series.get("alertstate")) {

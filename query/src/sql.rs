@@ -1,7 +1,7 @@
 //! Read-only SQL over metrics. [`crate::Engine::sql`] is the entry point.
 //!
 //! `parse` bounds and parses a statement, and `planner` resolves its tables: metrics (`table`), `promql` results,
-//! `views` and the `information_schema`. After DataFusion has optimized the plan, `aggregates` and `push_down` move
+//! `history` and the `information_schema`. After DataFusion has optimized the plan, `aggregates` and `push_down` move
 //! partial aggregation into the scans, and `guard` makes every operator obey the query's limits. `scans` reads the
 //! partitions, and `output` and `flight` encode the rows.
 //!
@@ -14,6 +14,7 @@ mod filters;
 mod flight;
 mod functions;
 mod guard;
+mod history;
 mod host;
 mod information_schema;
 mod output;
@@ -27,7 +28,6 @@ mod scans;
 mod session;
 mod stream_plan;
 mod table;
-mod views;
 
 pub use flight::{StartSql, serve_flight};
 pub use host::Catalog;

@@ -3,6 +3,7 @@
 
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 
+mod alert_history;
 mod alertmanager;
 mod amtool;
 mod api;

@@ -21,22 +21,28 @@ impl Engine {
         range: TimeRange,
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
-        let selector = VectorSelector {
-            name: None,
-            matchers,
-            offset: DurationValue::ZERO,
-            at: None,
-            anchored: false,
-            smoothed: false,
-            bypass_empty_matcher_check: true,
-        };
-        // Add 1 ms, because the window of a range selector is left-open.
-        let range_ms = DurationValue::Ms(range.end_ms.saturating_sub(range.start_ms).saturating_add(1));
-        let kind = ExprKind::Matrix(MatrixSelector { selector, range: range_ms });
-        let tree = Expr { span: Span { start: 0, end: 0 }, kind };
-        let options = QueryOptions { staleness_markers: true, max_samples: Some(u64::MAX), ..options };
+        let (tree, options) = raw_query(matchers, range, options);
         // This text appears in the list of active queries and in the query log.
         let text = tree.to_string();
         self.query(tenant, Expression { text: &text, tree: Some(&tree) }, Times::instant(range.end_ms), options).await
     }
+}
+
+/// Returns the query for [`Engine::samples`], which must be evaluated at the end of `range`.
+pub(super) fn raw_query(matchers: Vec<Matcher>, range: TimeRange, options: QueryOptions) -> (Expr, QueryOptions) {
+    let selector = VectorSelector {
+        name: None,
+        matchers,
+        offset: DurationValue::ZERO,
+        at: None,
+        anchored: false,
+        smoothed: false,
+        bypass_empty_matcher_check: true,
+    };
+    // Add 1 ms, because the window of a range selector is left-open.
+    let range_ms = DurationValue::Ms(range.end_ms.saturating_sub(range.start_ms).saturating_add(1));
+    let kind = ExprKind::Matrix(MatrixSelector { selector, range: range_ms });
+    let tree = Expr { span: Span { start: 0, end: 0 }, kind };
+    let options = QueryOptions { staleness_markers: true, max_samples: Some(u64::MAX), ..options };
+    (tree, options)
 }

@@ -9,18 +9,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use pharos_model::{StringList, TenantId, TimeRange};
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{Matcher, StringList, TenantId, TimeRange};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::run::QueryRun;
+use super::samples::raw_query;
 use super::task::on_task;
 use super::{EndedQuery, Engine, Expression, QueryOptions, RegisteredQuery, Times, over_time};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::PHASE_EVALUATION;
 use crate::memory::{Account, MemoryKind, MemoryWaits};
+use crate::resolution::Resolution;
 use crate::sql::{Catalog, Host, PromqlCall, SqlContext, SqlRows, SqlSession};
 use crate::value::{QueryOutcome, QueryStats};
 
@@ -206,6 +209,16 @@ impl EngineHost {
         self.statement.begun.listed.set_context(&self.query);
         outcome
     }
+
+    async fn read_samples(self, metric: &str, range: TimeRange) -> Result<QueryOutcome, QueryError> {
+        let options = QueryOptions { resolution: Resolution::Raw, ..self.statement.request.options.clone() };
+        let (tree, options) = raw_query(vec![Matcher::equal(METRIC_NAME, metric)], range, options);
+        let mut run = self.statement.query_run(metric, Times::instant(range.end_ms), &options, self.memory);
+        run.expression.tree = Some(&tree);
+        let outcome = Box::pin(run.evaluate()).await;
+        self.statement.begun.listed.set_context(&self.query);
+        outcome
+    }
 }
 
 impl Host for EngineHost {
@@ -225,6 +238,14 @@ impl Host for EngineHost {
 
     fn check_length(&self, length_ms: i64) -> Result<(), QueryError> {
         self.statement.request.catalog.check_length(length_ms)
+    }
+
+    fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>> {
+        on_task(Some(&self.threads), self.clone().read_samples(metric, range)).boxed()
+    }
+
+    fn account(&self) -> Account {
+        self.statement.engine.options.memory.account(MemoryKind::Query)
     }
 
     fn count_retry(&self) {

@@ -31,6 +31,10 @@ pub(crate) trait Host: Send + Sync {
     fn labels(&self, metric: String) -> BoxFuture<'_, Result<StringList, QueryError>>;
     fn promql(&self, call: PromqlCall) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     fn check_length(&self, length_ms: i64) -> Result<(), QueryError>;
+    /// Returns the samples of a metric, including staleness markers.
+    fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
+    /// Returns an account for temporary memory.
+    fn account(&self) -> Account;
     /// Counts a scan that is repeated without a node that failed.
     fn count_retry(&self);
 }

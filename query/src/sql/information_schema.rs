@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
+use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{Fields, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
@@ -11,12 +11,12 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::{StreamExt, stream};
 
-use super::columns::Columns;
+use super::columns::{Columns, batch_of, texts};
 use super::filters::Condition;
+use super::history::Kind;
 use super::host::SqlContext;
 use super::stream_plan::stream_plan;
 use super::table::{labels_of, matchers_of};
-use super::views::VIEWS;
 use crate::error::fail;
 
 pub(super) const CATALOG: &str = "pharos";
@@ -30,8 +30,7 @@ const TABLES_PER_BATCH: usize = 1024;
 pub(super) enum Listing {
     Schemata,
     Tables,
-    /// Holds the schemas of [`VIEWS`].
-    Columns(Vec<SchemaRef>),
+    Columns,
 }
 
 #[derive(Clone, Debug)]
@@ -46,12 +45,12 @@ impl ListingTable {
         let per_batch = match self.listing {
             Listing::Schemata => return Ok(vec![Vec::new()]),
             Listing::Tables => TABLES_PER_BATCH,
-            Listing::Columns(_) => 1,
+            Listing::Columns => 1,
         };
         let metrics = self.context.host.metrics().await.map_err(fail)?;
         let matchers = matchers_of(filters, &Columns::of_labels(&[TABLE_NAME.to_owned()]), &self.context.query)?;
         let mut names: Vec<&str> = metrics.iter().collect();
-        names.extend(VIEWS.iter().map(|view| view.name));
+        names.extend(Kind::ALL.map(Kind::table));
         names.retain(|name| matchers.iter().all(|matcher| matcher.matches(name)));
         names.sort();
         names.dedup();
@@ -63,9 +62,9 @@ impl ListingTable {
         Ok(match &self.listing {
             Listing::Schemata => schemata(),
             Listing::Tables => tables(names),
-            Listing::Columns(views) => {
-                let schema = match view_position(&names[0]) {
-                    Some(at) => Arc::clone(&views[at]),
+            Listing::Columns => {
+                let schema = match Kind::of(&names[0]) {
+                    Some(kind) => kind.schema(),
                     None => {
                         Columns::of_labels(&labels_of(&self.context, &names[0]).await?.unwrap_or_default()).schema()
                     }
@@ -82,7 +81,7 @@ impl TableProvider for ListingTable {
         match self.listing {
             Listing::Schemata => schemata().schema(),
             Listing::Tables => tables(&[]).schema(),
-            Listing::Columns(_) => columns("", &Fields::empty()).schema(),
+            Listing::Columns => columns("", &Fields::empty()).schema(),
         }
     }
 
@@ -122,10 +121,6 @@ impl TableProvider for ListingTable {
     }
 }
 
-fn view_position(name: &str) -> Option<usize> {
-    VIEWS.iter().position(|view| view.name == name)
-}
-
 fn schemata() -> RecordBatch {
     batch_of([("catalog_name", texts([CATALOG])), ("schema_name", texts([SCHEMA]))])
 }
@@ -135,7 +130,7 @@ fn tables(names: &[String]) -> RecordBatch {
         ("table_catalog", texts(names.iter().map(|_| CATALOG))),
         ("table_schema", texts(names.iter().map(|_| SCHEMA))),
         (TABLE_NAME, texts(names)),
-        ("table_type", texts(names.iter().map(|name| view_position(name).map_or(BASE_TABLE, |_| VIEW)))),
+        ("table_type", texts(names.iter().map(|name| Kind::of(name).map_or(BASE_TABLE, |_| VIEW)))),
     ])
 }
 
@@ -150,12 +145,4 @@ fn columns(table: &str, fields: &Fields) -> RecordBatch {
         ("is_nullable", texts(fields.iter().map(|field| if field.is_nullable() { "YES" } else { "NO" }))),
         ("data_type", texts(fields.iter().map(|field| field.data_type().to_string()))),
     ])
-}
-
-fn texts(values: impl IntoIterator<Item = impl AsRef<str>>) -> ArrayRef {
-    Arc::new(StringArray::from_iter_values(values))
-}
-
-fn batch_of<const N: usize>(columns: [(&str, ArrayRef); N]) -> RecordBatch {
-    RecordBatch::try_from_iter(columns).expect("the columns have equal lengths")
 }

@@ -10,7 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::catalog::TableProvider;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::{DFSchema, Result, TableReference, plan_err};
-use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner};
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -21,20 +21,20 @@ use parking_lot::Mutex;
 
 use super::columns::Columns;
 use super::functions::{REMOVED, restrict};
+use super::history::{HistoryTable, Kind};
 use super::host::{PromqlCall, SqlContext};
 use super::information_schema::{CATALOG, Listing, ListingTable, SCHEMA};
 use super::parse::parse;
 use super::plan_size::PlanSize;
 use super::promql::{PromqlTable, call_of};
 use super::table::{MetricTable, labels_of};
-use super::views::{VIEWS, View};
 use crate::error::fail;
 
 pub(super) async fn plan(text: &str, state: &SessionState, context: &Arc<SqlContext>) -> Result<LogicalPlan> {
     let mut known = Known::default();
     loop {
         context.query.checkpoint().await?;
-        let planned = Tables { state, context, known: &known, view: None }.plan(text);
+        let planned = Tables { state, context, known: &known }.plan(text);
         match known.missing.get_mut().take().filter(|_| planned.is_err()) {
             None => return planned,
             Some(Missing::Metric(name)) => {
@@ -68,8 +68,6 @@ struct Tables<'a> {
     state: &'a SessionState,
     context: &'a Arc<SqlContext>,
     known: &'a Known,
-    /// The view that is being planned.
-    view: Option<&'static View>,
 }
 
 impl Tables<'_> {
@@ -82,21 +80,13 @@ impl Tables<'_> {
         plan_err!("a table has not been looked up yet")
     }
 
-    fn view(&self, view: &'static View) -> Result<Arc<dyn TableProvider>> {
-        Ok(Arc::new(ViewTable::new(Self { view: Some(view), ..*self }.plan(view.sql)?, None)))
-    }
-
-    fn metric(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
-        let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
-        let declared = self.view.and_then(|view| view.metrics.iter().find(|(metric, _)| *metric == name));
-        if stored.is_none() && declared.is_none() {
-            return plan_err!("table '{name}' not found");
+    fn table(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
+        if let Some(kind) = Kind::of(name) {
+            return Ok(Arc::new(HistoryTable { context: Arc::clone(self.context), kind }));
         }
-        let mut labels = stored.clone().unwrap_or_default();
-        labels.extend(declared.into_iter().flat_map(|(_, labels)| labels.iter().map(|label| (*label).to_owned())));
-        labels.sort();
-        labels.dedup();
-        let (context, columns) = (Arc::clone(self.context), Columns::of_labels(&labels));
+        let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
+        let Some(labels) = stored else { return plan_err!("table '{name}' not found") };
+        let (context, columns) = (Arc::clone(self.context), Columns::of_labels(labels));
         Ok(Arc::new(MetricTable { context, metric: name.to_owned(), columns, buckets: None }))
     }
 
@@ -104,7 +94,7 @@ impl Tables<'_> {
         let listing = match name.to_lowercase().as_str() {
             "schemata" => Listing::Schemata,
             "tables" => Listing::Tables,
-            "columns" => Listing::Columns(VIEWS.iter().map(|it| Ok(self.view(it)?.schema())).collect::<Result<_>>()?),
+            "columns" => Listing::Columns,
             _ => return plan_err!("table 'information_schema.{name}' not found"),
         };
         Ok(Arc::new(ListingTable { context: Arc::clone(self.context), listing }))
@@ -113,9 +103,8 @@ impl Tables<'_> {
 
 impl ContextProvider for Tables<'_> {
     fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
-        let view = VIEWS.iter().find(|view| view.name == name.table() && self.view.is_none());
         let table = match (name.catalog().unwrap_or(CATALOG), name.schema().unwrap_or(SCHEMA).to_lowercase().as_str()) {
-            (CATALOG, SCHEMA) => view.map_or_else(|| self.metric(name.table()), |view| self.view(view)),
+            (CATALOG, SCHEMA) => self.table(name.table()),
             (CATALOG, "information_schema") => self.listing(name.table()),
             _ => plan_err!("table '{name}' not found"),
         };

@@ -47,17 +47,16 @@ pub(super) fn matchers_of(filters: &[Expr], columns: &Columns, query: &QueryCont
     Ok(matchers)
 }
 
-impl MetricTable {
-    fn range(&self, filters: &[Expr]) -> Result<TimeRange> {
-        let range = filters.iter().filter_map(time_range).fold(self.context.range, |a, b| TimeRange {
-            start_ms: a.start_ms.max(b.start_ms),
-            end_ms: a.end_ms.min(b.end_ms),
-        });
-        let length_ms = range.end_ms.min(self.context.now_ms).saturating_sub(range.start_ms.max(0));
-        let explained = |error| fail(QueryError::Parse(format!("{error}: restrict ts of the table {}", self.metric)));
-        self.context.host.check_length(length_ms).map_err(explained)?;
-        Ok(range)
-    }
+/// Returns the time range that the filters select, if the tenant may read that much.
+pub(super) fn range_of(context: &SqlContext, table: &str, filters: &[Expr]) -> Result<TimeRange> {
+    let range = filters
+        .iter()
+        .filter_map(time_range)
+        .fold(context.range, |a, b| TimeRange { start_ms: a.start_ms.max(b.start_ms), end_ms: a.end_ms.min(b.end_ms) });
+    let length_ms = range.end_ms.min(context.now_ms).saturating_sub(range.start_ms.max(0));
+    let explained = |error| fail(QueryError::Parse(format!("{error}: restrict ts of the table {table}")));
+    context.host.check_length(length_ms).map_err(explained)?;
+    Ok(range)
 }
 
 #[async_trait]
@@ -89,7 +88,12 @@ impl TableProvider for MetricTable {
         let columns = Arc::new(self.columns.project(projection));
         let mut matchers = vec![Matcher::equal(METRIC_NAME, self.metric.as_str())];
         matchers.extend(matchers_of(filters, &self.columns, &self.context.query)?);
-        let scan = TableScan { matchers, range: self.range(filters)?, labels: columns.labels(), buckets: self.buckets };
+        let scan = TableScan {
+            matchers,
+            range: range_of(&self.context, &self.metric, filters)?,
+            labels: columns.labels(),
+            buckets: self.buckets,
+        };
         let scans = Scans::plan(Arc::clone(&self.context), scan, state.config().target_partitions())?;
         Ok(stream_plan(scans.to_string(), columns.schema(), scans.count(), move |at, task| {
             let (columns, schema) = (Arc::clone(&columns), columns.schema());

@@ -12,7 +12,7 @@ use pharos_query::alert_history::periods::samples_for;
 use pharos_query::alert_history::summary::{Timeline, noisiest};
 use pharos_query::alert_history::{ALERTS, History, NOTIFICATIONS, SILENCES};
 use pharos_query::memory::MemoryKind;
-use pharos_query::{QueryError, QueryOptions, Value};
+use pharos_query::{QueryError, QueryOptions};
 use serde_json::{Value as Json, json};
 
 use super::success;
@@ -90,8 +90,7 @@ impl Reader<'_> {
     async fn read(&mut self, metric: &str, matchers: &[Matcher], range: TimeRange) -> Result<(), QueryError> {
         let matchers = [&[Matcher::equal(METRIC_NAME, metric)], matchers].concat();
         let outcome = self.app.engine.samples(self.scope.first(), matchers, range, self.options.clone()).await?;
-        let Value::Matrix(matrix) = &outcome.value else { unreachable!("samples are a matrix") };
-        Ok(matrix.iter().try_for_each(|series| self.history.add(&series.labels, &series.samples))?)
+        self.history.add_all(&outcome.value)
     }
 }
 

@@ -28,16 +28,19 @@ mod write;
 mod applied_version;
 pub mod auth;
 mod disk_space;
+mod file_sizes;
 mod memory_budget;
 mod open_error;
 mod owned_runtime;
 mod peers;
 mod process_metrics;
+mod query_threads;
 mod replicas;
 mod restore_error;
 mod signals;
 mod tenant_ids;
 mod tenant_limits;
+mod tenant_usage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,9 +94,9 @@ use crate::flags::node_config::Downsampling;
 use alerting::alertmanager::OwnAlertmanager;
 use alerting::rules::Rules;
 use applied_version::AppliedVersion;
+use query_threads::QueryThreads;
 use read::lookup::LookupGate;
 use read::query_log::QueryLogs;
-use read::query_threads::QueryThreads;
 use write::scraping::Scraping;
 
 pub use alerting::instance::AlertmanagerInstance;
@@ -125,7 +128,7 @@ pub struct Node {
     /// The task that renews the plan of the memory guard.
     measuring: AbortOnDropHandle<()>,
     limits: Arc<TenantLimits>,
-    usage: write::usage::UsageSource,
+    usage: tenant_usage::UsageSource,
     /// The task that reports the usage of rate limits to the other nodes.
     reporting: AbortOnDropHandle<()>,
     source: Arc<dyn SeriesSource>,

@@ -5,7 +5,6 @@
 mod census;
 pub mod deletion;
 mod disk_counter;
-pub mod file_sizes;
 mod newest_samples;
 pub mod repair;
 pub mod restart;

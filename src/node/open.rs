@@ -46,10 +46,10 @@ use crate::node::replicas::manifest_pointers::MetaPointers;
 use crate::node::replicas::shippers::Shippers;
 use crate::node::replicas::stores::{StoreOptions, Stores};
 use crate::node::restore::{self, Restore};
+use crate::node::tenant_usage::UsageSource;
 use crate::node::write::guard::MemoryGuard;
 use crate::node::write::pushgateway;
 use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
-use crate::node::write::usage::UsageSource;
 use crate::node::{Node, OpenError, TenantLimits, disk_space, random_bytes};
 
 /// The directories in the storage path.

@@ -24,16 +24,17 @@ use crate::node::TenantLimits;
 use crate::node::alerting::tenants::Tenants;
 use crate::node::alerting::transport;
 use crate::node::alerting::transport::{AlertingRequest, RejectionCounts};
+use crate::node::file_sizes;
 use crate::node::maintenance::deletion::DeleteQuestion;
-use crate::node::maintenance::{deletion, file_sizes, repair, shipping, tenant_deletion};
+use crate::node::maintenance::{deletion, repair, shipping, tenant_deletion};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
 use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::{active_queries, index_query};
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::tenant_usage::UsageSource;
 use crate::node::write::guard::{MemoryGuard, counts, existing};
 use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
-use crate::node::write::usage::UsageSource;
 use crate::node::write::{import, pushgateway};
 
 /// Number of response pieces that are produced ahead of the reader.

@@ -11,7 +11,6 @@ pub mod index_query;
 pub mod label_counts;
 pub mod lookup;
 pub mod query_log;
-pub mod query_threads;
 pub mod remote_read;
 pub mod scoped;
 pub mod sql;

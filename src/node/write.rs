@@ -16,4 +16,3 @@ pub mod scrape_threads;
 pub mod scraping;
 pub mod series_limit;
 pub mod targets;
-pub mod usage;

@@ -18,7 +18,7 @@ use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
 
 use crate::node::peers::client::{ANSWER_MAX, method};
-use crate::node::read::query_threads;
+use crate::node::query_threads;
 
 /// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {

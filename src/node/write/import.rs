@@ -13,7 +13,7 @@ use pharos_storage::manifest::{CommitError, Manifest};
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
-use crate::node::maintenance::file_sizes;
+use crate::node::file_sizes;
 use crate::node::peers::client;
 use crate::node::peers::client::{method, rejected};
 use crate::node::replicas::local_partitions::LocalPartitions;

@@ -8,6 +8,13 @@ use pharos_model::TenantId;
 
 const WINDOW_SECONDS: u64 = 60;
 
+/// The samples that this node has stored.
+#[derive(Debug, Default)]
+pub struct WriteRates {
+    pub(crate) all: SampleRates,
+    pub(crate) of_rules: SampleRates,
+}
+
 /// A tenant has no entry once it has been idle for two windows. All times are monotonic.
 #[derive(Debug, Default)]
 pub(crate) struct SampleRates(Mutex<Windows>);

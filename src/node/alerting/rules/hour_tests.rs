@@ -32,7 +32,7 @@ use tokio::sync::watch;
 
 use super::ClusterStore;
 use crate::flags::{self, ServerFlags};
-use crate::node::read::query_threads::QueryThreads;
+use crate::node::query_threads::QueryThreads;
 use crate::node::{Node, Retention};
 
 /// The start of Prometheus' simulated time, 2000-01-01.

@@ -8,10 +8,10 @@ use pharos_query::memory::MemoryKind;
 use pharos_storage::partition::Partition;
 use serde::{Deserialize, Serialize};
 
-use super::sample_rates::SampleRates;
-use super::series_limit::Counts;
 use crate::node::peers::client::method;
 use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::write::sample_rates::{SampleRates, WriteRates};
+use crate::node::write::series_limit::Counts;
 use crate::node::{Node, TenantLimits, off_thread};
 
 /// The number of a tenant's largest metrics that each partition reports.
@@ -44,13 +44,6 @@ impl TenantUsage {
     pub fn largest_metric(&self) -> Option<(&str, u64)> {
         self.counts.metrics.iter().map(|(name, series)| (name.as_str(), *series)).max_by_key(|(_, series)| *series)
     }
-}
-
-/// The samples that this node has stored.
-#[derive(Debug, Default)]
-pub struct WriteRates {
-    pub(crate) all: SampleRates,
-    pub(crate) of_rules: SampleRates,
 }
 
 /// What one node knows. The keys of type `String` are tenants.

@@ -39,7 +39,9 @@ TEMPLATE_MS = 2**41 + 12345
 
 
 def templates(count: int) -> list[bytes]:
-    encoded = [series({"__name__": "requests_total", "job": "api", "instance": str(i // 100), "path": str(i % 100)}, TEMPLATE_MS) for i in range(count)]
+    encoded = [
+        series({"__name__": "requests_total", "job": "api", "instance": str(i // 100), "path": str(i % 100)}, TEMPLATE_MS) for i in range(count)
+    ]
     return [b"".join(encoded[first : first + BATCH]) for first in range(0, count, BATCH)]
 
 
@@ -112,14 +114,18 @@ def main() -> None:
     options = parser.parse_args()
     with servers() as group, ThreadPoolExecutor(1) as background:
         nodes = start_cluster(group, options.pharos, 4096, "", "--web.enable-mimir-api")
-        end_ms, requests = now_ms(), {"quiet": templates(QUIET_SERIES), "noisy": templates(options.series)}
+        end_ms, requests = (now_ms(), {"quiet": templates(QUIET_SERIES), "noisy": templates(options.series)})
         for at_ms, tenant in itertools.product(range(end_ms - HISTORY_ROUNDS * STEP_MS, end_ms, STEP_MS), requests):
             assert all(write(nodes[0], tenant, template, at_ms) == 204 for template in requests[tenant])
         limits = group.folder / "limits.yml"
-        limits.write_text(f"default: {{ruler_min_rule_evaluation_interval: 1s, ingestion_rate: {options.rate}, ingestion_burst_size: {options.rate}}}")
+        limits.write_text(
+            f"default: {{ruler_min_rule_evaluation_interval: 1s, ingestion_rate: {options.rate}, ingestion_burst_size: {options.rate}}}"
+        )
         push = [options.pharos, "cluster", "config", "push", f"--url=http://127.0.0.1:{nodes[0].port}", "limits.yml", str(limits)]
         eventually("the limits are pushed", lambda: subprocess.run(push, capture_output=True, check=False).returncode == 0)
-        eventually("the rule is stored", lambda: nodes[0].ask("POST", "/mimir/prometheus/config/v1/rules/n", GROUP, {"X-Scope-OrgID": "quiet"})[0] == 202)
+        eventually(
+            "the rule is stored", lambda: nodes[0].ask("POST", "/mimir/prometheus/config/v1/rules/n", GROUP, {"X-Scope-OrgID": "quiet"})[0] == 202
+        )
         eventually("the rule is evaluated", lambda: quiet_result(nodes[0], "count_over_time(total[1h]) >= 5"))
         stop = threading.Event()
         writing = background.submit(write_quietly, nodes, stop)

@@ -112,3 +112,15 @@ impl Annotations {
         (warnings, infos)
     }
 }
+
+/// The words by which a warning says that a data file was lost.
+pub(crate) const INCOMPLETE: &str = "the result may be incomplete";
+
+pub fn is_about_lost_file(warning: &str) -> bool {
+    warning.contains(INCOMPLETE)
+}
+
+/// Returns whether a warning or an error says that a remote store failed.
+pub fn is_about_remote_store(text: &str) -> bool {
+    text.starts_with("remote_read: ") || text.starts_with("expanding series: ")
+}

@@ -23,14 +23,12 @@ use tokio::task::JoinSet;
 pub(crate) use self::chunk::{Chunk, ChunkWriter, Row};
 use self::summary::Summaries;
 pub(crate) use self::summary::{Buckets, Summary, one_nan, order_key, value_of_key};
+use crate::annotation::INCOMPLETE;
 use crate::error::{QueryError, fail};
 use crate::exec::QueryContext;
 use crate::functions::function_annotation::rfc3339;
 use crate::source::{SampleColumns, SelectRequest, Selection, SeriesSamples};
 use crate::wire::wire_struct;
-
-/// The words by which a warning reports lost samples, here and in PromQL.
-pub(crate) const INCOMPLETE: &str = "the result may be incomplete";
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Chunk>>;
 

@@ -63,7 +63,7 @@ impl QueryRun<'_> {
         }
         let (mut gathered, mut paid) = (Vec::with_capacity(selectors.len()), Vec::new());
         for (selector, mut parts) in selectors.into_iter().zip(series) {
-            let (own, own_memory) = self.own_samples(tree, &selector).await?;
+            let (own, own_memory) = self.own_samples(tree, &selector, &context).await?;
             paid.push(own_memory);
             parts.insert(0, own);
             if let Some(overlay) = overlay {
@@ -85,6 +85,7 @@ impl QueryRun<'_> {
         &self,
         tree: &Expr,
         selector: &RemoteSelector,
+        outer: &QueryContext,
     ) -> Result<(Vec<Series>, AnswerMemory), QueryError> {
         let TimeRange { start_ms, end_ms } = selector.range;
         let range = RawRange {
@@ -109,6 +110,7 @@ impl QueryRun<'_> {
         };
         let (context, evaluated) = Box::pin(run.retry_without_lost(tree, &lowered)).await?;
         let (Value::Matrix(series), _) = evaluated? else { unreachable!("samples are a matrix") };
+        context.annotations.list().into_iter().for_each(|annotation| outer.annotations.add(annotation));
         Ok((series, context.take_answer_memory()))
     }
 }

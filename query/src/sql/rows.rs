@@ -6,8 +6,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::annotation::{is_about_lost_file, is_about_remote_store};
 use crate::error::QueryError;
-use crate::table_scan::INCOMPLETE;
 
 /// The rows of a statement. Dropping them cancels it.
 #[derive(Debug)]
@@ -51,10 +51,10 @@ impl SqlRows {
         Ok(self.batches.try_recv().ok())
     }
 
-    /// Like [`Self::next`], for a format that cannot carry warnings. The warning of lost samples becomes an error.
+    /// Like [`Self::next`], for a format that cannot carry warnings. A warning of missing samples becomes an error.
     pub(super) async fn next_without_warnings(&mut self) -> Result<Option<RecordBatch>, QueryError> {
         let batch = self.next().await?;
-        match self.warnings.iter().find(|warning| warning.contains(INCOMPLETE)) {
+        match self.warnings.iter().find(|warning| is_about_lost_file(warning) || is_about_remote_store(warning)) {
             Some(lost) => Err(QueryError::Execution(format!("{lost}: exclude that time, or use the format json"))),
             None => Ok(batch),
         }

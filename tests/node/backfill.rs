@@ -33,6 +33,25 @@ fn sealed_blocks_are_filled_in_dependency_order_and_stored_values_are_kept() {
 }
 
 #[test]
+fn results_wait_for_a_remote_store_and_include_series_that_other_files_record() {
+    let url = format!("http://127.0.0.1:{}/read", crate::harness::free_port());
+    let node = Node::start(&format!("remote_read: [{{url: '{url}', read_recent: true}}]"), &["--web.enable-lifecycle"]);
+    let start_ms = minute_ago(10 * MINUTE_MS);
+    let samples: Vec<_> = (0..10).map(|at| (start_ms + at * MINUTE_MS, 10.0)).collect();
+    assert_eq!(node.write(&[(&[("__name__", "part"), ("job", "other")], &samples)]).0, 204);
+    let (status, body) = node.post_form("/api/v1/sql", &[("query", "SELECT * FROM promql('part')"), ("format", "csv")]);
+    assert!(status == 422 && body.contains("remote_read"), "{status}: {body}");
+
+    let rules = "groups: [{name: g, rules: [{record: part, expr: vector(1)}, {record: total, expr: sum(part)}]}]";
+    data(node.post_form(PATH, &[("rules", rules), ("since", "9m")]));
+    eventually("the job waits", || node.data(PATH)[0]["error"].as_str().is_some_and(|it| it.contains("remote_read")));
+    assert_eq!(node.number("count_over_time(total[1h])", None), None);
+    node.reconfigure(NO_SCRAPES);
+    eventually("the job is done", || node.data(PATH)[0]["state"] == "done");
+    assert_eq!(node.number("min_over_time(total[1h])", None), Some(11.0));
+}
+
+#[test]
 fn jobs_queue_survive_a_restart_and_are_canceled_only_by_their_tenant() {
     let mut node = Node::start(NO_SCRAPES, &[]);
     let [first, second] = ["1y", "5m"].map(|since| data(node.post_form(PATH, &[("rules", ENDLESS), ("since", since)])));

@@ -1,17 +1,21 @@
 //! Tests of backfills in a cluster.
 
-use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use pharos_test_server::{TestServer, respond};
 use serde_json::Value;
 
 use super::Cluster;
 use crate::backfill::PATH;
 use crate::backtest::data;
-use crate::harness::{Node, eventually, eventually_some, now_ms};
+use crate::harness::{Node, compress, eventually, eventually_some, now_ms};
 use crate::late_samples::metric;
 
 const SLOTS: i64 = 200;
 const INTERVAL_MS: i64 = 500;
+/// A remote read response with one result and no series.
+const EMPTY_RESULT: &[u8] = &[0x0a, 0];
 /// Each instance comes and goes, which takes staleness markers.
 const SPARSE: &str = "input % 3 > 0";
 
@@ -43,12 +47,16 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let file = own.path().join("rules.yml");
     std::fs::write(&file, rules("live")).unwrap();
     // Each slice of the job reads from this store, so the test can hold the job between two slices.
-    let store = TcpListener::bind("127.0.0.1:0").unwrap();
-    store.set_nonblocking(true).unwrap();
+    let (runtime, reads_left) = (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicUsize::new(1)));
+    let left = reads_left.clone();
+    let store = runtime.block_on(TestServer::start(move |_| {
+        let is_up = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+        respond(if is_up { 200 } else { 503 }, "application/x-protobuf", compress(EMPTY_RESULT))
+    }));
     let config = format!(
-        "rule_files: ['{}']\nremote_read: [{{url: 'http://{}', read_recent: true, required_matchers: {{reader: filled}}}}]",
+        "rule_files: ['{}']\nremote_read: [{{url: '{}', read_recent: true, required_matchers: {{reader: filled}}}}]",
         file.display(),
-        store.local_addr().unwrap()
+        store.url("/")
     );
     let mut cluster = Cluster::with(own, 3, &config, |_| Vec::new());
     // The input reaches into the future, so that no live evaluation races with a write.
@@ -70,16 +78,17 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let [start, end] = [end_ms - SLOTS * INTERVAL_MS + 1, end_ms].map(|ms| (ms as f64 / 1000.0).to_string());
     let job = data(node.post_form(PATH, &[("rules", &rules("filled")), ("start", &start), ("end", &end)]));
     let path = format!("{PATH}/{}", job["id"].as_str().unwrap());
-    let held =
-        eventually_some("a slice is stored", || store.accept().ok().filter(|_| node.data(&path)["samples"] != 0));
-    let runs_it = |node: &Node| metric(node, "pharos_backfill_jobs") == 1.0;
-    let owner = eventually_some("a node runs the job", || cluster.nodes.iter().position(runs_it));
+    eventually("a slice is stored, and the next one has failed", || {
+        let job = node.data(&path);
+        job["samples"] != 0 && job["error"].as_str().is_some_and(|error| error.contains("remote_read"))
+    });
+    let ran_it = |node: &Node| metric(node, "pharos_backfill_samples_total") > 0.0;
+    let owner = eventually_some("a node has run the job", || cluster.nodes.iter().position(ran_it));
     cluster.nodes.remove(owner).kill();
-    drop((store, held));
+    reads_left.store(usize::MAX, Ordering::Relaxed);
     let node = &cluster.nodes[0];
     eventually("the job is done", || node.get(&path).1.contains(r#""state":"done""#));
-    assert!(node.get(&path).1.contains("warning: "), "the failed remote reads are reported");
-    assert!(cluster.nodes.iter().any(|node| metric(node, "pharos_backfill_samples_total") > 0.0));
+    assert!(cluster.nodes.iter().any(ran_it));
 
     for name in ["sparse", "rate", "sum"] {
         let until_ms = end_ms - 130;

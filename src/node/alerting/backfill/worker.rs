@@ -118,7 +118,7 @@ impl Worker {
     async fn fill(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
         let app = &*self.app;
         let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
-        let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant));
+        let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
         let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
         while let Some(slice) = replay.next_slice().await? {

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_model::vector::Point;
 use pharos_model::{CounterResetHint, LabelSet, Sample, TenantId, TimestampMs};
+use pharos_query::annotation::{is_about_lost_file, is_about_remote_store};
 use pharos_query::memory::{Account, MemoryError, MemoryKind};
 use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
 use pharos_query::{Engine, HistogramSample, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value};
@@ -30,6 +31,7 @@ pub(crate) struct ClusterHistory {
     memory: Account,
     reserved_bytes: Mutex<usize>,
     warnings: Mutex<BTreeSet<String>>,
+    is_backfill: bool,
 }
 
 impl ClusterHistory {
@@ -42,7 +44,13 @@ impl ClusterHistory {
             memory: app.memory.account(MemoryKind::Query),
             reserved_bytes: Mutex::default(),
             warnings: Mutex::default(),
+            is_backfill: false,
         }
+    }
+
+    /// Makes queries read every stored sample or fail, because a second backfill does not correct a stored result.
+    pub(crate) fn for_backfill(self) -> Self {
+        Self { is_backfill: true, ..self }
     }
 
     /// Returns the warnings of the queries so far.
@@ -53,7 +61,7 @@ impl ClusterHistory {
     async fn evaluate(&self, text: &str, steps: Steps, overlay: Overlay) -> Result<QueryOutcome, ReplayError> {
         let mut options = self.options.clone();
         if !overlay.is_empty() {
-            options.overlay = Some(Arc::new(RuleOverlay(overlay)));
+            options.overlay = Some(Arc::new(RuleOverlay { outputs: overlay, hides_stored: !self.is_backfill }));
         }
         if steps.count == 1 {
             return self.engine.instant(&self.tenant, text, steps.start_ms, options).await.map_err(replay_error);
@@ -82,6 +90,9 @@ impl History for ClusterHistory {
     ) -> BoxFuture<'a, Result<RangeResult, ReplayError>> {
         Box::pin(async move {
             let mut outcome = self.evaluate(expression, steps, overlay).await?;
+            if self.is_backfill {
+                check_complete(&outcome.warnings)?;
+            }
             let mut warnings = self.warnings.lock();
             outcome.warnings.truncate(WARNINGS_MAX - warnings.len());
             warnings.extend(outcome.warnings.drain(..));
@@ -105,8 +116,19 @@ impl History for ClusterHistory {
     }
 }
 
+fn check_complete(warnings: &[String]) -> Result<(), ReplayError> {
+    if let Some(failure) = warnings.iter().find(|warning| is_about_remote_store(warning)) {
+        return Err(ReplayError::Unavailable(failure.clone()));
+    }
+    warnings
+        .iter()
+        .find(|warning| is_about_lost_file(warning))
+        .map_or(Ok(()), |lost| Err(ReplayError::Failed(lost.clone())))
+}
+
 pub(crate) fn replay_error(error: QueryError) -> ReplayError {
     match error {
+        QueryError::Execution(text) if is_about_remote_store(&text) => ReplayError::Unavailable(text),
         QueryError::Parse(_) | QueryError::Execution(_) => ReplayError::Failed(error.to_string()),
         QueryError::TooManySamples { .. }
         | QueryError::MemoryLimit { .. }
@@ -140,17 +162,20 @@ fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayErr
 }
 
 #[derive(Debug)]
-struct RuleOverlay(Overlay);
+struct RuleOverlay {
+    outputs: Overlay,
+    hides_stored: bool,
+}
 
 impl SeriesOverlay for RuleOverlay {
     fn select(&self, selector: &RemoteSelector, memory: &RemoteMemory) -> Result<Vec<Series>, QueryError> {
-        let parts = self.0.select(&selector.matchers, selector.range);
+        let parts = self.outputs.select(&selector.matchers, selector.range);
         memory.try_grow(parts.iter().map(|(_, samples)| size_of::<Series>() + size_of_val(*samples)).sum())?;
         Ok(parts.into_iter().map(|(labels, samples)| as_stored(labels, samples)).collect())
     }
 
     fn replaces_from(&self, labels: &LabelSet) -> Option<TimestampMs> {
-        self.0.replaces_from(labels)
+        self.outputs.replaces_from(labels).filter(|_| self.hides_stored)
     }
 }
 

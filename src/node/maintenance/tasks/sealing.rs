@@ -3,6 +3,7 @@
 //! A pass lists each partition once, and runs the sealer only for the tenants that have work.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,11 +128,15 @@ impl PartitionPass<'_> {
             match work {
                 SealWork::Due if series > SMALL_SERIES_MAX => plan.large.push(tenant),
                 SealWork::Due => plan.small.push(tenant),
-                SealWork::Takeover if plan.takeovers.len() < TAKEOVERS_MAX => plan.takeovers.push(tenant),
-                SealWork::Takeover | SealWork::Nothing => {}
+                SealWork::Takeover => plan.takeovers.push(tenant),
+                SealWork::Nothing => {}
             }
             tokio::task::coop::consume_budget().await;
         }
+        // A random choice, so that takeovers that keep failing do not block the garbage collection of other tenants.
+        let order = RandomState::new();
+        plan.takeovers.sort_by_cached_key(|tenant| order.hash_one(tenant));
+        plan.takeovers.truncate(TAKEOVERS_MAX);
         Ok(plan)
     }
 

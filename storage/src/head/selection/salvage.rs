@@ -51,13 +51,19 @@ impl HeadSelection {
             }
         };
         let mut chunk = ChunkBytes::default();
+        let mut later_max_ts = TimestampMs::MAX;
         for at in found.of(series.series, series.last_chunk) {
             let Some(Ok(header)) = self.segments.read(at, &mut chunk) else { continue };
+            // The original of a relocated chunk links to a file that may be gone, which would hide the loss.
+            if !header.out_of_order && header.max_ts >= later_max_ts {
+                continue;
+            }
             if at != expected {
                 note(header.max_ts.saturating_add(1), newer_ts.saturating_sub(1));
             }
             expected = header.prev;
             if !header.out_of_order {
+                later_max_ts = header.max_ts;
                 newer_ts = first_ts(chunk.stream()).unwrap_or(newer_ts);
             }
             if expected == ChunkPtr::NONE {

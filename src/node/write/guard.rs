@@ -57,7 +57,15 @@ pub struct MemoryGuard {
     plan: watch::Sender<Arc<Plan>>,
     /// Notified when a write waits for the next plan.
     wanted: Notify,
+    rounds: watch::Sender<Rounds>,
     metrics: GuardMetrics,
+}
+
+/// The numbers of the newest exchanges of reports that have begun and finished.
+#[derive(Debug, Default)]
+struct Rounds {
+    begun: u64,
+    finished: u64,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +88,17 @@ impl MemoryGuard {
     ) -> Result<Arc<Self>, prometheus::Error> {
         let (state, plan, wanted) = (Mutex::default(), watch::Sender::default(), Notify::new());
         let metrics = GuardMetrics::register(registry)?;
-        let guard = Self { local, liveness, clock, limit_bytes, state, plan, wanted, metrics };
+        let guard = Self {
+            local,
+            liveness,
+            clock,
+            limit_bytes,
+            state,
+            plan,
+            wanted,
+            rounds: watch::Sender::default(),
+            metrics,
+        };
         guard.measure(Vec::new());
         Ok(Arc::new(guard))
     }
@@ -89,12 +107,14 @@ impl MemoryGuard {
         self.plan.borrow().clone()
     }
 
-    /// Requests a measurement for `samples` that a ceiling has held back, and waits for the next plan.
+    /// Requests a measurement for `samples` that a ceiling has held back, and waits for a plan from reports that were
+    /// requested after this call. An earlier one may lack part of the caller's series, and give their room away again.
     pub(crate) async fn next_plan(&self, samples: usize) {
         self.metrics.delayed.inc_by(samples as u64);
-        let mut plans = self.plan.subscribe();
+        let mut rounds = self.rounds.subscribe();
+        let begun = rounds.borrow().begun;
         self.wanted.notify_one();
-        plans.changed().await.expect("the guard holds the sender");
+        rounds.wait_for(|rounds| rounds.finished > begun).await.expect("the guard holds the sender");
     }
 
     pub(crate) fn count_refused(&self, scope: Scope, samples: usize) {

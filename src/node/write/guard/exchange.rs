@@ -24,8 +24,10 @@ impl MemoryGuard {
     /// Renews the plan until the future is dropped. Fails if a measurement panics.
     pub(crate) async fn run(self: Arc<Self>) -> Result<(), JoinError> {
         loop {
+            self.rounds.send_modify(|rounds| rounds.begun += 1);
             let (guard, reports) = (Arc::clone(&self), self.fetch_reports().await);
             spawn_blocking(move || guard.measure(reports)).await?;
+            self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
             sleep(PAUSE_MIN).await;
             let _elapsed = timeout(PAUSE_MAX - PAUSE_MIN, self.wanted.notified()).await;
         }

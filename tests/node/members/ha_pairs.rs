@@ -93,6 +93,8 @@ fn a_pair_is_one_series_through_a_failover_and_restarts() {
     nodes[1].kill();
     nodes.iter_mut().for_each(Node::relaunch);
     for node in nodes.iter() {
+        // After a crash, a node applies its newest metadata entry only once a leader has confirmed the commit.
+        eventually("the node applies the limits", || get(node, "/api/v1/user_limits")["accept_ha_samples"] == true);
         assert_eq!(get(node, "/distributor/ha_tracker")["elected"][0]["replica"], "b");
         assert_eq!(write(node, "a", &[(start + 2600, 9.0)]), 202);
     }

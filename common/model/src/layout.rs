@@ -5,35 +5,81 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::labels::LabelSet;
 use crate::matcher::Matcher;
-use crate::partition::{PartitionId, matchers_key, pick, series_key};
+use crate::partition::{PartitionId, fixed_target, pick, series_key, spread_key, target_key};
 use crate::tenant::TenantId;
 
 /// Assigns the series of a tenant to partitions. Stored data depends on the result, so it must never change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// The number of partitions in the cluster.
+    /// The number of partitions that the cluster uses in the [era](crate::Era) of this layout.
     count: u16,
     shard: Option<Arc<[u16]>>,
+    spread: Option<Arc<[SpreadTarget]>>,
+}
+
+/// A target whose series are hashed one by one, instead of sharing a partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SpreadTarget {
+    pub job: String,
+    /// `None` for all instances of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+}
+
+/// Selects the series that a layout assigns to one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeriesFilter {
+    pub layout: Layout,
+    pub partition: u16,
+}
+
+impl SpreadTarget {
+    pub fn covers(&self, job: &str, instance: &str) -> bool {
+        self.job == job && self.instance.as_ref().is_none_or(|own| own == instance)
+    }
+
+    /// Returns whether a series of this target may satisfy the matchers.
+    pub(crate) fn may_match(&self, matchers: &[Matcher]) -> bool {
+        matchers.iter().all(|matcher| match (matcher.name.as_str(), &self.instance) {
+            ("job", _) => matcher.single_value().is_none_or(|job| job == self.job),
+            ("instance", Some(own)) => matcher.single_value().is_none_or(|instance| instance == own),
+            _ => true,
+        })
+    }
+}
+
+impl SeriesFilter {
+    pub fn accepts(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
+        self.layout.of_series(tenant, labels).0 == self.partition
+    }
 }
 
 impl Layout {
     /// Returns layout 0, which uses all `count` partitions as [`crate::partition::of_series`] does.
     pub fn all(count: u16) -> Self {
-        Self { count, shard: None }
+        Self { count, shard: None, spread: None }
     }
 
     /// Returns the layout on the partitions of `shard`, or `None` unless they are ascending, below `count`, and at
     /// least one. Without a shard, it returns layout 0.
     pub fn new(count: u16, shard: Option<Arc<[u16]>>) -> Option<Self> {
         let is_valid = |shard: &[u16]| shard.is_sorted_by(|a, b| a < b) && shard.last().is_some_and(|it| *it < count);
-        shard.as_deref().is_none_or(is_valid).then_some(Self { count, shard })
+        shard.as_deref().is_none_or(is_valid).then_some(Self { count, shard, spread: None })
     }
 
-    /// Returns the number of partitions in the cluster.
+    /// Returns the layout on the same shard in another era. The shard may have partitions that were added after it.
+    pub(crate) fn in_era(&self, count: u16, spread: Option<Arc<[SpreadTarget]>>) -> Self {
+        // A single partition has all series in every era, and equal layouts are cheaper to read.
+        if self.only().is_some() { self.clone() } else { Self { count, shard: self.shard.clone(), spread } }
+    }
+
+    /// Returns a number above that of every partition of this layout.
     pub fn cluster_partitions(&self) -> u16 {
-        self.count
+        self.shard().and_then(<[u16]>::last).map_or(self.count, |last| self.count.max(last + 1))
     }
 
     /// Returns the partitions, unless this is layout 0.
@@ -56,12 +102,47 @@ impl Layout {
     }
 
     pub fn of_series(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
-        self.only().unwrap_or_else(|| self.of_key(series_key(tenant, labels)))
+        self.only().unwrap_or_else(|| {
+            let target = self.spread.as_ref().and_then(|_| labels.get("job").zip(labels.get("instance")));
+            let is_spread = target.is_some_and(|(job, instance)| self.spreads(job, instance));
+            self.of_key(if is_spread { spread_key(tenant, labels) } else { series_key(tenant, labels) })
+        })
+    }
+
+    /// Returns the partition whose leader scrapes the target with these labels, whether or not it is spread.
+    pub fn of_scrape_target(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
+        self.of_key(series_key(tenant, labels))
     }
 
     /// Returns the only partition that can contain series that satisfy the matchers, or `None` if several can.
     pub fn of_matchers(&self, tenant: &TenantId, matchers: &[Matcher]) -> Option<PartitionId> {
-        self.only().or_else(|| Some(self.of_key(matchers_key(tenant, matchers)?)))
+        self.only().or_else(|| fixed_target(matchers).and_then(|(job, instance)| self.of_target(tenant, job, instance)))
+    }
+
+    /// Returns the partition that has all series of a target, or `None` if the target is spread.
+    pub(crate) fn of_target(&self, tenant: &TenantId, job: &str, instance: &str) -> Option<PartitionId> {
+        (!self.spreads(job, instance)).then(|| self.of_key(target_key(tenant, job, instance)))
+    }
+
+    pub(crate) fn spread(&self) -> &[SpreadTarget] {
+        self.spread.as_deref().unwrap_or_default()
+    }
+
+    fn spreads(&self, job: &str, instance: &str) -> bool {
+        self.spread().iter().any(|target| target.covers(job, instance))
+    }
+
+    /// Returns the partitions to which this layout can assign a key that `other` assigns to `partition`.
+    pub(crate) fn overlapping(&self, other: &Self, partition: PartitionId) -> Vec<PartitionId> {
+        if self.count == other.count {
+            return vec![partition];
+        }
+        if self.shard.is_some() {
+            return self.partitions().collect();
+        }
+        // Both layouts cut the range of keys into equal pieces.
+        let (own, others, at) = (u32::from(self.count), u32::from(other.count), u32::from(partition.0));
+        (at * own / others..((at + 1) * own).div_ceil(others)).map(|at| PartitionId(at as u16)).collect()
     }
 
     fn only(&self) -> Option<PartitionId> {
@@ -73,7 +154,7 @@ impl Layout {
         let first = pick(key, self.count);
         let Some(shard) = self.shard().filter(|shard| !shard.contains(&first.0)) else { return first };
         let rank = |partition: &u16| twox_hash::XxHash64::oneshot(key, &partition.to_le_bytes());
-        PartitionId(shard.iter().copied().max_by_key(rank).expect("a shard has a partition"))
+        shard.iter().copied().max_by_key(rank).map_or(first, PartitionId)
     }
 }
 

@@ -69,6 +69,12 @@ impl Matcher {
         Self { name: name.into(), op: MatchOp::Equal, value: value.into(), regex: None }
     }
 
+    /// Creates a matcher that accepts exactly these values.
+    pub fn any_of<'a>(name: &str, values: impl IntoIterator<Item = &'a String>) -> Result<Self, RegexError> {
+        let escaped: Vec<String> = values.into_iter().map(|value| ::regex::escape(value)).collect();
+        Self::new(MatchOp::Regex, name, escaped.join("|"))
+    }
+
     /// Returns whether a label value satisfies the matcher. An absent label is passed as an empty string.
     pub fn matches(&self, value: &str) -> bool {
         match (self.op, &self.regex) {

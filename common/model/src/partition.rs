@@ -36,17 +36,27 @@ pub(crate) fn series_key(tenant: &TenantId, labels: &LabelSet) -> u64 {
     }
 }
 
-/// Returns the only partition that can contain series that satisfy the matchers, or `None` if any partition can.
-pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> Option<PartitionId> {
-    Some(pick(matchers_key(tenant, matchers)?, partitions))
+/// Returns the key of a series whose target is spread. The series of one histogram or summary share a key.
+pub(crate) fn spread_key(tenant: &TenantId, labels: &LabelSet) -> u64 {
+    let name = labels.metric_name().unwrap_or_default();
+    let family = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
+    let rest = labels.filter(|name| ![METRIC_NAME, BUCKET_LABEL, "quantile"].contains(&name));
+    hash_parts(&[tenant.as_str().as_bytes(), b"spread", family.as_bytes(), rest.as_bytes()])
 }
 
-pub(crate) fn matchers_key(tenant: &TenantId, matchers: &[Matcher]) -> Option<u64> {
+/// Returns the only partition that can contain series that satisfy the matchers, or `None` if any partition can.
+pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> Option<PartitionId> {
+    let (job, instance) = fixed_target(matchers)?;
+    Some(of_target(tenant, job, instance, partitions))
+}
+
+/// Returns the job and the instance, if the matchers allow only one value of each.
+pub(crate) fn fixed_target(matchers: &[Matcher]) -> Option<(&str, &str)> {
     let fixed = |name: &str| {
         let of_name = matchers.iter().filter(|matcher| matcher.name == name);
         of_name.filter_map(Matcher::single_value).find(|value| !value.is_empty())
     };
-    Some(target_key(tenant, fixed("job")?, fixed("instance")?))
+    fixed("job").zip(fixed("instance"))
 }
 
 /// Returns the partition of a scrape target, which is also the partition of the series that it exposes.
@@ -65,7 +75,7 @@ pub fn home_of(tenant: &TenantId, partitions: u16) -> PartitionId {
     pick(hash_parts(&[tenant.as_str().as_bytes(), b"home"]), partitions)
 }
 
-fn target_key(tenant: &TenantId, job: &str, instance: &str) -> u64 {
+pub(crate) fn target_key(tenant: &TenantId, job: &str, instance: &str) -> u64 {
     hash_parts(&[tenant.as_str().as_bytes(), b"target", job.as_bytes(), instance.as_bytes()])
 }
 

@@ -18,7 +18,7 @@ mod pointer;
 mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
+pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
 pub use format::ManifestFormat;
 pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;

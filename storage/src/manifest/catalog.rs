@@ -23,7 +23,8 @@ use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
 use self::garbage::Garbage;
-use self::local_cache::LocalCache;
+pub use self::local_cache::ManifestPeers;
+use self::local_cache::{LocalCache, Slot};
 use self::orphan_gc::Leadership;
 use self::publish::Published;
 use super::{Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
@@ -89,6 +90,7 @@ pub struct Catalog {
     changes: Mutex<HashMap<TenantId, Arc<tokio::sync::Mutex<()>>>>,
     cached: Mutex<HashMap<TenantId, Arc<Manifest>>>,
     local_cache: Option<Arc<LocalCache>>,
+    peers: Option<Arc<dyn ManifestPeers>>,
     change_log: ChangeLog,
 }
 
@@ -106,6 +108,7 @@ impl Catalog {
             changes: Mutex::default(),
             cached: Mutex::default(),
             local_cache: None,
+            peers: None,
             change_log: ChangeLog::default(),
         }
     }
@@ -114,6 +117,17 @@ impl Catalog {
     #[must_use]
     pub fn with_local_cache(self, fs: Arc<dyn FileSystem>, dir: PathBuf) -> Self {
         Self { local_cache: Some(Arc::new(LocalCache::new(fs, dir))), ..self }
+    }
+
+    /// Asks other nodes for a manifest that neither the object store nor the local cache can supply.
+    #[must_use]
+    pub fn with_peers(self, peers: Arc<dyn ManifestPeers>) -> Self {
+        Self { peers: Some(peers), ..self }
+    }
+
+    /// Returns the bytes of the manifest that `pointer` refers to, if they are in the local cache.
+    pub async fn cached_on_disk(&self, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Bytes> {
+        self.local_cache.as_ref()?.load(tenant, pointer).await
     }
 
     /// Waits for and returns the exclusive right to change a tenant's manifest.
@@ -204,18 +218,30 @@ impl Catalog {
         if let Some(known) = known {
             return Ok(known);
         }
-        let manifest = match (self.read(pointer).await, &self.local_cache) {
-            (Err(CommitError::Object(error)), Some(cache)) => cache.load(tenant, pointer).await.ok_or(error)?,
-            (read, _) => read?,
+        let manifest = match self.read(pointer).await {
+            Err(CommitError::Object(error)) => self.read_without_store(tenant, pointer).await.ok_or(error)?,
+            read => read?,
         };
         let manifest = Arc::new(manifest);
         self.cache_manifest(tenant, &manifest);
         Ok(manifest)
     }
 
-    async fn cache_on_disk(&self, manifest: &Manifest, bytes: Bytes) {
+    async fn read_without_store(&self, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Manifest> {
+        let decode =
+            |bytes: &[u8]| Manifest::decode(bytes, pointer.checksum).ok().filter(|it| it.version == pointer.version);
+        if let Some(manifest) = self.cached_on_disk(tenant, pointer).await.as_deref().and_then(decode) {
+            return Some(manifest);
+        }
+        let bytes = self.peers.as_ref()?.fetch(tenant, self.partition, pointer).await?;
+        let manifest = decode(&bytes)?;
+        self.cache_on_disk(&manifest, Slot::Current, bytes).await;
+        Some(manifest)
+    }
+
+    async fn cache_on_disk(&self, manifest: &Manifest, slot: Slot, bytes: Bytes) {
         if let Some(cache) = &self.local_cache {
-            cache.store(&manifest.tenant, bytes).await;
+            cache.store(&manifest.tenant, slot, bytes).await;
         }
     }
 

@@ -99,6 +99,7 @@ impl<'a> Change<'a> {
         let key = manifest_key(tenant, catalog.partition, next.version, checksum, owner);
         catalog.garbage.add_uncertain(tenant, [key.clone()]);
         catalog.bucket.put(&key, bytes.clone()).await?;
+        catalog.cache_on_disk(&next, super::Slot::Proposed, bytes).await;
         let pointer = ManifestPointer { version: next.version, key: key.clone(), checksum };
         catalog.leadership.begin_swap(tenant);
         let swapped = catalog.pointers.compare_and_swap(tenant, catalog.partition, expected, pointer).await?;
@@ -110,7 +111,9 @@ impl<'a> Change<'a> {
         catalog.garbage.settle(tenant, &key, &next);
         let next = Arc::new(next);
         catalog.cache_manifest(tenant, &next);
-        catalog.cache_on_disk(&next, bytes).await;
+        if let Some(cache) = &catalog.local_cache {
+            cache.promote(tenant).await;
+        }
         Ok(Some(next))
     }
 

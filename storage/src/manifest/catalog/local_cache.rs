@@ -1,28 +1,46 @@
 //! Keeps each tenant's newest manifest on the node's disk.
 //!
 //! Every query needs the manifest, even if it reads only the head. With this cache, a node that restarts during an
-//! outage of the object store can still evaluate rules. A file is used only if it has the checksum of the current
-//! pointer, so it is never stale and need not be synced.
+//! outage of the object store can still evaluate rules, and a node that has missed the newest manifest can get it from
+//! a peer. A file is used only if it has the checksum of the current pointer, so it is never stale and need not be
+//! synced.
 
+use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
-use pharos_model::TenantId;
+use pharos_model::{PartitionId, TenantId};
 use tracing::warn;
 
 use crate::manifest::{Manifest, ManifestPointer};
+
+/// The other nodes, as a source of manifests while the object store is unavailable.
+#[async_trait]
+pub trait ManifestPeers: fmt::Debug + Send + Sync {
+    /// Returns what [`Catalog::cached_on_disk`](super::Catalog::cached_on_disk) finds on any node.
+    async fn fetch(&self, tenant: &TenantId, partition: PartitionId, pointer: &ManifestPointer) -> Option<Bytes>;
+}
 
 /// The cached manifests of one partition.
 #[derive(Debug)]
 pub(super) struct LocalCache {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
-    /// Keeps two writers from interleaving in one file.
+    /// Keeps readers and writers from interleaving in one file.
     writing: Mutex<()>,
+}
+
+/// One of a tenant's two files.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Slot {
+    Current,
+    /// A version that this node is about to commit. No other node has it, so it is cached before it becomes current.
+    Proposed,
 }
 
 impl LocalCache {
@@ -31,8 +49,8 @@ impl LocalCache {
     }
 
     /// Stores the bytes of a manifest. A failure is logged, because the object store still has them.
-    pub(super) async fn store(self: &Arc<Self>, tenant: &str, bytes: Bytes) {
-        let (cache, path) = (Arc::clone(self), self.path(tenant));
+    pub(super) async fn store(self: &Arc<Self>, tenant: &str, slot: Slot, bytes: Bytes) {
+        let (cache, path) = (Arc::clone(self), self.path(tenant, slot));
         let write = move || {
             let _writing = cache.writing.lock();
             cache.fs.create_dir_all(&cache.dir)?;
@@ -45,26 +63,49 @@ impl LocalCache {
         }
     }
 
-    /// Returns the manifest that `pointer` refers to, if that is the cached one.
-    pub(super) async fn load(self: &Arc<Self>, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Manifest> {
-        let (cache, path) = (Arc::clone(self), self.path(tenant.as_str()));
-        let bytes = tokio::task::spawn_blocking(move || cache.fs.read(&path)).await.ok()?.ok()?;
-        Manifest::decode(&bytes, pointer.checksum).ok().filter(|manifest| manifest.version == pointer.version)
-    }
-
-    /// Removes the tenant's manifest unless it is newer than `version`. A file that remains is never used.
-    pub(super) async fn remove_up_to(self: &Arc<Self>, tenant: &TenantId, version: u64) {
-        let (cache, path) = (Arc::clone(self), self.path(tenant.as_str()));
-        let remove = move || {
+    /// Makes the proposed manifest the current one. After a failure, it is still found where it is.
+    pub(super) async fn promote(self: &Arc<Self>, tenant: &TenantId) {
+        let (cache, [current, proposed]) = (Arc::clone(self), self.paths(tenant));
+        let rename = move || {
             let _writing = cache.writing.lock();
-            let bytes = cache.fs.read(&path)?;
-            let is_newer = Manifest::decode(&bytes, crc32fast::hash(&bytes)).is_ok_and(|found| found.version > version);
-            if is_newer { io::Result::Ok(()) } else { cache.fs.remove_file(&path) }
+            cache.fs.rename(&proposed, &current)
         };
-        let _ = tokio::task::spawn_blocking(remove).await;
+        let _ = tokio::task::spawn_blocking(rename).await;
     }
 
-    fn path(&self, tenant: &str) -> PathBuf {
-        self.dir.join(format!("{tenant}.json"))
+    /// Returns the bytes of the manifest that `pointer` refers to, if it is cached.
+    pub(super) async fn load(self: &Arc<Self>, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Bytes> {
+        let (cache, paths, checksum) = (Arc::clone(self), self.paths(tenant), pointer.checksum);
+        let read = move || {
+            let _writing = cache.writing.lock();
+            paths.iter().filter_map(|path| cache.fs.read(path).ok()).find(|bytes| crc32fast::hash(bytes) == checksum)
+        };
+        tokio::task::spawn_blocking(read).await.ok()?.map(Bytes::from)
+    }
+
+    /// Removes the tenant's manifests unless they are newer than `version`. A file that remains is never used.
+    pub(super) async fn remove_up_to(self: &Arc<Self>, tenant: &TenantId, version: u64) {
+        for path in self.paths(tenant) {
+            let cache = Arc::clone(self);
+            let remove = move || {
+                let _writing = cache.writing.lock();
+                let bytes = cache.fs.read(&path)?;
+                let is_newer = Manifest::decode(&bytes, crc32fast::hash(&bytes)).is_ok_and(|it| it.version > version);
+                if is_newer { io::Result::Ok(()) } else { cache.fs.remove_file(&path) }
+            };
+            let _ = tokio::task::spawn_blocking(remove).await;
+        }
+    }
+
+    fn paths(&self, tenant: &TenantId) -> [PathBuf; 2] {
+        [Slot::Current, Slot::Proposed].map(|slot| self.path(tenant.as_str(), slot))
+    }
+
+    fn path(&self, tenant: &str, slot: Slot) -> PathBuf {
+        let extension = match slot {
+            Slot::Current => "json",
+            Slot::Proposed => "next",
+        };
+        self.dir.join(format!("{tenant}.{extension}"))
     }
 }

@@ -98,7 +98,7 @@ impl Catalog {
     pub(super) async fn read(&self, pointer: &ManifestPointer) -> Result<Manifest, CommitError> {
         let reason = match self.read_object(&pointer.key, pointer.checksum).await {
             Ok((manifest, bytes)) => {
-                self.cache_on_disk(&manifest, bytes).await;
+                self.cache_on_disk(&manifest, super::Slot::Current, bytes).await;
                 return Ok(manifest);
             }
             // The store is unreachable or the manifest is from a later release, so reading the copy would not help.

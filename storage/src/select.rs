@@ -20,9 +20,13 @@ mod series_sources;
 mod tests;
 
 pub use crate::head::cardinality::SeriesCounts;
+pub use crate::head::selection::{HEAD_COPY_BYTES_MAX, HeadCopy};
 pub use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SampleColumns, SampleSlices, SelectRequest};
 pub use batch::SeriesBatch;
 pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;
-pub use reader::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, PartitionReader, PartitionVersion, Selection};
+pub use reader::{
+    BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, MergedPart, MergedReader, PartitionReader, PartitionVersion,
+    Selection,
+};
 pub use resolution::{PastRawSpan, ResolutionRead};

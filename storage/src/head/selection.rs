@@ -4,6 +4,7 @@
 //! samples), which is a few hundred bytes per series. Full chunks are immutable, so it records only their locations.
 //! Decoding happens later, without a lock.
 
+mod copied;
 mod copying;
 mod decoding;
 mod full_chunks;
@@ -25,8 +26,10 @@ use crate::read::{Estimate, ReadError, SampleColumns, share_within};
 use crate::record::SeriesRef;
 use crate::start_timestamps;
 
+pub use copied::{HEAD_COPY_BYTES_MAX, HeadCopy};
 pub(crate) use salvage::Loss;
 
+use copied::CopiedSeries;
 use decoding::{SelectedStartTimestamps, StoredChunk, decode_into, push};
 use late::LateSelections;
 
@@ -59,6 +62,8 @@ pub struct HeadSelection {
     /// The result of a full scan, computed only if a chunk is corrupt.
     found: OnceLock<RecoveredChunks>,
     late: LateSelections,
+    /// Holds all samples if the selection was made from copies of heads.
+    copied: CopiedSeries,
     /// Set for the input of a data file. Queries charge their selections to their own budget.
     _charge: Option<CopyCharge>,
 }
@@ -96,6 +101,7 @@ impl HeadSelection {
             tombstones: HashMap::new(),
             found: OnceLock::new(),
             late: LateSelections::default(),
+            copied: CopiedSeries::default(),
             _charge: None,
         }
     }
@@ -120,7 +126,7 @@ impl HeadSelection {
     /// Returns whether reading the samples needs neither a chunk file nor any decoding.
     pub(crate) fn is_decoded(&self) -> bool {
         let has_no_chunks = |series: &SelectedSeries| series.last_chunk == ChunkPtr::NONE && series.open_count == 0;
-        self.late.heads.is_empty() && self.series.iter().all(has_no_chunks)
+        self.late.heads.is_empty() && self.copied.is_empty() && self.series.iter().all(has_no_chunks)
     }
 
     /// Returns the canonical label bytes of series `i`.
@@ -170,10 +176,14 @@ impl HeadSelection {
                 .sum::<usize>()
             + self.start_timestamps.values().map(SelectedStartTimestamps::memory_bytes).sum::<usize>()
             + self.late.memory_bytes()
+            + self.copied.memory_bytes()
     }
 
     /// Estimates the cost of reading the whole selection from the chunks of evenly spaced series.
     pub fn estimate(&self) -> Estimate {
+        if !self.copied.is_empty() {
+            return self.copied.estimate();
+        }
         let every = self.series.len().div_ceil(ESTIMATED_FROM_MAX).max(1);
         let mut seen = Estimate::default();
         for series in self.series.iter().step_by(every) {
@@ -220,6 +230,9 @@ impl HeadSelection {
     /// ascending and unique, and deleted samples are omitted. A corrupt chunk causes an error, and the caller must then
     /// discard `out`.
     pub fn read(&self, i: usize, range: TimeRange, out: &mut SampleColumns) -> Result<(), ReadError> {
+        if !self.copied.is_empty() {
+            return self.copied.read(self.series[i].series, range, out);
+        }
         self.read_chunks(i, range, None, out)?;
         if self.late.heads.is_empty() { Ok(()) } else { self.late.read(self.series[i].series, range, out) }
     }

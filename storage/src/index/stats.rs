@@ -1,6 +1,7 @@
 //! Cardinality statistics of the index, for `/api/v1/status/tsdb`.
 
 use pharos_model::labels::METRIC_NAME;
+use roaring::RoaringBitmap;
 
 use super::Index;
 use super::PairId;
@@ -48,6 +49,23 @@ impl Index {
             }
         }
         largest
+    }
+
+    /// Returns the job and the instance of each target that has at least `series_min` series.
+    pub(crate) fn large_targets(&self, series_min: u64) -> Vec<(String, String)> {
+        let large =
+            |name| self.pairs.of_name(name).iter().filter(|pair| self.postings[**pair as usize].len() >= series_min);
+        let value = |pair: u32| self.pairs.value(PairId(pair)).to_owned();
+        let mut found = Vec::new();
+        for (&instance, &job) in large("instance").flat_map(|instance| large("job").map(move |job| (instance, job))) {
+            let mut series = RoaringBitmap::new();
+            self.postings[instance as usize].union_into(&mut series);
+            self.postings[job as usize].intersect_into(&mut series);
+            if series.len() >= series_min {
+                found.push((value(job), value(instance)));
+            }
+        }
+        found
     }
 
     /// Returns the statistics, with the `limit` largest entries in each list.

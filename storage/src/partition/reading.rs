@@ -11,6 +11,7 @@ use crate::head::cardinality::SeriesCounts;
 use crate::head::{Head, HeadSelection, SeriesExemplars};
 use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
+use crate::record::SeriesRef;
 
 impl Partition {
     /// Runs `look` on the state, retrying until no expensive pattern is undecided. Appends and other reads continue
@@ -101,6 +102,28 @@ impl Partition {
             Some(head) => head.count_by_label(request, names, regex_matches),
             None => Ok(SeriesCounts::default()),
         })
+    }
+
+    /// Returns the labels of each of these series, or `None` for one that the tenant's head no longer has.
+    pub fn labels_of(&self, tenant: &TenantId, series: &[SeriesRef]) -> Vec<Option<LabelSet>> {
+        let state = self.state.read();
+        let labels = |series: &SeriesRef| {
+            let (head, mut bytes) = (state.head(tenant)?, Vec::new());
+            head.index().copy_labels(state.refs.resolve(head.head_number(), *series)?, &mut bytes);
+            Some(LabelSet::from_canonical_trusted(&bytes))
+        };
+        series.iter().map(labels).collect()
+    }
+
+    /// Returns the targets that have at least `series_min` series in a head, as tenant, job and instance.
+    pub fn large_targets(&self, series_min: usize) -> Vec<(TenantId, String, String)> {
+        let mut found = Vec::new();
+        for (tenant, _) in self.extents().into_iter().filter(|(_, extent)| extent.series >= series_min) {
+            let state = self.state.read();
+            let targets = state.head(&tenant).map(|head| head.index().large_targets(series_min as u64));
+            found.extend(targets.into_iter().flatten().map(|(job, instance)| (tenant.clone(), job, instance)));
+        }
+        found
     }
 
     /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::matcher::all_match;
-use pharos_model::{LabelSet, Matcher, TimeRange};
+use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
 
-use super::resolution::{ResolutionRead, original_of};
+use super::resolution::{self, ResolutionRead, files_of, original_of};
 use crate::datafile::{DataFile, FileCache, FileIdentity};
 use crate::downsample::window_end;
-use crate::manifest::{FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
+use crate::manifest::{Catalog, FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
 use crate::object::Bucket;
 use crate::read::{Aggregate, Downsampling, ReadError};
 
@@ -26,6 +26,8 @@ pub(crate) struct SelectedFile {
     /// The manifest version that lists the file. Holding it prevents the file from being deleted.
     pub _manifest: Arc<Manifest>,
     pub hidden: Vec<(Vec<Matcher>, TimeRange)>,
+    /// The start of the span of blocks that the file covers.
+    pub start_ms: i64,
     /// The resolution of a [downsampled](crate::downsample) file, or 0 for a raw file.
     pub resolution_ms: i64,
     /// Whether this is a downsampled file whose raw file (its original) still exists.
@@ -89,6 +91,39 @@ pub(super) struct OpenedFiles {
 }
 
 impl OpenedFiles {
+    /// Opens the files of a manifest that may have samples in the range, oldest first. An unreadable downsampled file is
+    /// replaced by another file if there is one.
+    pub(super) async fn open(
+        bucket: &Bucket,
+        cache: &FileCache,
+        manifest: &Arc<Manifest>,
+        range: TimeRange,
+        downsampling: Option<Downsampling>,
+        with_originals: bool,
+    ) -> Result<Self, ReadError> {
+        let files_of = || {
+            let is_usable = |file: &FileEntry| cache.is_readable(&file.key, manifest.version);
+            let (files, is_past_raw) = files_of(manifest, range, downsampling, is_usable);
+            (if with_originals { resolution::with_originals(manifest, &files) } else { files }, is_past_raw)
+        };
+        let (mut entries, mut is_past_raw) = files_of();
+        loop {
+            match open_files(bucket, cache, manifest, entries.clone()).await {
+                Ok(files) => {
+                    let lost = manifest.lost_in(range).collect();
+                    return Ok(Self { files, with_originals, is_past_raw, lost });
+                }
+                Err(error) => {
+                    let others = files_of();
+                    if others.0 == entries {
+                        return Err(error);
+                    }
+                    (entries, is_past_raw) = others;
+                }
+            }
+        }
+    }
+
     /// Returns the downsampled file for which the file at `at` is included as the raw fallback.
     pub(super) fn copy_of(&self, at: usize) -> Option<&SelectedFile> {
         Some(&self.files[at.checked_sub(1)?]).filter(|before| self.with_originals && before.has_original)
@@ -122,10 +157,26 @@ pub(crate) async fn open_files(
             })?;
             let hidden = tombstones_in(&manifest, &entry)?;
             let has_original = original_of(&manifest, &entry).is_some();
-            Ok(SelectedFile { file, _manifest: manifest, hidden, resolution_ms, has_original })
+            Ok(SelectedFile {
+                file,
+                _manifest: manifest,
+                hidden,
+                start_ms: entry.start_ms,
+                resolution_ms,
+                has_original,
+            })
         }
     });
     stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await
+}
+
+/// Marks a downsampled file of this catalog as unreadable if `error` refers to one.
+pub(super) fn record_unreadable(catalog: &Catalog, cache: &FileCache, tenant: &TenantId, error: &ReadError) {
+    if let (ReadError::DataFile { file, .. }, Some(manifest)) = (error, catalog.known(tenant))
+        && manifest.downsampled.iter().any(|copy| copy.key == *file)
+    {
+        cache.set_unreadable(file, manifest.version, error);
+    }
 }
 
 /// Returns the matchers and ranges of the tombstones that apply to a file.

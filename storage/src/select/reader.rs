@@ -3,6 +3,7 @@
 mod file_labels;
 mod known_manifest;
 mod labels;
+mod merged;
 mod selection;
 
 use std::sync::Arc;
@@ -12,9 +13,9 @@ use futures::future::try_join_all;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use self::known_manifest::KnownManifest;
+pub use self::merged::{MergedPart, MergedReader};
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
-use super::files::{OpenedFiles, open_files};
-use super::resolution::{self, files_of};
+use super::files::OpenedFiles;
 use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
@@ -209,49 +210,10 @@ impl PartitionReader {
             return Ok(manifests.iter().map(none).collect());
         }
         let opens = readers.iter().cloned().zip(manifests).map(|(reader, manifest)| async move {
-            reader.open(&manifest, *range, downsampling, with_originals).await
+            OpenedFiles::open(reader.catalog.bucket(), &reader.cache, &manifest, *range, downsampling, with_originals)
+                .await
         });
         try_join_all(opens).await
-    }
-
-    async fn open(
-        &self,
-        manifest: &Arc<Manifest>,
-        range: TimeRange,
-        downsampling: Option<Downsampling>,
-        with_originals: bool,
-    ) -> Result<OpenedFiles, ReadError> {
-        let files_of = || {
-            let is_usable = |file: &FileEntry| self.cache.is_readable(&file.key, manifest.version);
-            let (files, is_past_raw) = files_of(manifest, range, downsampling, is_usable);
-            (if with_originals { resolution::with_originals(manifest, &files) } else { files }, is_past_raw)
-        };
-        let (mut entries, mut is_past_raw) = files_of();
-        loop {
-            match open_files(self.catalog.bucket(), &self.cache, manifest, entries.clone()).await {
-                Ok(files) => {
-                    let lost = manifest.lost_in(range).collect();
-                    return Ok(OpenedFiles { files, with_originals, is_past_raw, lost });
-                }
-                Err(error) => {
-                    let others = files_of();
-                    if others.0 == entries {
-                        return Err(error);
-                    }
-                    (entries, is_past_raw) = others;
-                }
-            }
-        }
-    }
-
-    /// Marks a downsampled file as unreadable if `error` refers to one.
-    pub(super) fn record_unreadable(&self, tenant: &TenantId, error: &ReadError) {
-        let manifest = self.catalog.known(tenant);
-        if let (ReadError::DataFile { file, .. }, Some(manifest)) = (error, manifest)
-            && manifest.downsampled.iter().any(|copy| copy.key == *file)
-        {
-            self.cache.set_unreadable(file, manifest.version, error);
-        }
     }
 }
 

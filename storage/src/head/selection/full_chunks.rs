@@ -59,6 +59,9 @@ impl Buffers {
 impl HeadSelection {
     /// Returns whether series `i` has only floats, and at most `samples_max` of them in the chunks that a read visits.
     pub fn is_short(&self, i: usize, samples_max: usize) -> bool {
+        if !self.copied.is_empty() {
+            return false;
+        }
         let series = &self.series[i];
         let mut samples = usize::from(series.open_count) + usize::from(series.out_of_order_len);
         let header_at = |at: ChunkPtr| {

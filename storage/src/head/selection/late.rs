@@ -56,7 +56,7 @@ impl HeadSelection {
         Self { totals_only: false, late: LateSelections { heads, rows }, ..self }
     }
 
-    fn push_without_samples(&mut self, series: SeriesRef, labels: &[u8]) {
+    pub(super) fn push_without_samples(&mut self, series: SeriesRef, labels: &[u8]) {
         self.series.push(SelectedSeries {
             series,
             last_chunk: ChunkPtr::NONE,
@@ -79,17 +79,7 @@ impl LateSelections {
         let mut late = SampleColumns::default();
         for &LateRow { head, row } in self.rows.get(&series).into_iter().flatten() {
             self.heads[head].read(row, range, &mut late)?;
-            let is_new = |ts| out.ts.binary_search(&ts).is_err() && out.histogram_ts.binary_search(&ts).is_err();
-            retain_samples(&mut late, is_new);
-            append_start_timestamps(&mut out.start_ts, out.ts.len(), &late.start_ts);
-            append_start_timestamps(&mut out.histogram_start_ts, out.histogram_ts.len(), &late.histogram_start_ts);
-            out.ts.append(&mut late.ts);
-            out.values.append(&mut late.values);
-            out.histogram_ts.append(&mut late.histogram_ts);
-            out.histograms.append(&mut late.histograms);
-            out.complete_start_timestamps();
-            sort_columns(out);
-            histograms::sort(out);
+            merge_into(out, &mut late);
         }
         Ok(())
     }
@@ -98,6 +88,21 @@ impl LateSelections {
         let rows = self.rows.len() * (size_of::<(SeriesRef, Vec<LateRow>)>() + size_of::<LateRow>());
         rows + self.heads.iter().map(HeadSelection::memory_bytes).sum::<usize>()
     }
+}
+
+/// Moves the samples of `more` into `out`, except for those whose timestamps `out` already has.
+pub(super) fn merge_into(out: &mut SampleColumns, more: &mut SampleColumns) {
+    let is_new = |ts| out.ts.binary_search(&ts).is_err() && out.histogram_ts.binary_search(&ts).is_err();
+    retain_samples(more, is_new);
+    append_start_timestamps(&mut out.start_ts, out.ts.len(), &more.start_ts);
+    append_start_timestamps(&mut out.histogram_start_ts, out.histogram_ts.len(), &more.histogram_start_ts);
+    out.ts.append(&mut more.ts);
+    out.values.append(&mut more.values);
+    out.histogram_ts.append(&mut more.histogram_ts);
+    out.histograms.append(&mut more.histograms);
+    out.complete_start_timestamps();
+    sort_columns(out);
+    histograms::sort(out);
 }
 
 /// Appends to the optional column of start timestamps of `samples` samples.

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use pharos_model::TimeRange;
 
-use super::PartitionReader;
-use crate::datafile::{PageCache, RowReader};
+use super::{MergedReader, PartitionReader};
+use crate::datafile::{FileCache, PageCache, RowReader};
 use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
 use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, ReadError, SelectRequest};
 use crate::select::batch::HeadSeries;
-use crate::select::files::{OpenedFiles, SelectedFile};
+use crate::select::files::{OpenedFiles, SelectedFile, record_unreadable};
 use crate::select::rows::rows_of;
 use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
 use crate::select::{ResolutionRead, SeriesBatch};
@@ -58,10 +58,51 @@ pub struct Selection {
     next_series: usize,
     resolution: ResolutionRead,
     /// The reader and request, kept if the selection uses downsampled files so that it can be repeated without them.
-    origin: Option<Box<(PartitionReader, SelectRequest)>>,
+    origin: Option<Box<(Origin, SelectRequest)>>,
     /// The lost data files that overlap the range, regardless of the matchers.
     pub lost: Vec<LostSamples>,
     fetched_bytes: AtomicU64,
+}
+
+/// The reader that made a selection.
+#[derive(Debug)]
+pub(super) enum Origin {
+    Partition(PartitionReader),
+    Merged(Box<MergedReader>),
+}
+
+/// The files of a selection, and the rows that it reads from each.
+#[derive(Debug, Default)]
+pub(super) struct SelectedRows {
+    pub files: Vec<SelectedFile>,
+    pub rows: Vec<Vec<u32>>,
+    pub resolution: ResolutionRead,
+    pub lost: Vec<LostSamples>,
+}
+
+impl Origin {
+    fn stores(&self) -> (&Bucket, &FileCache) {
+        match self {
+            Self::Partition(reader) => (reader.catalog.bucket(), &reader.cache),
+            Self::Merged(reader) => (&reader.bucket, &reader.cache),
+        }
+    }
+
+    /// Selects again after a downsampled file has failed with `error`.
+    async fn select_after(self, error: &ReadError, request: &SelectRequest) -> Result<Selection, ReadError> {
+        match self {
+            Self::Partition(reader) => {
+                record_unreadable(&reader.catalog, &reader.cache, &request.tenant, error);
+                reader.select(request).await
+            }
+            Self::Merged(reader) => {
+                for part in &reader.parts {
+                    record_unreadable(&part.catalog, &reader.cache, &request.tenant, error);
+                }
+                reader.select(request).await
+            }
+        }
+    }
 }
 
 impl Selection {
@@ -77,7 +118,18 @@ impl Selection {
         let head_min_ts = head.as_ref().and_then(HeadSelection::min_ts);
         let Some(rows) = rows_of(&opened, head_min_ts, request, caller)? else { return Ok(None) };
         let resolution = opened.resolution(&rows);
-        let OpenedFiles { files, lost, .. } = opened;
+        let rows = SelectedRows { files: opened.files, rows, resolution, lost: opened.lost };
+        Self::of_rows(Origin::Partition(reader), head, rows, request, caller).map(Some)
+    }
+
+    /// Groups the rows of files and the series of the head into series.
+    pub(super) fn of_rows(
+        origin: Origin,
+        head: Option<HeadSelection>,
+        SelectedRows { files, rows, resolution, lost }: SelectedRows,
+        request: &SelectRequest,
+        caller: &CancelCheck,
+    ) -> Result<Self, ReadError> {
         let mut grouping = SeriesGrouper::new(head.as_ref(), &files);
         for (origin, rows) in rows.into_iter().enumerate() {
             grouping.add_all(origin as u32, rows.into_iter(), caller)?;
@@ -102,10 +154,12 @@ impl Selection {
             })
             .collect();
         let is_small = |of: &SeriesSources| of.ends.len() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
-        let page_cache = reader.cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
-        let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((reader.clone(), request.clone())));
-        Ok(Some(Self {
-            bucket: reader.catalog().bucket().clone(),
+        let (bucket, cache) = origin.stores();
+        let bucket = bucket.clone();
+        let page_cache = cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
+        let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((origin, request.clone())));
+        Ok(Self {
+            bucket,
             range: request.range,
             aggregate: request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default(),
             totals_only: request.totals_only,
@@ -119,7 +173,7 @@ impl Selection {
             origin,
             lost,
             fetched_bytes: AtomicU64::new(0),
-        }))
+        })
     }
 
     /// Returns the number of matching series that may have samples in the range. A series whose samples there are all
@@ -174,10 +228,9 @@ impl Selection {
 
     /// Repeats the selection on raw files, skipping the series that were already returned.
     async fn reselect_raw(&mut self, error: ReadError) -> Result<(), ReadError> {
-        let (reader, request) = *self.origin.take().expect("it was selected with copies");
-        reader.record_unreadable(&request.tenant, &error);
+        let (origin, request) = *self.origin.take().expect("it was selected with copies");
         let downsampling = request.downsampling.map(|wanted| Downsampling { resolution_ms: 0, ..wanted });
-        let mut again = reader.select(&SelectRequest { downsampling, ..request }).await?;
+        let mut again = origin.select_after(&error, &SelectRequest { downsampling, ..request }).await?;
         let labels = |selection: &Self, source: Source| {
             let mut bytes = Vec::new();
             fill_label_bytes(selection.head.as_deref(), &selection.files, source, &mut bytes);

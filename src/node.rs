@@ -57,6 +57,7 @@ use pharos_query::memory::MemoryBudget;
 use pharos_query::source::SeriesSource;
 pub use write::import_part;
 
+pub use maintenance::eras::{EraError, EraRequest, Eras, Reshape};
 pub use maintenance::retention::{Retention, RetentionRules, default_retention};
 pub use maintenance::retention_rules::RETENTION_DOCUMENT;
 use maintenance::tasks::Tasks;
@@ -137,6 +138,7 @@ pub struct Node {
     locator: PartitionLocator,
     stall: parking_lot::Mutex<alerting::health::Stall>,
     tasks: Tasks,
+    eras: Eras,
     supervisor: Supervisor,
     clock: Arc<dyn Clock>,
     retention: Retention,
@@ -153,6 +155,10 @@ impl Node {
 
     pub fn memory_guard(&self) -> &MemoryGuard {
         &self.guard
+    }
+
+    pub fn eras(&self) -> &Eras {
+        &self.eras
     }
 
     pub fn limits(&self) -> &TenantLimits {
@@ -192,7 +198,7 @@ impl Node {
     /// Returns a view of the partitions that this node leads. They determine which of the tenant's rule groups it
     /// evaluates and which targets it scrapes.
     pub fn led(&self, tenant: TenantId) -> Arc<OwnedPartitions> {
-        Arc::new(OwnedPartitions::watch(&self.cluster, tenant, &self.supervisor))
+        Arc::new(OwnedPartitions::watch(&self.cluster, tenant, self.clock.clone(), &self.supervisor))
     }
 
     /// Returns the filter for the targets that this node scrapes. A standalone node scrapes all of them.

@@ -227,6 +227,8 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
             format!("--cluster.initial-nodes={}", addresses.join(",")),
             "--web.enable-admin-api".to_owned(),
             "--web.shutdown-delay=1h".to_owned(),
+            // Growth takes effect at the next block boundary.
+            "--storage.seal-interval=1m".to_owned(),
         ];
         let folder = own.join(at.to_string());
         std::fs::create_dir_all(&folder).unwrap();
@@ -265,6 +267,8 @@ fn a_rolling_upgrade_answers_throughout() {
             }
         }
         new_features::assert_tenants_work(&nodes);
+        clients.wait_answers();
+        new_features::assert_growth_works(&nodes);
         clients.wait_answers();
     });
     new_features::assert_auth_works(&nodes);

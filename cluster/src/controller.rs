@@ -107,7 +107,7 @@ pub fn plan_steps(
     let view = View { topology, observed, limits, in_flight };
     let mut steps = if view.is_busy(GroupKey::Meta) { Vec::new() } else { meta_voters::next(view) };
     if steps.is_empty() && !view.is_busy(GroupKey::Meta) {
-        steps.extend(protocol::next(view));
+        steps.extend(view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)));
     }
     let mut at_rest = BTreeSet::new();
     for (partition, placed) in view.placement() {
@@ -163,6 +163,11 @@ impl<'a> View<'a> {
     /// Returns whether the node has been silent for at least `least`.
     fn is_silent_for(self, node: NodeId, least: std::time::Duration) -> bool {
         self.observed.nodes.get(&node).is_some_and(|report| report.silence >= least)
+    }
+
+    fn silent_query_node(self) -> Option<NodeId> {
+        let mut nodes = self.topology.query_nodes().map(|member| member.spec.id);
+        nodes.find(|node| self.is_silent_for(*node, self.limits.query_node_silence_max))
     }
 
     /// Returns the active members that count as dead under `dead_after`. The set is empty if too few nodes would remain

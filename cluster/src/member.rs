@@ -64,6 +64,8 @@ pub use options::{MemberOptions, MemberTimes, Phase};
 
 /// How often [`Member::better_cluster`] probes the peers.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(3);
+/// Maximum time that a query node spends on its own removal when it shuts down.
+const SIGN_OFF_MAX: Duration = Duration::from_secs(2);
 /// Timeout for transferring all leaderships. Any that remain are left to elections.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
@@ -91,6 +93,7 @@ pub struct Member {
     network: Arc<Network>,
     book: Arc<AddressBook>,
     flags: BootstrapFlags,
+    is_query_node: bool,
     gatherer: Arc<ReportCollector>,
     gossip: Option<Arc<Gossip>>,
     limits: ControllerLimits,
@@ -145,6 +148,7 @@ impl Member {
             network,
             book,
             flags: options.flags.clone(),
+            is_query_node: options.is_query_node,
             gatherer,
             gossip,
             limits: options.limits.clone(),
@@ -249,6 +253,7 @@ impl Member {
         tokio::select! {
             () = by_metadata => {}
             () = self.book.removed(own) => {}
+            () = self.book.forgotten(own), if self.is_query_node => {}
         }
     }
 
@@ -325,6 +330,13 @@ impl Member {
 
     /// Transfers leaderships and shuts down, in bounded time.
     pub async fn shutdown(&self) {
+        if self.is_query_node {
+            // If this fails, the controller removes the node once it has been silent for long enough.
+            let removal = MemberChange::Remove { node: self.node.node_id(), force: false };
+            drop(
+                tokio::time::timeout(SIGN_OFF_MAX, self.node.meta().change_members(removal, self.clock.now_ms())).await,
+            );
+        }
         self.stop.cancel();
         self.tasks.wait().await;
         self.resign().await;

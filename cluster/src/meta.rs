@@ -9,6 +9,7 @@
 mod member;
 mod topology;
 
+mod eras;
 mod members;
 mod moves;
 mod recovery;
@@ -24,6 +25,7 @@ mod tenant_configs;
 mod checkpoint_file;
 mod client;
 mod command;
+mod state;
 mod state_machine;
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,7 @@ pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
     DocumentVersion, Documents,
 };
+pub use eras::{EraChange, SPREAD_TARGETS_MAX};
 pub use layouts::{LayoutChange, LayoutRecord, Registration, RegistryStatus, TenantLayouts};
 pub use member::{
     ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX,
@@ -54,4 +57,4 @@ pub use silences::{
 };
 pub(crate) use state_machine::MetaStateMachine;
 pub use tenant_configs::{StoredGroup, TENANT_TEXT_BYTES_MAX, TenantChange, TenantConfig, TenantConfigs};
-pub use topology::{Cluster, PartitionPlacement, ReplicaMove, Topology, TopologyView};
+pub use topology::{Cluster, NextEra, PartitionPlacement, ReplicaMove, Topology, TopologyView};

@@ -196,6 +196,9 @@ pub struct MetaMetrics {
     pub silence_bytes: IntGauge,
     pub registered_tenants: IntGauge,
     pub census_pending: IntGauge,
+    pub partitions: IntGauge,
+    pub eras: IntGauge,
+    pub era_pending: IntGauge,
     pub commands: IntCounter,
     pub commands_rejected: IntCounter,
 }
@@ -220,6 +223,17 @@ impl MetaMetrics {
                 registry,
                 "pharos_meta_tenant_census_pending",
                 "1 while the partitions must be searched for tenants that are not registered.",
+            )?,
+            partitions: gauge(registry, "pharos_meta_partitions", "Partitions of the newest era.")?,
+            eras: gauge(
+                registry,
+                "pharos_meta_eras",
+                "Eras of the cluster. Growing and spreading each add one, up to 256.",
+            )?,
+            era_pending: gauge(
+                registry,
+                "pharos_meta_era_pending",
+                "1 while a change of the partitions is being prepared.",
             )?,
             commands: counter(registry, "pharos_meta_commands_total", "Commands applied to the metadata.")?,
             commands_rejected: counter(

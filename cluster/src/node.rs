@@ -258,6 +258,11 @@ impl RaftNode {
         &self.cluster
     }
 
+    /// Returns the number of partitions that can have samples, according to the local metadata.
+    pub fn partitions(&self) -> u16 {
+        self.meta.topology().borrow().partitions_in_use()
+    }
+
     pub fn meta(&self) -> &MetaClient {
         &self.meta
     }
@@ -270,7 +275,7 @@ impl RaftNode {
     /// Returns the group of a partition. Panics if this node has no replica of it; see [`RaftNode::replica`].
     pub fn partition(&self, partition: PartitionId) -> Arc<Group> {
         let replica = self.replica(partition);
-        replica.unwrap_or_else(|| panic!("partition {partition} of {} has no replica here", self.cluster.partitions))
+        replica.unwrap_or_else(|| panic!("partition {partition} of {} has no replica here", self.partitions()))
     }
 
     /// Returns the group of a partition, if this node has a replica.

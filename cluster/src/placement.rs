@@ -22,7 +22,7 @@ mod augmenting_path;
 #[cfg(test)]
 mod tests;
 
-use crate::meta::{Member, MemberState};
+use crate::meta::{Member, MemberState, Topology};
 use assignment::Assignment;
 use pharos_model::NodeId;
 
@@ -58,6 +58,14 @@ impl Candidate {
 /// Returns the number of replicas per partition for a cluster of `hosts` nodes.
 pub fn replication_factor(hosts: usize) -> usize {
     hosts.min(REPLICATION_FACTOR_MAX)
+}
+
+/// Returns whether the partitions of the next era have their full replica sets, so that their first samples are as safe
+/// as any others.
+pub fn are_new_partitions_replicated(topology: &Topology) -> bool {
+    let wanted = replication_factor(topology.active().count());
+    let mut added = topology.placement.iter().skip(topology.partitions_in_use().into());
+    added.all(|placed| placed.replicas.len() >= wanted && !topology.has_lost_quorum(placed))
 }
 
 /// Computes the target replicas of each partition. `current` is indexed by partition, and is empty for a partition that

@@ -10,18 +10,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pharos_gossip::{Gossip, GossipState, Load, PeerState};
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::schedule::PARTITIONS_MAX;
+use pharos_model::{Era, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
 use crate::group::Backlog;
 use crate::health::NodeHealth;
 use crate::majority::is_majority;
-use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
-use crate::placement::replication_factor;
+use crate::meta::{Cluster, Member, MemberState, NextEra, PartitionPlacement, Topology};
+use crate::placement::{REPLICATION_FACTOR_MAX, replication_factor};
 
 /// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
 const SHORT_DIGITS: usize = 8;
+/// The number of partitions per node below which growth is recommended, and the number that it aims for.
+const PARTITIONS_PER_NODE_MIN: usize = 2;
+const PARTITIONS_PER_NODE: usize = 8;
 
 /// A node id in its display form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,6 +51,15 @@ pub struct ClusterStatus {
     pub drains: Vec<DrainStatus>,
     /// The remaining difference between the current placement and the target.
     pub left: Imbalance,
+    /// The changes of the partitions so far, oldest first. The newest may start in the future.
+    #[serde(default)]
+    pub eras: Vec<Era>,
+    /// The change that is being prepared.
+    #[serde(default)]
+    pub next_era: Option<NextEra>,
+    /// The number of partitions to grow to, if there are too few for the nodes.
+    #[serde(default)]
+    pub recommended_partitions: Option<u16>,
 }
 
 /// The status of the metadata group.
@@ -220,6 +233,9 @@ impl ClusterStatus {
             partitions: view.partitions(),
             drains: draining.map(|member| view.drain(member)).collect(),
             left: imbalance(topology, observed, limits),
+            eras: topology.eras.to_vec(),
+            next_era: topology.next_era.clone(),
+            recommended_partitions: recommended_partitions(topology.placement.len(), topology.active().count()),
         }
     }
 
@@ -232,6 +248,16 @@ impl ClusterStatus {
         }
         self
     }
+}
+
+/// Recommends growth once one partition is more than a sixth of a node's replicas. A whole multiple of the current
+/// number makes queries across the change cheapest.
+fn recommended_partitions(partitions: usize, nodes: usize) -> Option<u16> {
+    if partitions == 0 || nodes <= REPLICATION_FACTOR_MAX || partitions >= PARTITIONS_PER_NODE_MIN * nodes {
+        return None;
+    }
+    let factor = (PARTITIONS_PER_NODE * nodes).div_ceil(partitions).min(usize::from(PARTITIONS_MAX) / partitions);
+    (factor > 1).then_some((factor * partitions) as u16)
 }
 
 impl GossipStatus {

@@ -50,7 +50,7 @@ pub use operator_metrics::{OperatorStats, OperatorTotals, measured};
 pub use order::sort_by;
 pub use report::QueryReport;
 pub use scan::request_of;
-pub use select::unknown_partition;
+pub(crate) use select::{check_units, leaf_request};
 pub use shared_scans::SharedScans;
 pub use task::query_task;
 

@@ -155,7 +155,7 @@ impl SeriesSource for MemorySource {
         self.partitions.len()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, request: &SelectRequest) -> Option<usize> {
         let count = u16::try_from(self.partitions.len()).ok()?;
         partition::of_matchers(&TenantId::anonymous(), &request.matchers, count).map(|only| usize::from(only.0))
     }

@@ -1,11 +1,16 @@
 //! Placement of query fragments, which determines the worker that reads each partition.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use pharos_model::{TenantId, TimestampMs};
 use url::Url;
 
-use crate::partition_set::PartitionSet;
+use crate::partition_set::partition_of;
+
+/// Reads that reach further back than this go to query nodes, if there are any.
+const HISTORY_AGE_MIN_MS: i64 = 24 * 3_600_000;
 
 /// A worker's name, which appears in errors. It consists of letters, digits, `.`, `-` and `_`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -20,8 +25,8 @@ pub struct WorkerIdError(String);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerPartitions {
     pub worker: WorkerId,
-    /// The partitions in ascending order. A worker reads both the head and the data files of a partition, because only
-    /// it knows the boundary between them, which may differ between replicas.
+    /// The partitions, or their [units](crate::source::PartitionSet), in ascending order. A worker reads both the head
+    /// and the data files, because the boundary between them may differ between replicas.
     pub partitions: Arc<Vec<usize>>,
 }
 
@@ -29,6 +34,8 @@ pub struct WorkerPartitions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementSnapshot {
     shares: Arc<[WorkerPartitions]>,
+    /// The workers that have replicas, if `shares` names query nodes. Only a replica can track changes.
+    replicas: Option<Arc<[WorkerPartitions]>>,
 }
 
 /// The error for a partition that has no reachable replica.
@@ -45,6 +52,21 @@ pub trait Placement: fmt::Debug + Send + Sync {
     fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
     /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
+
+    /// Returns whether the cluster has workers that hold no replicas and only run queries.
+    fn has_query_nodes(&self) -> bool {
+        false
+    }
+
+    /// Returns an assignment of all partitions to query nodes, or `None` if none of them is available.
+    fn on_query_nodes(&self, _tenant: &TenantId, _lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        Ok(None)
+    }
+}
+
+/// Returns whether a read that starts at `start_ms` is for query nodes.
+pub(crate) fn is_history(start_ms: TimestampMs, now_ms: TimestampMs) -> bool {
+    now_ms.saturating_sub(start_ms) > HISTORY_AGE_MIN_MS
 }
 
 /// A placement in which replicas do not move.
@@ -88,12 +110,6 @@ impl WorkerPartitions {
     pub(crate) fn nowhere() -> Self {
         Self::new(WorkerId("nowhere".into()), vec![usize::MAX])
     }
-
-    /// Returns the same worker with only those of its partitions that lie within `partitions`.
-    pub(super) fn within(&self, partitions: &PartitionSet) -> Self {
-        let inside = self.partitions.iter().copied().filter(|partition| partitions.contains(partition));
-        Self::new(self.worker.clone(), inside.collect())
-    }
 }
 
 impl PlacementSnapshot {
@@ -105,7 +121,30 @@ impl PlacementSnapshot {
         let mut all: Vec<usize> = shares.iter().flat_map(|share| share.partitions.iter().copied()).collect();
         all.sort_unstable();
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "a partition is in two shares: {shares:?}");
-        Self { shares: shares.into() }
+        Self { shares: shares.into(), replicas: None }
+    }
+
+    /// Creates a snapshot in which query nodes read the partitions that `replicas` hold.
+    pub fn of_query_nodes(readers: Vec<WorkerPartitions>, replicas: Vec<WorkerPartitions>) -> Self {
+        Self { replicas: Some(replicas.into()), ..Self::new(readers) }
+    }
+
+    /// Returns the assignment of the partitions to workers that have replicas of them.
+    pub(crate) fn of_replicas(&self) -> Self {
+        Self { shares: Arc::clone(self.replicas.as_ref().unwrap_or(&self.shares)), replicas: None }
+    }
+
+    /// Assigns each unit to the worker of its partition, and returns the workers that got any. The first worker also
+    /// gets the units of partitions that are newer than this snapshot.
+    pub(crate) fn divide(&self, units: impl Iterator<Item = usize>) -> Vec<WorkerPartitions> {
+        let mut workers = HashMap::new();
+        for (at, share) in self.shares.iter().enumerate() {
+            workers.extend(share.partitions.iter().map(|partition| (*partition, at)));
+        }
+        let mut divided = vec![Vec::new(); self.shares.len().max(1)];
+        units.for_each(|unit| divided[workers.get(&partition_of(unit)).copied().unwrap_or(0)].push(unit));
+        let shares = self.shares.iter().zip(divided).filter(|(_, units)| !units.is_empty());
+        shares.map(|(share, units)| WorkerPartitions::new(share.worker.clone(), units)).collect()
     }
 
     pub fn shares(&self) -> &[WorkerPartitions] {
@@ -190,6 +229,17 @@ mod tests {
         assert_eq!(of(&a, &[]), None);
         assert_eq!(of(&b, &[]), Some(PlacementSnapshot::new(vec![WorkerPartitions::new(a.clone(), vec![0, 1])])));
         assert_eq!(of(&b, &[a]), None);
+    }
+
+    #[test]
+    fn units_follow_their_partitions_and_none_is_left_out() {
+        let [a, b] = ["a", "b"].map(worker);
+        let shares = vec![WorkerPartitions::new(a.clone(), vec![0]), WorkerPartitions::new(b.clone(), vec![1, 2])];
+        let [second, third, newer] = [1, 2, 3].map(|partition| crate::partition_set::unit(1, partition));
+        assert_eq!(
+            PlacementSnapshot::new(shares).divide([second, third, newer].into_iter()),
+            [WorkerPartitions::new(a, vec![newer]), WorkerPartitions::new(b, vec![second, third])]
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The interface through which every plan leaf reads series.
 
+mod across_eras;
 mod gathered;
 mod in_memory;
 mod kept_readers;
@@ -19,6 +20,7 @@ pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{Estimate, PastRawSpan, ReadError, ResolutionRead, SampleColumns, SelectRequest};
 
+pub use self::across_eras::AllPartitions;
 pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
 pub use self::local::{Local, Readers};
@@ -29,6 +31,7 @@ pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
 pub(crate) use self::scoped::{ScopedSource, scoped_requests};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
+use crate::partition_set;
 pub use crate::partition_set::PartitionSet;
 
 /// A batch of selected series. Some may have no samples.
@@ -81,7 +84,8 @@ pub trait Selection: fmt::Debug + Send {
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError>;
 }
 
-/// The series of a node. Each series belongs to exactly one partition.
+/// The series of a node. In each era, a series belongs to exactly one partition. Methods that take a list of partitions
+/// also accept the [units](PartitionSet) of later eras.
 ///
 /// The main implementations are [`Local`], for the node's partitions, and [`crate::memory_source::MemorySource`], which
 /// scripts use either whole or split across workers.
@@ -93,10 +97,14 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     fn fetched_bytes_max(&self) -> u64 {
         u64::MAX
     }
-    /// Returns the only partition that can match the request, or `None` if any partition can.
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize>;
+    /// Returns the era that covers a sample time. A view always gives the same result.
+    fn era_at(&self, _ts: TimestampMs) -> usize {
+        0
+    }
+    /// Returns the only partition of an era that can match the request, or `None` if any partition can.
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize>;
     /// Returns the layout of a tenant as this node knows it, or `None` if its series may be in any partition.
-    fn layout(&self, _tenant: &TenantId) -> Option<Layout> {
+    fn layout(&self, _era: usize, _tenant: &TenantId) -> Option<Layout> {
         None
     }
 
@@ -137,6 +145,7 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrackedRange {
     pub tenant: TenantId,
+    /// The partitions, as units of the newest era that the caller knew when it chose them.
     pub partitions: Vec<usize>,
     pub until_ms: TimestampMs,
 }
@@ -169,32 +178,50 @@ pub struct ChangesSince {
     pub changed: Vec<TimeRange>,
 }
 
-/// Returns the partitions of a source that can match the request.
+/// Returns the units of a source that can match the request. They are those of its oldest era, because most samples of
+/// a long range are in data files, which each unit then reads from its own partition.
 pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> PartitionSet {
-    match source.partition_of(request) {
-        Some(only) => PartitionSet::of_range(only..only + 1),
-        None => source
-            .layout(&request.tenant)
-            .map_or_else(|| PartitionSet::of_range(0..source.partitions()), PartitionSet::of_layout),
+    units_in_era(source, source.era_at(request.range.start_ms), request)
+}
+
+fn units_in_era(source: &dyn SeriesSource, era: usize, request: &SelectRequest) -> PartitionSet {
+    match source.partition_of(era, request) {
+        Some(only) => PartitionSet::of_range(era, only..only + 1),
+        None => match source.layout(era, &request.tenant) {
+            Some(layout) => PartitionSet::of_layout(era, layout),
+            None => PartitionSet::of_range(era, 0..source.partitions()),
+        },
     }
 }
 
-/// Returns the partitions of a source that can hold series which satisfy the matchers.
-pub(crate) fn partitions_of_matchers(
+/// Returns the partitions that can have samples from `from_ms` on of series which satisfy the matchers, in ascending
+/// order.
+pub(crate) fn partitions_since(
     source: &dyn SeriesSource,
     tenant: &TenantId,
     matchers: &[Matcher],
-) -> PartitionSet {
-    let request = SelectRequest {
+    from_ms: TimestampMs,
+) -> Vec<usize> {
+    let request = plain_request(tenant, matchers, TimeRange::ALL);
+    let eras = source.era_at(from_ms)..=source.era_at(TimestampMs::MAX);
+    let units = eras.flat_map(|era| units_in_era(source, era, &request));
+    let mut partitions: Vec<usize> = units.map(partition_set::partition_of).collect();
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions
+}
+
+/// Returns the request for the raw samples of a range.
+pub(crate) fn plain_request(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> SelectRequest {
+    SelectRequest {
         tenant: tenant.clone(),
         matchers: matchers.to_vec(),
-        range: TimeRange::ALL,
+        range,
         newest_only: false,
         totals_only: false,
         start_timestamps: false,
         downsampling: None,
-    };
-    partitions_of(source, &request)
+    }
 }
 
 /// Estimates the cost of reading from the given partitions of a source.

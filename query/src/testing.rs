@@ -4,6 +4,8 @@
 pub(crate) mod blocking_source;
 mod cluster;
 mod split;
+#[cfg(test)]
+pub(crate) mod stores;
 
 pub use crate::distributed::decode::read as read_part;
 pub use cluster::Cluster;

@@ -1,11 +1,12 @@
-//! `pharos cluster …`: shows the status of a cluster, drains and removes nodes, and recovers from a lost
-//! quorum.
+//! `pharos cluster …`: shows the status of a cluster, drains and removes nodes, adds partitions, and recovers from a
+//! lost quorum.
 //!
 //! The cluster carries out every change by itself, except `recover`. A command only requests the change and then polls
 //! until it is complete, so it can be interrupted at any time and run again.
 
 mod config;
 pub(super) mod confirm;
+mod eras;
 mod progress;
 mod recover;
 mod restart;
@@ -44,7 +45,7 @@ pub fn command() -> Command {
             .help("Maximum time to wait, such as 30m; the cluster continues by itself. Default: no limit.")
     };
     Command::new("cluster")
-        .about("Show the cluster status, remove nodes, and manage the shared configuration")
+        .about("Show the cluster status, remove nodes, add partitions, and manage the shared configuration")
         .subcommand_required(true)
         .arg(
             Arg::new("url")
@@ -121,6 +122,7 @@ pub fn command() -> Command {
                     .help("The number of nodes that will keep running."),
             ).arg(timeout()),
         )
+        .subcommands(eras::commands().map(|command| command.arg(timeout())))
         .subcommand(restart::command().arg(timeout()))
         .subcommand(recover::command())
         .subcommand(config::command())
@@ -154,6 +156,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "remove" => remove(&client, matches).await,
             "can-stop" => can_stop(&client, matches).await,
             "can-shrink" => can_shrink(&client, matches).await,
+            "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
             "recover" => recover::run(matches).await,
             "config" => config::run(&client, matches).await,

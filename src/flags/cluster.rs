@@ -10,16 +10,18 @@ use super::FlagError;
 use crate::flags::node_config::{ClusterConfig, TlsFiles};
 
 const LISTEN: &str = "cluster.listen-address";
+const ROLE: &str = "cluster.role";
 const SNAPSHOT_RATE: &str = "cluster.snapshot-rate";
 const TLS: [&str; 3] = ["cluster.tls-cert-file", "cluster.tls-key-file", "cluster.tls-ca-file"];
 const GOSSIP_SECRET: &str = "cluster.gossip-secret-file";
 /// The flags that require `--cluster.listen-address`.
-pub(super) const OF_MEMBERS: [&str; 10] = [
+pub(super) const OF_MEMBERS: [&str; 11] = [
     "cluster.name",
     "cluster.advertise-address",
     "cluster.initial-nodes",
     "cluster.join",
     "cluster.zone",
+    ROLE,
     "cluster.allow-plaintext",
     TLS[0],
     TLS[1],
@@ -69,7 +71,16 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         let reason = "is required with TLS, which does not encrypt gossip datagrams: use a file with the same secret on all nodes; generate one with `openssl rand -hex 32`";
         return Err(flags.error(GOSSIP_SECRET, reason));
     }
+    let is_query_node = match flags.text(ROLE) {
+        "" | "storage" => false,
+        "query" if join.is_empty() => {
+            return Err(flags.error(ROLE, "needs --cluster.join, because a query node cannot create a cluster"));
+        }
+        "query" => true,
+        _ => return Err(flags.error(ROLE, "must be storage or query")),
+    };
     Ok(Some(ClusterConfig {
+        is_query_node,
         name: name.to_owned(),
         listen,
         advertise,

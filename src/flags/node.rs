@@ -46,6 +46,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         tenants_max: Some(read.number("storage.max-tenants", 0)?).filter(|max| *max > 0),
         series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),
         partitions: read.partitions("cluster.partitions")?,
+        spread_target_series: Some(read.number("cluster.spread-target-series", 0)?).filter(|series| *series > 0),
         cluster: read_cluster(texts)?,
         start_timestamps: StartTimestampMode {
             stored: has("st-storage"),

@@ -9,7 +9,7 @@ use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::record::StartTimestampMode;
 
 /// Maximum number of partitions of a cluster.
-pub const PARTITIONS_MAX: u16 = 1024;
+pub use pharos_model::schedule::PARTITIONS_MAX;
 
 /// The settings that do not change while a node runs.
 #[derive(Clone, Debug)]
@@ -37,6 +37,8 @@ pub struct NodeConfig {
     pub tenants_max: Option<usize>,
     pub start_timestamps: StartTimestampMode,
     pub partitions: u16,
+    /// The number of series from which a target is spread automatically. `None` turns that off.
+    pub spread_target_series: Option<usize>,
     /// `None` for a standalone node.
     pub cluster: Option<ClusterConfig>,
     /// Maximum number of bytes that a query may read from the object store on each node.
@@ -48,6 +50,10 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    pub fn is_query_node(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_query_node)
+    }
+
     /// Returns whether data files are stored in a bucket rather than in a directory.
     pub fn has_bucket(&self) -> bool {
         self.object_store.as_ref().is_some_and(|url| url.contains("://") && !url.starts_with("file:"))
@@ -83,6 +89,7 @@ pub struct ClusterConfig {
     pub initial_nodes: Vec<String>,
     pub join: Vec<String>,
     pub zone: String,
+    pub is_query_node: bool,
     /// Whether connections to nodes on other machines may be unencrypted.
     pub allow_plaintext: bool,
     pub tls: Option<TlsFiles>,

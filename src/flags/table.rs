@@ -287,7 +287,13 @@ pub(super) const FLAGS: &[Flag] = &[
         "cluster.partitions",
         "N",
         "24",
-        "Number of partitions of a new cluster. Use about 8 per node at the largest expected cluster size. It cannot be changed later.",
+        "Number of partitions of a new cluster. Use about 8 per node. `pharos cluster grow` adds partitions later, and this flag then keeps its value.",
+    ),
+    text(
+        "cluster.spread-target-series",
+        "N",
+        "250000",
+        "Spread a target with this many series over all partitions, in a cluster of more than three nodes. 0 turns this off.",
     ),
     text("cluster.name", "NAME", "", "Name of the cluster, the same on all of its nodes."),
     text(
@@ -320,6 +326,12 @@ pub(super) const FLAGS: &[Flag] = &[
             "Advertised addresses of nodes of a running cluster to join. If --cluster.initial-nodes is also set, this flag applies only to nodes that are not in that list.",
         )
     },
+    text(
+        "cluster.role",
+        "ROLE",
+        "",
+        "`storage` or `query`. A query node holds no replicas, and runs the queries that reach back more than a day. Default: storage.",
+    ),
     text("cluster.zone", "ZONE", "", "Zone of the node; replicas of a partition are kept in different zones."),
     text(
         "cluster.tls-cert-file",

@@ -23,6 +23,11 @@ pub struct AlertingTenant(pub Option<TenantId>);
 impl AlertingTenant {
     /// Returns `None` if the Alertmanager has no configuration.
     pub async fn alertmanager(&self, app: &App) -> Result<Option<AlertmanagerInstance>, ApiError> {
+        if app.flags.node.is_query_node() {
+            return Err(ApiError::temporary(
+                "a query node has no Alertmanager: send the request to a storage node".to_owned(),
+            ));
+        }
         match &self.0 {
             Some(tenant) => app.tenants.alertmanager(tenant).await.map_err(ApiError::temporary),
             None => Ok(app.alertmanager.instance()),

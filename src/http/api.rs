@@ -9,6 +9,7 @@ pub mod blocks;
 mod cardinality;
 pub mod cluster;
 pub mod documents;
+mod eras;
 pub mod explain;
 pub mod features;
 pub mod ha_tracker;
@@ -103,6 +104,9 @@ pub fn routes() -> Router<HttpState> {
         .route("/admin/cluster/drain", post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", post(cluster::undrain).put(cluster::undrain))
         .route("/admin/cluster/remove", post(cluster::remove).put(cluster::remove))
+        .route("/admin/cluster/grow", post(eras::grow).put(eras::grow))
+        .route("/admin/cluster/spread", post(eras::spread).put(eras::spread))
+        .route("/admin/cluster/unspread", post(eras::unspread).put(eras::unspread))
         .route("/admin/cluster/restart_partitions", post(restart::partitions).put(restart::partitions))
         .route("/admin/store/check", get(store::check))
         .route("/admin/store/repair", post(store::repair).put(store::repair))

@@ -44,7 +44,7 @@ async fn of_partition(
     {
         return Ok(sizes);
     }
-    FileSizes::of_partition(&local.catalogs[usize::from(partition.0)]).await
+    FileSizes::of_partition(local.catalogs.get(partition)).await
 }
 
 async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: PartitionId) -> Option<FileSizes> {
@@ -60,7 +60,7 @@ async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: Parti
 
 /// Responds to another node's request for the totals of a partition.
 pub(crate) async fn answer(local: &LocalPartitions, partition: u16) -> Result<Bytes, CallError> {
-    let catalog = local.catalogs.get(usize::from(partition));
+    let catalog = (partition < local.cluster.partitions()).then(|| local.catalogs.get(PartitionId(partition)));
     let catalog = catalog.ok_or_else(|| rejected(format!("partition {partition} does not exist")))?;
     let sizes = FileSizes::of_partition(catalog).await.map_err(|error| rejected(error.to_string()))?;
     Ok(encode(&sizes))

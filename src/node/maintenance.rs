@@ -5,6 +5,7 @@
 mod census;
 pub mod deletion;
 mod disk_counter;
+pub mod eras;
 mod newest_samples;
 pub mod repair;
 pub mod restart;

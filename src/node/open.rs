@@ -2,22 +2,22 @@
 //! tasks.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::member::{Member, Phase};
-use pharos_cluster::node::RaftNode;
+use pharos_cluster::node::{NodeDir, RaftNode};
 use pharos_fs::Disk;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, PartitionId, Supervisor};
+use pharos_model::{Clock, Supervisor};
 use pharos_query::distributed::{Worker, WorkerContext};
 use pharos_query::memory::MemoryBudget;
 use pharos_query::source::{Local, SeriesSource};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::disk_cache::DiskCacheMetrics;
-use pharos_storage::manifest::Catalog;
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition;
@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flags::node_config::NodeConfig;
+use crate::node::maintenance::eras::Eras;
 use crate::node::maintenance::retention::Retention;
 use crate::node::maintenance::snapshot::SnapshotDir;
 use crate::node::maintenance::state_backup::StateBackup;
@@ -39,8 +40,10 @@ use crate::node::peer_api::{PeerApi, PeerApiState};
 use crate::node::peers::load;
 use crate::node::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::node::peers::partition_locator::PartitionLocator;
+use crate::node::read::all_partitions::ClusterPartitions;
 use crate::node::read::disk_cache;
 use crate::node::replicas::adoption::Adopter;
+use crate::node::replicas::catalogs::{Catalogs, Fallback};
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::replicas::manifest_pointers::MetaPointers;
 use crate::node::replicas::shippers::Shippers;
@@ -54,6 +57,8 @@ use crate::node::{Node, OpenError, TenantLimits, disk_space, random_bytes};
 
 /// The directories in the storage path.
 pub(super) const CLUSTER_DIR: &str = "cluster";
+/// A query node keeps its metadata apart, because that is deleted at each start.
+const QUERY_CLUSTER_DIR: &str = "query-cluster";
 pub(super) const HEAD_DIR: &str = "head";
 const MANIFESTS_DIR: &str = "manifests";
 const SNAPSHOTS_DIR: &str = "snapshots";
@@ -88,8 +93,9 @@ impl Node {
         if config.restore_from.is_some() && !config.storage_path.join(CLUSTER_DIR).exists() {
             Box::pin(restore::check_flags(config, &open_bucket(config, object_metrics.clone())?)).await?;
         }
-        let (stores, opened) = open_groups(config, &context, &peer_api).await?;
-        let clock_file = ClockFile::new(Arc::new(Disk), &config.storage_path.join(CLUSTER_DIR), context.clock.clone());
+        let cluster_dir = cluster_dir(config)?;
+        let (stores, opened) = open_groups(config, &cluster_dir, &context, &peer_api).await?;
+        let clock_file = ClockFile::new(Arc::new(Disk), &cluster_dir, context.clock.clone());
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
         let state_backup = StateBackup::new(config, opened.cluster.clone(), clock.clone(), &context.registry)?;
@@ -109,12 +115,13 @@ impl Node {
         let OpenedCluster { cluster, member } = opened;
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
-        let source: Arc<dyn SeriesSource> =
-            Arc::new(Local::new(local.clone()).with_fetched_bytes_max(fetched_bytes_max));
+        let locator = locator(&cluster, member.as_ref());
+        let all = ClusterPartitions::new(local.clone(), locator.clone(), config.is_query_node(), &context.registry)?;
+        let source = Local::new(local.clone()).with_all_partitions(Arc::new(all));
+        let source: Arc<dyn SeriesSource> = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
         let worker = worker(&source, &cluster, &context)?;
         let NodeContext { supervisor, query_threads: threads, background_threads, memory, shares, registry, .. } =
             context;
-        let locator = locator(&cluster, member.as_ref());
         let guard =
             MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
         let measuring = guard.clone();
@@ -161,10 +168,21 @@ impl Node {
             expiry: SeriesExpiry::default(),
         };
         let tasks = Tasks::start(maintenance, store_monitor.clone(), &supervisor);
+        let eras = Eras {
+            local: local.clone(),
+            liveness: locator.liveness.clone(),
+            guard: guard.clone(),
+            clock: clock.clone(),
+            block_ms: config.seal_interval.as_millis() as i64,
+            spread_target_series: config.spread_target_series,
+            backed_up: state_backup.backed_up_era(),
+        };
         if !config.is_only_alertmanager {
             tasks.back_up_state(state_backup.clone(), bucket.clone(), &supervisor);
+            tasks.change_eras(eras.clone(), &supervisor);
         }
         Ok(Arc::new(Self {
+            eras,
             locator,
             guard,
             measuring: AbortOnDropHandle::new(tokio::spawn(measuring)),
@@ -192,9 +210,27 @@ impl Node {
     }
 }
 
+/// Returns the directory of the Raft groups. A query node joins as a new member at each start, so that the cluster can
+/// forget it at any time.
+fn cluster_dir(config: &NodeConfig) -> Result<PathBuf, OpenError> {
+    let of_storage_node = config.storage_path.join(CLUSTER_DIR);
+    if !config.is_query_node() {
+        return Ok(of_storage_node);
+    }
+    if of_storage_node.exists() {
+        return Err(OpenError::NotQueryNode);
+    }
+    let dir = config.storage_path.join(QUERY_CLUSTER_DIR);
+    // The lock fails if another process is using the directory.
+    let _lock = NodeDir::lock(Arc::new(Disk), &dir)?;
+    std::fs::remove_dir_all(&dir).map_err(|source| OpenError::Path { path: dir.display().to_string(), source })?;
+    Ok(dir)
+}
+
 /// Opens the Raft groups and the stores to which they apply their logs.
 async fn open_groups(
     config: &NodeConfig,
+    dir: &Path,
     context: &NodeContext,
     peer_api: &Arc<PeerApi>,
 ) -> Result<(Arc<Stores>, OpenedCluster), OpenError> {
@@ -209,7 +245,7 @@ async fn open_groups(
     disk_space::register_metrics(&context.registry, &config.storage_path)?;
     let opener = ClusterOpener {
         config,
-        dir: &config.storage_path.join(CLUSTER_DIR),
+        dir,
         stores: &stores,
         application: peer_api.clone(),
         read_load: load::read_load(head_metrics, config.storage_path.clone()),
@@ -236,17 +272,16 @@ fn local_partitions(
     let metrics = StorageMetrics::register(registry)?;
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
     let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
-    let catalog = |id: PartitionId| {
-        let catalog = Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms);
-        let dir = config.storage_path.join(MANIFESTS_DIR).join(id.0.to_string());
-        Arc::new(if config.has_bucket() { catalog.with_local_cache(Arc::new(Disk), dir) } else { catalog })
-    };
+    let fallback = config.has_bucket().then(|| Fallback {
+        cache_dir: config.storage_path.join(MANIFESTS_DIR),
+        peers: Arc::new(locator(cluster, member.as_ref())),
+    });
     let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
     let shipping = ShippingContext::new(config.ship_interval, shares.shipping_buffer, clock.clone(), registry)?;
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
         stores: stores.clone(),
-        catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
+        catalogs: Catalogs::new(bucket.clone(), pointers, grace_ms, fallback),
         cache: Arc::new(
             FileCache::new(shares.index_cache(), metrics.clone())
                 .with_pages(shares.file_cache - shares.index_cache())

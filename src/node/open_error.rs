@@ -26,6 +26,8 @@ pub enum OpenError {
         "this node uses a different object store than the other nodes: set the same --object-store on all nodes, either a bucket or a directory on a shared file system"
     )]
     OtherStore,
+    #[error("--cluster.role=query: the storage path belongs to a node that stores data: use another --storage.path")]
+    NotQueryNode,
     #[error("cannot read {path}")]
     Path { path: String, source: std::io::Error },
     #[error("--cluster.gossip-secret-file={path}: {source}")]

@@ -28,12 +28,15 @@ use crate::node::file_sizes;
 use crate::node::maintenance::deletion::DeleteQuestion;
 use crate::node::maintenance::{deletion, repair, shipping, tenant_deletion};
 use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
+use crate::node::peers::manifests::ManifestRequest;
 use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
+use crate::node::read::all_partitions::CopyRequest;
 use crate::node::read::index_query::WireRequest;
 use crate::node::read::{active_queries, index_query};
 use crate::node::replicas::local_partitions::LocalPartitions;
 use crate::node::tenant_usage::UsageSource;
 use crate::node::write::guard::{MemoryGuard, counts, existing};
+use crate::node::write::remote_write::SentRequest;
 use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
 use crate::node::write::{import, pushgateway};
 
@@ -218,6 +221,7 @@ impl Service for PeerApi {
                 Ok(Bytes::new())
             }
             method::COUNT_SERIES => Ok(encode(&counts::answer(&serving.local, decode(&body)?).await)),
+            method::SENT_BEFORE => Ok(encode(&decode::<SentRequest>(&body)?.answer(&serving.local).await)),
             method::HAS_SERIES => existing::answer(&serving.local, body).await,
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
@@ -257,6 +261,18 @@ impl Service for PeerApi {
                 // Keep the response charged to `memory` until its last piece has been sent.
                 let paid = move |piece| (piece, &memory).0;
                 Ok(to_stream(encode(&answer)).map(paid).boxed())
+            }
+            method::COPY_HEAD => {
+                let copy = decode::<CopyRequest>(&header)?.answer(&serving.local).await?;
+                let memory = serving.memory.account(MemoryKind::Metadata);
+                memory.try_grow(copy.len()).map_err(|error| rejected(error.to_string()))?;
+                Ok(to_stream(copy).map(move |piece| (piece, &memory).0).boxed())
+            }
+            method::MANIFEST => {
+                let request: ManifestRequest = decode(&header)?;
+                let partition = serving.local.partitions().find(|known| known.0 == request.partition);
+                let partition = partition.ok_or_else(|| rejected("this node does not know the partition"))?;
+                Ok(to_stream(request.answer(serving.local.catalogs.get(partition)).await?))
             }
             method::TARGETS => Ok(to_stream(encode(&self.targets(decode(&header)?)))),
             method::PUSHED => {

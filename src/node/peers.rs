@@ -4,5 +4,6 @@ pub mod broadcast;
 pub mod client;
 pub mod formation;
 pub mod load;
+pub mod manifests;
 pub mod membership;
 pub mod partition_locator;

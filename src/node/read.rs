@@ -3,6 +3,7 @@
 //! A result covers all partitions, or it is an error.
 
 pub mod active_queries;
+pub mod all_partitions;
 pub mod disk_cache;
 pub mod files;
 pub mod head_stats;

@@ -12,7 +12,6 @@ use pharos_cluster::lineage::supersedes;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{NodeError, Survivor, SurvivorError};
 use pharos_fs::Disk;
-use pharos_model::PartitionId;
 use pharos_model::clock::SystemClock;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::CommitError;
@@ -41,7 +40,7 @@ pub enum RecoveryError {
     Claim(#[from] ClaimError),
     #[error("cannot read the manifests in the object store")]
     Manifests(#[from] CommitError),
-    #[error("invalid tenant registry in the object store: {0}")]
+    #[error("invalid eras or tenant registry in the object store: {0}")]
     Layouts(String),
     #[error("{url} is not the object store of cluster {cluster}: pass the --object-store that the cluster used")]
     OtherStore { url: String, cluster: String },
@@ -93,10 +92,13 @@ impl Recovery {
 
         // The manifests are read after the takeover, because old members may have changed them until then.
         let pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
+        let saved = SavedState::read(&self.bucket).await.map_err(OpenError::from)?;
+        let eras = saved.eras_of_lost_cluster(self.survivor.topology().next_era.as_ref());
+        self.survivor.restore_eras(eras).map_err(RecoveryError::Layouts)?;
         let layouts = SavedState::layouts(&self.bucket).await.map_err(OpenError::from)?;
         self.survivor.restore_layouts(layouts).map_err(RecoveryError::Layouts)?;
         let generation = self.survivor.next_generation(pointers.newest_term())?;
-        for partition in (0..self.survivor.cluster().partitions).map(PartitionId) {
+        for partition in self.survivor.partitions() {
             // Each partition gets its own stores, so that only one is in memory at a time.
             let stores = self.stores()?;
             let catalog = Arc::new(pointers.catalog(partition, &self.bucket).await?);

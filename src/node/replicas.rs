@@ -3,6 +3,7 @@
 //! A replica is read only after it has applied the Raft log up to its leader's read index.
 
 pub mod adoption;
+pub mod catalogs;
 pub mod deletion_markers;
 pub mod dropped_tenants;
 pub mod fence;
@@ -10,6 +11,7 @@ pub mod local_partitions;
 pub mod manifest_pointers;
 pub mod ownership;
 pub mod replay;
+pub mod series_labels;
 pub mod shippers;
 pub mod state_machine;
 pub mod stores;

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::flags::node_config::NodeConfig;
-use crate::node::maintenance::state_backup::SavedState;
+use crate::node::maintenance::state_backup::{SavedState, restore_eras};
 use crate::node::replicas::adoption::Adopter;
 use crate::node::restore_error::RestoreError;
 
@@ -86,6 +86,8 @@ impl Restore<'_> {
     /// Returns whether the restore has ended. Adds the partition to `unfinished` if its replay fails.
     async fn attempt(&self, unfinished: &mut BTreeSet<PartitionId>) -> Result<bool, RestoreError> {
         let Adopter { cluster, bucket, .. } = self.adopter;
+        // An earlier attempt may have placed partitions on this node, which another leader now waits for.
+        self.adopter.create_partitions().await?;
         let found = bucket.read_claim().await?;
         match wanted_claim(&cluster.cluster().id, self.config.restore_from.as_deref(), found.as_ref())? {
             None => {
@@ -120,6 +122,8 @@ impl Restore<'_> {
             self.replace_claim(found.as_ref(), &claim).await?;
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
+        restore_eras(cluster, state.eras_of_lost_cluster(None)).await?;
+        self.adopter.create_partitions().await?;
         SavedState::restore_layouts(bucket, meta).await?;
         self.adopter.apply_deletions().await?;
         let manifests = self.adopter.adopt_missing().await?;

@@ -48,6 +48,8 @@ pub enum RestoreError {
     StoreIsNewer { evidence: String, cluster: String },
     #[error("another node has changed the claim on the object store")]
     ClaimChanged,
+    #[error("cannot create a partition that was added to the cluster: {0}")]
+    Partition(String),
     #[error("cannot get random numbers for encryption")]
     Entropy,
     #[error(transparent)]
@@ -81,6 +83,7 @@ impl RestoreError {
             Self::State(StateObjectError::Object(_))
                 | Self::Claim(ClaimError::Object(_))
                 | Self::ClaimChanged
+                | Self::Partition(_)
                 | Self::Object(_)
                 | Self::Read(_)
                 | Self::Adopt(_)

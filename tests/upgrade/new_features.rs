@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Node, WRITE_HEADERS, binary, eventually, now_ms, send, write_request};
+use crate::harness::{Node, WRITE_HEADERS, binary, eventually, eventually_within, now_ms, send, write_request};
 
 /// The flags that the release does not know.
 pub(crate) const FLAGS: [&str; 1] = ["--web.enable-mimir-api"];
@@ -17,6 +17,7 @@ const LIMITS: [&str; 9] = [
     "accept_ha_samples: true",
     "ruler_max_rules_per_rule_group: 10",
 ];
+const GROWTH_MAX: std::time::Duration = std::time::Duration::from_secs(180);
 const GROUP: &str = "name: g\ninterval: 10s\nrules: [{record: recorded, expr: vector(7)}]\n";
 
 fn request(node: &Node, line: &str, header: (&str, &str), body: &str) -> (u16, String) {
@@ -40,6 +41,19 @@ fn write_with_new_id(node: &Node) -> (u16, String) {
     node.post("/api/v1/write", &headers, &write_request(&[(&[("__name__", "written")], &[(now_ms(), 7.0)])]))
 }
 
+fn grow(node: &Node) -> (u16, String) {
+    node.post_form("/api/v1/admin/cluster/grow", &[("partitions", &(2 * crate::PARTITIONS).to_string())])
+}
+
+/// Doubles the partitions, and waits until new samples use them.
+pub(crate) fn assert_growth_works(nodes: &[Node]) {
+    assert_eq!(grow(&nodes[0]).0, 200);
+    let from_ms = || nodes[1].data("/api/v1/status/cluster")["eras"][0]["from_ms"].as_i64();
+    eventually_within(GROWTH_MAX, "the growth has taken effect", || {
+        from_ms().is_some_and(|from_ms| from_ms < now_ms())
+    });
+}
+
 /// Returns an `auth.yml`, and the `Authorization` header of its operator.
 fn auth_document() -> (String, String) {
     let output = binary().args(["auth", "token"]).output().unwrap();
@@ -52,7 +66,7 @@ fn auth_document() -> (String, String) {
 /// Checks an upgraded node of a cluster that still has a node of the release.
 pub(crate) fn assert_refused(node: &Node) {
     let limits = LIMITS.map(|key| push(node, "limits.yml", &format!("default: {{{key}}}")));
-    let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node)];
+    let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node), grow(node)];
     for (at, (status, body)) in limits.into_iter().chain(others).enumerate() {
         assert!(matches!(status, 400 | 503) && body.contains("all nodes"), "request {at}: {status} {body}");
     }

@@ -28,6 +28,8 @@ pub struct ControllerLimits {
     /// If more nodes than this are dead under `dead_after`, none loses its replicas, because that indicates an outage
     /// that should be waited out. Default 1.
     pub dead_at_a_time_max: usize,
+    /// A query node that has been silent for this long is removed. Default 10 min.
+    pub query_node_silence_max: Duration,
 }
 
 impl Default for ControllerLimits {
@@ -41,6 +43,7 @@ impl Default for ControllerLimits {
             meta_voter_silence_max: Duration::from_secs(60),
             dead_after: None,
             dead_at_a_time_max: 1,
+            query_node_silence_max: Duration::from_secs(600),
         }
     }
 }

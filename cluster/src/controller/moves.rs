@@ -113,7 +113,7 @@ fn first_move(
 
 fn removal_reason(view: View<'_>, given_up: &BTreeSet<NodeId>, node: NodeId) -> Reason {
     match view.topology.state(node) {
-        None | Some(MemberState::Removed) => Reason::Lost,
+        None | Some(MemberState::Removed | MemberState::Query) => Reason::Lost,
         Some(_) if given_up.contains(&node) => Reason::Lost,
         Some(MemberState::Draining) => Reason::Drained,
         Some(MemberState::Active) => Reason::Balance,

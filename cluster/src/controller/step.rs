@@ -98,6 +98,10 @@ pub enum Step {
         to: u32,
         speakers: BTreeSet<NodeId>,
     },
+    /// Removes a query node that has fallen silent.
+    RemoveQueryNode {
+        node: NodeId,
+    },
     /// Deletes the replica of a node that is in neither the placement of `epoch` nor the configuration at the index
     /// `config`.
     DropReplica {
@@ -121,6 +125,7 @@ impl Step {
             Self::ChangeVoters { .. } => "change_voters",
             Self::TransferLeader { .. } => "transfer_leader",
             Self::RaiseProtocol { .. } => "raise_protocol",
+            Self::RemoveQueryNode { .. } => "remove_query_node",
             Self::DropReplica { .. } => "drop_replica",
         }
     }
@@ -138,6 +143,7 @@ impl Step {
             Self::ChangeVoters { voters, .. } => format!("make these nodes the voters: {}", all(voters)),
             Self::TransferLeader { to, .. } => format!("transfer leadership to node {to}"),
             Self::RaiseProtocol { to, .. } => format!("raise the protocol to version {to}"),
+            Self::RemoveQueryNode { node } => format!("remove query node {node}, which is silent"),
             Self::DropReplica { node, .. } => format!("remove the old replica of node {node}"),
         }
     }
@@ -154,7 +160,7 @@ impl Step {
             | Self::RemoveLearner { guard, .. }
             | Self::ChangeVoters { guard, .. }
             | Self::TransferLeader { guard, .. } => guard.group,
-            Self::RaiseProtocol { .. } => GroupKey::Meta,
+            Self::RaiseProtocol { .. } | Self::RemoveQueryNode { .. } => GroupKey::Meta,
         }
     }
 }

@@ -129,6 +129,12 @@ impl AddressBook {
         drop(learned.wait_for(|learned| learned.removed.contains(&node)).await);
     }
 
+    /// Waits until another node no longer lists `node`, which is how a query node is removed. The list that the node got
+    /// when it joined must have been stored.
+    pub(super) async fn forgotten(&self, node: NodeId) {
+        drop(self.learned.subscribe().wait_for(|learned| !learned.members.contains_key(&node)).await);
+    }
+
     pub(super) fn members(self: &Arc<Self>) -> Members {
         let book = Arc::clone(self);
         Arc::new(move |node| book.status(node))

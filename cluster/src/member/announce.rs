@@ -15,7 +15,7 @@ use super::peer_service::{introduction_of, known_members};
 use super::start::jittered;
 use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::lineage::supersedes;
-use crate::meta::MemberChange;
+use crate::meta::{MemberChange, MemberState};
 use crate::node::{NodeAddresses, RaftNode};
 
 /// Maximum number of nodes that are probed for their addresses in one round.
@@ -31,7 +31,7 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
             .borrow_and_update()
             .members
             .get(&spec.id)
-            .is_some_and(|known| !known.is_removed() && known.spec != spec);
+            .is_some_and(|known| known.state != MemberState::Query && !known.is_removed() && known.spec != spec);
         if differs {
             let change = MemberChange::Put { node: spec.clone(), replaces: None, force: false };
             match node.meta().change_members(change, clock.now_ms()).await {

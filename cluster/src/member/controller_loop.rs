@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use pharos_model::NodeId;
+use pharos_model::{Clock as _, NodeId};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info};
 
@@ -17,7 +17,7 @@ use super::messages::{self, StepRequest};
 use super::report_collector::ReportCollector;
 use super::step_executor;
 use crate::controller::{self, ControllerLimits, Step};
-use crate::meta::PlacementChange;
+use crate::meta::{MemberChange, PlacementChange};
 use crate::method;
 use crate::metrics::ControllerMetrics;
 
@@ -187,7 +187,7 @@ impl ControllerLoop {
         called.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Executes a step that changes the metadata: the placement or the protocol version.
+    /// Executes a step that changes the metadata: the placement, the members or the protocol version.
     async fn change_placement(&self, step: &Step) -> Result<(), String> {
         let meta = self.gatherer.node().meta();
         let (partition, epoch, change) = match step {
@@ -203,6 +203,11 @@ impl ControllerLoop {
             Step::PreferLeader { partition, epoch, leader } => (partition, epoch, PlacementChange::Prefer(*leader)),
             Step::RaiseProtocol { to, speakers } => {
                 return meta.raise_protocol(*to, speakers.clone()).await.map_err(|error| error.to_string());
+            }
+            Step::RemoveQueryNode { node } => {
+                let (removal, now_ms) =
+                    (MemberChange::Remove { node: *node, force: false }, self.gatherer.clock.now_ms());
+                return meta.change_members(removal, now_ms).await.map_err(|error| error.to_string());
             }
             _ => return Err("the step is not a metadata change".to_owned()),
         };

@@ -72,6 +72,15 @@ pub(super) struct JoinRequest {
     pub replaces: Option<NodeId>,
 }
 
+/// A join request. That of a query node is nested, so that an older release rejects it instead of giving the node
+/// replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Application {
+    Storage(JoinRequest),
+    Query { query: JoinRequest },
+}
+
 /// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JoinResponse {
@@ -99,7 +108,8 @@ impl StepRequest {
             | Step::FinishMove { .. }
             | Step::CancelMove { .. }
             | Step::PreferLeader { .. }
-            | Step::RaiseProtocol { .. } => None,
+            | Step::RaiseProtocol { .. }
+            | Step::RemoveQueryNode { .. } => None,
             Step::AddLearner { guard, node } => change(guard, MembershipChange::AddLearner(*node)),
             Step::RemoveLearner { guard, node } => change(guard, MembershipChange::RemoveLearner(*node)),
             Step::ChangeVoters { guard, voters } => change(guard, MembershipChange::ChangeVoters(voters.clone())),

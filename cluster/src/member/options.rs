@@ -28,6 +28,8 @@ pub struct MemberOptions {
     pub http: String,
     /// The node's zone. May be empty.
     pub zone: String,
+    /// Whether the node joins as a query node. Its directory must then be empty.
+    pub is_query_node: bool,
     /// Options of the Raft node. Of `node.cluster`, only `remove`, `times` and `spoken` are read; the member fills in
     /// the rest.
     pub node: NodeOptions,

@@ -13,7 +13,7 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
-use super::messages::{self, JoinRequest, JoinResponse, rejected};
+use super::messages::{self, Application, JoinRequest, JoinResponse, rejected};
 use super::{link_monitor, report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
@@ -67,10 +67,16 @@ impl JoinHandler for PeerService {
     /// Adds the applicant as a member. The controller then makes it a learner of the metadata group and assigns
     /// replicas to it.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError> {
-        let JoinRequest { http, zone, replaces } = messages::decode(&details)?;
+        let spec = |http, zone| NodeSpec { id: applicant.node, peer: applicant.address, http, zone };
+        let change = match messages::decode(&details)? {
+            Application::Storage(JoinRequest { http, zone, replaces }) => {
+                MemberChange::Put { node: spec(http, zone), replaces, force: false }
+            }
+            Application::Query { query: JoinRequest { http, zone, replaces } } => {
+                MemberChange::PutQuery { node: spec(http, zone), replaces }
+            }
+        };
         let node = self.node()?;
-        let spec = NodeSpec { id: applicant.node, peer: applicant.address, http, zone };
-        let change = MemberChange::Put { node: spec, replaces, force: false };
         node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| rejected(with_causes(&error)))?;
         let topology = node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;
         let cluster = topology.cluster.clone().ok_or_else(|| rejected("the cluster is not created yet"))?;

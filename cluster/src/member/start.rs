@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::stream;
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
+use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::introduction::JoinHandler;
 use pharos_rpc::peers::{Peers, Service};
@@ -17,7 +18,7 @@ use pharos_rpc::{Network, NetworkOptions, ProbeError};
 use tracing::{error, info};
 
 use super::address_book::{AddressBook, KnownMembers};
-use super::messages::{self, JoinRequest, JoinResponse};
+use super::messages::{self, Application, JoinRequest, JoinResponse};
 use super::peer_service::{PeerService, introduction_of, known_members};
 use super::survey::survey;
 use super::{MemberError, MemberOptions, Phase};
@@ -83,7 +84,8 @@ fn other_addresses(book: &AddressBook, flags: &BootstrapFlags) -> Vec<String> {
 /// Removes the stores of all partitions. Anything that a crash leaves behind is removed when the partition is next
 /// placed on this node.
 async fn remove_stores(options: &MemberOptions) -> Result<(), NodeError> {
-    for partition in (0..options.node.partitions).map(PartitionId) {
+    // The cluster may have grown since it was created.
+    for partition in (0..PARTITIONS_MAX).map(PartitionId) {
         let remove = Arc::clone(&options.node.cluster.remove);
         let removed = crate::blocking::spawn(move || remove(partition)).await;
         let removed = removed.map_err(|error| NodeError::Task { reason: error.to_string() })?;
@@ -319,6 +321,11 @@ impl MemberStarter<'_> {
         // This node may already have been admitted by an earlier request whose response was lost.
         let replaces = replaces.filter(|node| *node != self.own);
         let application = JoinRequest { http: self.options.http.clone(), zone: self.options.zone.clone(), replaces };
+        let application = if self.options.is_query_node {
+            Application::Query { query: application }
+        } else {
+            Application::Storage(application)
+        };
         let timeout = self.options.times.admission;
         let answer = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
         let admission = match answer {

@@ -121,6 +121,7 @@ impl TestCluster {
         node.cluster.spoken = self.spoken;
         node.cluster.times = RaftTimes { heartbeat: ms(150), election_min: ms(600), election_max: ms(1200) };
         MemberOptions {
+            is_query_node: false,
             listen: flags.address.clone(),
             flags: BootstrapFlags { process: self.started, ..flags },
             http: String::new(),

@@ -123,6 +123,8 @@ pub enum MemberChange {
     /// Adds a node, or updates its addresses and zone. A node may use another member's address only if it `replaces`
     /// that member, which is then removed, by force if that is necessary and `force` is set.
     Put { node: NodeSpec, replaces: Option<NodeId>, force: bool },
+    /// Like `Put` for a query node. It requires protocol version 7.
+    PutQuery { node: NodeSpec, replaces: Option<NodeId> },
     /// Moves the node's leaderships and then its replicas to other nodes. The node keeps running.
     Drain(NodeId),
     /// Allows a draining node to hold replicas again.
@@ -188,6 +190,10 @@ impl MetaClient {
     pub async fn change_members(&self, change: MemberChange, at_ms: i64) -> Result<(), MetaError> {
         let command = match change {
             MemberChange::Put { node, replaces, force } => Command::PutNode { node, replaces, force, at_ms },
+            MemberChange::PutQuery { node, replaces } => {
+                self.require_layouts()?;
+                Command::PutQueryNode { node, replaces, at_ms }
+            }
             MemberChange::Drain(node) => Command::DrainNode { node, at_ms },
             MemberChange::Undrain(node) => Command::UndrainNode { node, at_ms },
             MemberChange::Remove { node, force } => Command::RemoveNode { node, force, at_ms },

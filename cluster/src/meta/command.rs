@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::backfills::BackfillChange;
 use super::deletions::TenantDeletion;
 use super::documents::DocumentVersion;
+use super::eras::EraChange;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
@@ -72,6 +73,12 @@ pub(super) enum Command {
         node: NodeSpec,
         replaces: Option<NodeId>,
         force: bool,
+        at_ms: i64,
+    },
+    /// Adds a query node, or updates its addresses and zone.
+    PutQueryNode {
+        node: NodeSpec,
+        replaces: Option<NodeId>,
         at_ms: i64,
     },
     DrainNode {
@@ -143,6 +150,7 @@ pub(super) enum Command {
         to: u64,
     },
     ChangeLayouts(LayoutChange),
+    ChangeEras(EraChange),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,6 +33,8 @@ pub enum MemberState {
     Active,
     /// The node is running, and its replicas are being moved to other nodes.
     Draining,
+    /// The node only runs queries. It never votes, holds no replicas, and leaves no tombstone.
+    Query,
     /// The node was removed permanently. Its id is never admitted again.
     Removed,
 }

@@ -30,6 +30,27 @@ impl Topology {
         force: bool,
         at_ms: i64,
     ) -> Result<(), RejectReason> {
+        self.put(Member { spec, state: MemberState::Active, since_ms: at_ms }, replaces, force)
+    }
+
+    /// Adds a query node. It may replace only another query node.
+    pub(crate) fn put_query_node(
+        &mut self,
+        spec: NodeSpec,
+        replaces: Option<NodeId>,
+        at_ms: i64,
+    ) -> Result<(), RejectReason> {
+        if let Some(old) = replaces.into_iter().chain([spec.id]).find(|node| self.may_hold_replicas(*node)) {
+            return Err(format!("address {} is that of node {old}, which stores data: use another address", spec.peer));
+        }
+        // The node that it replaces may have expired in the meantime.
+        let replaces = replaces.filter(|old| self.members.contains_key(old));
+        self.put(Member { spec, state: MemberState::Query, since_ms: at_ms }, replaces, false)
+    }
+
+    /// A known member keeps its state.
+    fn put(&mut self, new: Member, replaces: Option<NodeId>, force: bool) -> Result<(), RejectReason> {
+        let Member { spec, state: new_state, since_ms: at_ms } = new;
         let id = spec.id;
         if let Some(reason) = spec.invalid() {
             return Err(reason);
@@ -64,7 +85,7 @@ impl Topology {
             return Ok(());
         }
         // Insert the new member before removing the old one, so that a cluster's only node can be replaced by force.
-        let (state, since_ms) = known.map_or((MemberState::Active, at_ms), |member| (member.state, member.since_ms));
+        let (state, since_ms) = known.map_or((new_state, at_ms), |member| (member.state, member.since_ms));
         let previous = self.members.insert(id, Member { spec, state, since_ms });
         if let Some(old) = replaces
             && let Err(reason) = self.remove(old, force, at_ms)
@@ -104,6 +125,11 @@ impl Topology {
     pub(crate) fn remove(&mut self, id: NodeId, force: bool, at_ms: i64) -> Result<(), RejectReason> {
         let Some(member) = self.members.get(&id) else { return Err(unknown(id)) };
         if member.is_removed() {
+            return Ok(());
+        }
+        if member.state == MemberState::Query {
+            self.members.remove(&id);
+            self.next_revision();
             return Ok(());
         }
         if !self.active().any(|other| other.spec.id != id) {
@@ -162,6 +188,9 @@ impl Topology {
         match self.members.get(&id) {
             None => Err(unknown(id)),
             Some(member) if member.is_removed() => Err(removed(member)),
+            Some(member) if member.state == MemberState::Query => {
+                Err(format!("node {id} is a query node and holds no replicas: it can be stopped at any time"))
+            }
             Some(member) => Ok(member.state),
         }
     }

@@ -44,14 +44,22 @@ impl Topology {
         if !self.has_lost_quorum(placed) {
             return refused(format!("partition {partition} has not lost its quorum"));
         }
-        if self.members.get(&node).is_none_or(Member::is_removed) {
+        if !self.may_hold_replicas(node) {
             return refused(format!("node {node} is not a member of the cluster"));
         }
         let Some(generation) = placed.generation.next() else {
             return refused(format!("partition {partition} was restarted {} times, which is the limit", u16::MAX));
         };
         self.change_placement(partition, |placed| restart(placed, node, generation));
+        self.void_fences();
         Ok(())
+    }
+
+    /// A restarted partition may have lost its fence, so the next era has to set the fences again.
+    fn void_fences(&mut self) {
+        if let Some(next) = &mut self.next_era {
+            next.is_fenced = false;
+        }
     }
 
     /// Removes all members except the survivor, and places every partition on it.
@@ -65,6 +73,7 @@ impl Topology {
             let spec = NodeSpec { id: survivor, peer: String::new(), http: String::new(), zone: String::new() };
             entry.insert(Member { spec, state: MemberState::Active, since_ms: at_ms });
         }
+        self.members.retain(|id, member| *id == survivor || member.state != MemberState::Query);
         for (id, member) in &mut self.members {
             let state = if *id == survivor { MemberState::Active } else { MemberState::Removed };
             if member.state != state {
@@ -72,12 +81,13 @@ impl Topology {
             }
         }
         let revision = self.next_revision();
-        let partitions = self.cluster.as_ref().map_or(0, |cluster| usize::from(cluster.partitions));
+        let partitions = self.placement.len().max(self.partitions_in_use().into());
         self.placement.resize_with(partitions, PartitionPlacement::default);
         for placed in &mut self.placement {
             restart(placed, survivor, generation);
             placed.revision = revision;
         }
+        self.void_fences();
         // Older releases do not know generations.
         self.raised_to = Some(PROTOCOL);
     }

@@ -12,7 +12,8 @@ use prometheus::Registry;
 use proptest::prelude::*;
 
 use super::command::{Answer, Bootstrap, Command, PartitionMove};
-use super::state_machine::{MetaStateMachine, State};
+use super::state::State;
+use super::state_machine::MetaStateMachine;
 use super::*;
 use crate::metrics::Metrics;
 use crate::state_machine::StateMachine;

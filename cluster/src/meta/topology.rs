@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use pharos_model::NodeId;
+use pharos_model::{Era, NodeId};
 use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -30,7 +30,8 @@ pub struct Cluster {
     /// The name that the operator gave the cluster. Empty if it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The number of partitions. Stored data depends on it.
+    /// The number of partitions that the cluster was created with. Stored data depends on it. See
+    /// [`Topology::partitions_in_use`] for the current number.
     pub partitions: u16,
 }
 
@@ -70,6 +71,16 @@ impl fmt::Display for ReplicaMove {
     }
 }
 
+/// An era that has been requested, and that routes no samples yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextEra {
+    pub era: Era,
+    /// Whether the operator chose the start. Such a start is tried even if it is near or past.
+    pub is_exact: bool,
+    /// Whether all partitions refuse the samples from the start on that the current layouts would route to them.
+    pub is_fenced: bool,
+}
+
 /// The members and placement as of one point in the metadata group's Raft log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
@@ -82,6 +93,9 @@ pub struct Topology {
     pub placement: Vec<PartitionPlacement>,
     /// The protocol version in effect, if it was ever raised; see [`Topology::protocol`].
     pub raised_to: Option<u32>,
+    /// The eras after the first.
+    pub eras: Arc<[Era]>,
+    pub next_era: Option<NextEra>,
 }
 
 /// A handle to a node's local topology, available as soon as that has been read from disk. This is before the node is
@@ -128,6 +142,20 @@ impl Topology {
     /// Returns the members that have not been removed.
     pub fn current_members(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !member.is_removed())
+    }
+
+    /// Returns the current members other than query nodes. They hold the data and send the notifications.
+    pub fn storage_members(&self) -> impl Iterator<Item = &Member> {
+        self.current_members().filter(|member| member.state != MemberState::Query)
+    }
+
+    pub fn query_nodes(&self) -> impl Iterator<Item = &Member> {
+        self.members.values().filter(|member| member.state == MemberState::Query)
+    }
+
+    /// Returns whether the node is active or draining.
+    pub(super) fn may_hold_replicas(&self, node: NodeId) -> bool {
+        matches!(self.state(node), Some(MemberState::Active | MemberState::Draining))
     }
 
     /// Returns the members that may receive replicas.
@@ -180,8 +208,11 @@ impl Topology {
         }
         let partitions = self.cluster.as_ref().map_or(0, |cluster| usize::from(cluster.partitions));
         let expected = if self.members.is_empty() { 0 } else { partitions };
-        if self.placement.len() != expected {
+        if self.eras.is_empty() && self.next_era.is_none() && self.placement.len() != expected {
             return Some(format!("{} placements of {expected} partitions", self.placement.len()));
+        }
+        if let Err(reason) = self.check_eras() {
+            return Some(reason);
         }
         let wrong = |(at, placed): (usize, &PartitionPlacement)| {
             let reason = self.invalid_placement(placed)?;

@@ -240,7 +240,8 @@ impl NodeOpener<'_> {
         // partitions yet.
         let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
         let damaged = if alone || is_bootstrap {
-            self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Bootstrap).await?
+            let placed = meta.topology().borrow().placement.len().max(cluster.partitions.into());
+            self.open_partitions((0..placed as u16).map(PartitionId), StartMode::Bootstrap).await?
         } else {
             let had = self.context.log.groups().into_iter().filter_map(partition_of);
             self.open_partitions(had, StartMode::Join).await?

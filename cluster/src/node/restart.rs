@@ -2,7 +2,7 @@
 //!
 //! Any node chooses where each partition continues, and commits that to the metadata as a new generation. The chosen
 //! node then sees that its replica is of an earlier generation, and restarts the group. It does so whenever that is the
-//! case, so a crash in between only delays the restart.
+//! case, so a crash in between only delays the restart. The partitions that growth adds are created in the same way.
 
 mod plan;
 
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_model::{NodeId, PartitionId};
 use pharos_wal::entry::group_of;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::{BoxError, NodeError, RaftNode, blocking};
 use crate::generation::Generation;
@@ -51,7 +51,7 @@ impl RaftNode {
         if topology.protocol() < RESTARTS_SINCE {
             return Err(MetaError::Protocol { needed: RESTARTS_SINCE, in_force: topology.protocol() }.into());
         }
-        let nodes: Vec<NodeId> = topology.current_members().map(|member| member.spec.id).collect();
+        let nodes: Vec<NodeId> = topology.storage_members().map(|member| member.spec.id).collect();
         let requests = nodes.into_iter().map(|node| async move { Some((node, self.request_log_ends(node).await?)) });
         let responses = stream::iter(requests).buffer_unordered(LOG_ENDS_REQUESTS_MAX);
         let ends: BTreeMap<NodeId, LogEnds> = responses.filter_map(std::future::ready).collect().await;
@@ -69,6 +69,21 @@ impl RaftNode {
             Err(PlacementError::Conflict { .. }) => Err(RestartError::Conflict { partition }),
             Err(PlacementError::Meta(error)) => Err(error.into()),
         }
+    }
+
+    /// Restarts the lost partitions of the next era. They have no samples yet, so no operator has to agree.
+    pub async fn restart_unused_partitions(&self, topology: &Topology) -> Result<(), RestartError> {
+        let unused = (0..).map(PartitionId).zip(&topology.placement).skip(topology.partitions_in_use().into());
+        let lost: Vec<_> = unused.filter(|(_, placed)| topology.has_lost_quorum(placed)).collect();
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let restarts = self.plan_restarts(&Vec::from_iter(lost.iter().map(|(partition, _)| *partition))).await?;
+        // With another epoch, the partition may have been restarted and put to use since `topology` was read.
+        for (restart, _) in restarts.iter().zip(lost).filter(|(restart, (_, placed))| restart.epoch == placed.epoch) {
+            self.commit_restart(restart).await?;
+        }
+        Ok(())
     }
 
     async fn request_log_ends(&self, node: NodeId) -> Option<LogEnds> {
@@ -95,7 +110,7 @@ impl RaftNode {
     /// Returns the partitions that wait for this node to restart them, according to its local metadata.
     pub fn pending_restarts(&self) -> Vec<PartitionId> {
         let topology = Arc::clone(&self.meta.topology().borrow());
-        let partitions = (0..self.cluster.partitions).map(PartitionId);
+        let partitions = (0..topology.placement.len() as u16).map(PartitionId);
         partitions.filter(|partition| self.pending_generation(&topology, *partition).is_some()).collect()
     }
 
@@ -125,7 +140,11 @@ impl RaftNode {
         let (log, id) = (Arc::clone(&self.context.log), group_of(partition));
         blocking(move || log.clear_damaged(id)).await?.map_err(|source| NodeError::Damage { source })?;
         self.groups.insert(Arc::new(Group::open(&self.context, id, StartMode::Join, restored).await?));
-        warn!(%partition, %generation, "lost partition restarted, it has one replica until others are added");
+        if generation == Generation(1) && partition.0 >= self.cluster.partitions {
+            info!(%partition, "partition created");
+        } else {
+            warn!(%partition, %generation, "lost partition restarted, it has one replica until others are added");
+        }
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_fs::FileSystem;
-use pharos_model::{Clock, NodeId, PartitionId};
+use pharos_model::{Clock, Era, NodeId, PartitionId};
 use pharos_wal::entry::{META_GROUP, group_of};
 use pharos_wal::{Log, LogOptions};
 
@@ -20,7 +20,7 @@ use super::{BoxError, NodeDir, NodeError, OpenPartition, RemovePartition, blocki
 use crate::generation::Generation;
 use crate::group::{RestoredStateMachine, StoppedReplica};
 use crate::lineage;
-use crate::meta::{Cluster, ManifestRow, MetaStateMachine, Takeover, TenantLayouts, Topology};
+use crate::meta::{Cluster, EraChange, ManifestRow, MetaStateMachine, Takeover, TenantLayouts, Topology};
 use crate::metrics::Metrics;
 use crate::state_machine::StateMachine;
 
@@ -119,6 +119,18 @@ impl Survivor {
         self.meta.manifests()
     }
 
+    /// Returns all partitions, including those of an era that is being prepared.
+    pub fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> + use<> {
+        (0..(self.topology().placement.len() as u16).max(self.cluster.partitions)).map(PartitionId)
+    }
+
+    /// Adds the eras that the node has missed. [`Self::finish`] saves the result.
+    pub fn restore_eras(&self, eras: Arc<[Era]>) -> Result<(), String> {
+        // Any member will do, because all partitions are then placed on the survivor.
+        let founder = self.topology().storage_members().next().map_or(self.node_id, |member| member.spec.id);
+        self.meta.restore_eras(EraChange::Restore { eras, founder })
+    }
+
     /// Adds what the node has missed of the tenant registry. [`Self::finish`] saves the result.
     pub fn restore_layouts(&self, backup: TenantLayouts) -> Result<(), String> {
         self.meta.restore_layouts(backup)
@@ -160,7 +172,7 @@ impl Survivor {
 
     /// Returns a generation that is later than all that this node knows, and than that of `term_in_store`.
     pub fn next_generation(&self, term_in_store: u64) -> Result<Generation, SurvivorError> {
-        let groups = (0..self.cluster.partitions).map(PartitionId).map(group_of).chain([META_GROUP]);
+        let groups = self.partitions().map(group_of).chain([META_GROUP]);
         let terms = groups.filter_map(|group| Some(self.log.group(group).hard_state().vote?.term));
         let placed = self.topology().placement.iter().map(|placed| placed.generation).max();
         let newest = terms.chain([term_in_store]).map(Generation::of_term).chain(placed).max();

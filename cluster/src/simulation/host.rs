@@ -264,6 +264,7 @@ impl SimHost {
             metrics: Metrics::register(&Registry::new()).expect("a new registry has no metrics"),
         };
         MemberOptions {
+            is_query_node: false,
             listen: flags.address.clone(),
             flags: BootstrapFlags { process: random.u64(..), ..flags },
             http: String::new(),

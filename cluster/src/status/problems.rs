@@ -33,6 +33,7 @@ impl ClusterStatus {
         if is_moving || self.left.replicas + self.left.leaders > 0 {
             problems.push("Some replicas or leaders are not yet where they should be.".to_owned());
         }
+        problems.extend(self.next_era.as_ref().map(|_| "A change of the partitions is being prepared.".to_owned()));
         problems
     }
 

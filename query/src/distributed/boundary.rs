@@ -1,6 +1,6 @@
 //! Placement of the network boundary, which is as high in the plan as is possible without changing the result.
 //!
-//! A series belongs to one partition, and one worker reads each partition. Operators that process each row
+//! A series belongs to one [unit](crate::source::PartitionSet), and one worker reads each unit. Operators that process each row
 //! independently can therefore run on the worker. So can the partial stage of an aggregation whose merged states equal
 //! the result of a single pass over all rows. The boundary is where rows of several partitions are combined. A
 //! single-process plan gathers its partitions at the same point, so both plans have the same operators and differ only
@@ -22,11 +22,13 @@ use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
 use super::fragment::{FragmentExec, Settings};
 use super::receive::ReceiveExec;
 use crate::exec::context::QueryContext;
+use crate::exec::leaf_request;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_exec::OperatorExec;
-use crate::placement::{PlacementSnapshot, WorkerPartitions};
-use crate::plan::{Op, Scan, TopKKind};
-use crate::source::{PartitionSet, partitions_of_matchers};
+use crate::functions::Grid;
+use crate::placement::WorkerPartitions;
+use crate::plan::{Op, TopKKind};
+use crate::source::partitions_of;
 
 /// Maximum depth of the operator tree that is sent to a worker. Each operator adds two levels of message nesting, and
 /// the protobuf decoder accepts 100 levels.
@@ -106,22 +108,14 @@ fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
 ///
 /// The list is padded to at least two entries, with entries that read nothing. A network boundary between two single
 /// tasks would be optimized away, and the leaf would then run on the coordinator.
-pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> {
-    let all = query.snapshot.as_ref().map_or(&[][..], PlacementSnapshot::shares);
-    let may_match = partitions_of_leaf(query, op);
-    let mut shares: Vec<WorkerPartitions> =
-        all.iter().map(|share| share.within(&may_match)).filter(|share| !share.partitions.is_empty()).collect();
-    if let Some(any) = shares.first().or(all.first()) {
+pub(crate) fn shares_of(query: &QueryContext, op: &Op, grid: &Grid) -> Vec<WorkerPartitions> {
+    let Some(snapshot) = &query.snapshot else { return Vec::new() };
+    let mut shares = snapshot.divide(partitions_of(&*query.source, &leaf_request(op, grid, &query.tenant)));
+    if let Some(any) = shares.first().or(snapshot.shares().first()) {
         let idle = WorkerPartitions::new(any.worker.clone(), Vec::new());
         shares.resize(shares.len().max(2), idle);
     }
     shares
-}
-
-/// Returns the partitions that can contain series that a leaf selects.
-fn partitions_of_leaf(query: &QueryContext, op: &Op) -> PartitionSet {
-    let (Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. }) = op else { unreachable!("{op} is no leaf") };
-    partitions_of_matchers(&*query.source, &query.tenant, &selector.matchers)
 }
 
 /// Returns whether the output rows of a physical plan are produced on workers.

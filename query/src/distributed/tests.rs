@@ -247,7 +247,7 @@ fn a_leaf_that_one_worker_can_answer_asks_no_other() {
             WorkerPartitions::new(worker("a"), vec![0, 1, 4]),
             WorkerPartitions::new(worker("b"), vec![2, 3, 5]),
         ]);
-        boundary::shares_of(&context(Some(snapshot)), &plan.op)
+        boundary::shares_of(&context(Some(snapshot)), &plan.op, &Grid::instant(0))
     };
     assert_eq!(shares(leaf).len(), 2);
     let [asked, idle] = &shares(one)[..] else { panic!("two tasks") };
@@ -415,8 +415,8 @@ impl SeriesSource for Endless {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        self.inner.partition_of(request)
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        self.inner.partition_of(era, request)
     }
 
     async fn select(
@@ -588,7 +588,7 @@ impl SeriesSource for Broken {
         1
     }
 
-    fn partition_of(&self, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
         None
     }
 

@@ -11,7 +11,7 @@ use super::fragment::WorkerContext;
 use super::trailer::Failure;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::error::QueryError;
-use crate::exec::unknown_partition;
+use crate::exec::check_units;
 use crate::memory::MemoryBudget;
 use crate::source::{ChangesSince, SeriesSource, estimate};
 
@@ -90,11 +90,7 @@ impl Worker {
 
     /// Rejects partitions that do not exist.
     pub(super) fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
-        let count = self.worker_context.source.partitions();
-        match partitions.iter().find(|partition| **partition >= count) {
-            Some(unknown) => Err(unknown_partition(*unknown, count)),
-            None => Ok(()),
-        }
+        check_units(partitions, self.worker_context.source.partitions())
     }
 }
 

@@ -99,10 +99,11 @@ impl QueryRun<'_> {
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
         let (_, lowered) = self.lowered().await?;
         let partitions = self.partitions_of_query(&lowered.query);
-        let first = self.explain_on(&lowered, &partitions, self.snapshot(&partitions, &[])?, analyze).await;
+        let first =
+            self.explain_on(&lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?, analyze).await;
         let lost = first.as_ref().err().and_then(|error| self.worker_to_exclude(error));
         let Some(worker) = lost else { return first };
-        match self.snapshot(&partitions, std::slice::from_ref(&worker)) {
+        match self.snapshot(&lowered.query, &partitions, std::slice::from_ref(&worker)) {
             Ok(snapshot) => self.explain_on(&lowered, &partitions, snapshot, analyze).await,
             Err(_) => first,
         }

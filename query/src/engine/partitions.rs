@@ -2,30 +2,45 @@
 
 use std::collections::BTreeSet;
 
+use pharos_model::TimestampMs;
+
+use super::QueryOrigin;
 use super::run::QueryRun;
 use crate::distributed::{PlacementSnapshot, WorkerId};
 use crate::error::QueryError;
-use crate::exec::QueryContext;
-use crate::plan::{Op, Plan, Query, Scan, Selector};
-use crate::source::{PartitionSet, ScopedSource, partitions_of_matchers};
+use crate::exec::{QueryContext, leaf_request, raw_request};
+use crate::functions::Grid;
+use crate::placement::is_history;
+use crate::plan::{Op, Plan, Query, Scan, Selector, SubqueryWindow};
+use crate::source::{ScopedSource, partitions_since};
 
 impl QueryRun<'_> {
     /// Returns the partitions that a query can read, in ascending order.
     pub(super) fn partitions_of_query(&self, query: &Query) -> Vec<usize> {
+        let from_ms = self.unless_one_era(|| self.start_of_query(query));
         match query {
-            Query::Rows(plan) | Query::Subquery { inner: plan, .. } => self.partitions_of_plan(plan),
-            Query::Raw { selector, .. } => self.partitions_of_selector(selector).collect(),
+            Query::Rows(plan) | Query::Subquery { inner: plan, .. } => self.partitions_since(plan, from_ms),
+            Query::Raw { selector, .. } => self.partitions_of_selector(selector, from_ms),
             Query::Text(_) => Vec::new(),
         }
     }
 
     pub(super) fn partitions_of_plan(&self, plan: &Plan) -> Vec<usize> {
+        self.partitions_since(plan, self.unless_one_era(|| self.start_of_plan(plan, self.times.start_ms)))
+    }
+
+    /// Spares small queries the search for their start in a cluster that has never changed.
+    fn unless_one_era(&self, start_ms: impl FnOnce() -> TimestampMs) -> TimestampMs {
+        if self.engine.source.era_at(TimestampMs::MAX) == 0 { TimestampMs::MIN } else { start_ms() }
+    }
+
+    fn partitions_since(&self, plan: &Plan, from_ms: TimestampMs) -> Vec<usize> {
         let (mut partitions, mut left) = (BTreeSet::new(), vec![plan]);
         while let Some(plan) = left.pop() {
             if let Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } = &plan.op {
-                let own = self.partitions_of_selector(selector);
+                let own = self.partitions_of_selector(selector, from_ms);
                 if own.len() == self.engine.source.partitions() {
-                    return own.collect();
+                    return own;
                 }
                 partitions.extend(own);
             }
@@ -34,21 +49,57 @@ impl QueryRun<'_> {
         partitions.into_iter().collect()
     }
 
-    fn partitions_of_selector(&self, selector: &Selector) -> PartitionSet {
+    fn partitions_of_selector(&self, selector: &Selector, from_ms: TimestampMs) -> Vec<usize> {
         let (source, matchers) = (&self.engine.source, &selector.matchers);
         match self.scope() {
-            Some(scope) => partitions_of_matchers(&ScopedSource::new(source, scope.clone()), self.tenant, matchers),
-            None => partitions_of_matchers(&**source, self.tenant, matchers),
+            Some(scope) => partitions_since(&ScopedSource::new(source, scope.clone()), self.tenant, matchers, from_ms),
+            None => partitions_since(&**source, self.tenant, matchers, from_ms),
         }
+    }
+
+    /// Returns the oldest sample time that a query reads.
+    fn start_of_query(&self, query: &Query) -> TimestampMs {
+        let at = self.times.start_ms;
+        match query {
+            Query::Rows(plan) => self.start_of_plan(plan, at),
+            Query::Subquery { window, inner } => self.start_of_plan(inner, first_step(window, at)),
+            Query::Raw { selector, range, .. } => raw_request(selector, *range, at, self.tenant).range.start_ms,
+            Query::Text(_) => TimestampMs::MAX,
+        }
+    }
+
+    /// Returns the oldest sample time that a plan reads if its first step is `at`.
+    fn start_of_plan(&self, plan: &Plan, at: TimestampMs) -> TimestampMs {
+        let (mut start_ms, mut left) = (TimestampMs::MAX, vec![(plan, at)]);
+        while let Some((plan, mut at)) = left.pop() {
+            match &plan.op {
+                Op::Scan(_) | Op::Raw { .. } => {
+                    start_ms = start_ms.min(leaf_request(&plan.op, &Grid::instant(at), self.tenant).range.start_ms);
+                }
+                Op::RangeOverSubquery { window, .. } => at = at.min(first_step(window, at)),
+                _ => {}
+            }
+            left.extend(plan.inputs.iter().map(|input| (input, at)));
+        }
+        start_ms
     }
 
     /// Returns the workers of a query, or `None` if this node would read all of `partitions` anyway.
     pub(super) fn snapshot(
         &self,
+        query: &Query,
         partitions: &[usize],
         lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, QueryError> {
         let Some(workers) = &self.engine.workers else { return Ok(None) };
+        // Rules stay on the replicas, so that they do not depend on nodes that come and go.
+        if workers.placement.has_query_nodes()
+            && matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }))
+            && is_history(self.start_of_query(query), self.engine.clock.now_ms())
+            && let Some(snapshot) = workers.placement.on_query_nodes(self.tenant, lost)?
+        {
+            return Ok(Some(snapshot));
+        }
         let is_local = |snapshot: &PlacementSnapshot| {
             let own = workers.placement.local_worker();
             let share = snapshot.shares().iter().find(|share| Some(&share.worker) == own.as_ref());
@@ -64,4 +115,8 @@ impl QueryRun<'_> {
         }
         Ok(())
     }
+}
+
+fn first_step(window: &SubqueryWindow, at: TimestampMs) -> TimestampMs {
+    window.shift.reference(at).saturating_sub(window.range_ms)
 }

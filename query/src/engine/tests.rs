@@ -225,8 +225,8 @@ impl SeriesSource for Counting {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        self.inner.partition_of(request)
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        self.inner.partition_of(era, request)
     }
 
     async fn select(
@@ -330,7 +330,7 @@ impl SeriesSource for Waiting {
         1
     }
 
-    fn partition_of(&self, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
         None
     }
 
@@ -377,7 +377,7 @@ impl SeriesSource for Slow {
         self.0.partitions()
     }
 
-    fn partition_of(&self, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
         None
     }
 

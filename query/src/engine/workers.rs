@@ -18,8 +18,9 @@ use crate::error::fail;
 use crate::exec::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::lower::Lowered;
+use crate::partition_set::unit;
 use crate::plan::{FloatBits, Op, Plan};
-use crate::source::{ReadError, TrackedRange, partitions_of_matchers};
+use crate::source::{ReadError, TrackedRange, partitions_since};
 
 impl QueryRun<'_> {
     /// Runs the query. If a worker is lost or the local read fails, retries once without that node. This is safe
@@ -30,16 +31,19 @@ impl QueryRun<'_> {
         lowered: &Lowered,
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
         let mut partitions = self.partitions_of_query(&lowered.query);
-        let mut first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
+        let mut first =
+            self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
         if first.1.as_ref().is_err_and(QueryError::is_outdated_layout) {
             self.engine.source.refresh_layouts().await?;
             partitions = self.partitions_of_query(&lowered.query);
-            first = self.attempt(tree, lowered, &partitions, self.snapshot(&partitions, &[])?).await;
+            first = self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
         }
         let Err(error) = &first.1 else { return Ok(first) };
         let Some(worker) = self.worker_to_exclude(error) else { return Ok(first) };
         // If no other replica can replace the worker, report the original error, which names it.
-        let Ok(snapshot) = self.snapshot(&partitions, std::slice::from_ref(&worker)) else { return Ok(first) };
+        let Ok(snapshot) = self.snapshot(&lowered.query, &partitions, std::slice::from_ref(&worker)) else {
+            return Ok(first);
+        };
         tracing::warn!(%worker, %error, "query retried without a node that failed");
         self.engine.metrics.retried();
         Ok(self.attempt(tree, lowered, &partitions, snapshot).await)
@@ -83,13 +87,15 @@ impl QueryRun<'_> {
         until_ms: TimestampMs,
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
+        // The era is read first, so that the partitions which are chosen afterwards include all of it.
+        let era = self.engine.source.era_at(TimestampMs::MAX);
+        let units = |partitions: Vec<usize>| partitions.into_iter().map(move |partition| unit(era, partition));
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
-            let own = partitions_of_matchers(&*self.engine.source, self.tenant, &[]);
-            let shares = snapshot.shares().iter().map(|share| share.within(&own));
-            let snapshot = PlacementSnapshot::new(shares.filter(|share| !share.partitions.is_empty()).collect());
+            let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
+            let snapshot = PlacementSnapshot::new(snapshot.of_replicas().divide(units(own)));
             return track_changes_on_workers(&*workers.channels, &snapshot, self.tenant, until_ms, since).await;
         }
-        let (tenant, partitions) = (self.tenant.clone(), self.partitions_of_plan(plan));
+        let (tenant, partitions) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,

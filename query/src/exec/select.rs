@@ -7,15 +7,19 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use pharos_model::{Clock, Matcher};
+use pharos_model::schedule::ERAS_MAX;
+use pharos_model::{Clock, Matcher, TenantId};
 
 use super::context::QueryContext;
 use super::inline;
 use super::operator_context::OperatorContext;
 use super::operator_metrics::Counters;
+use super::{raw_request, request_of};
 use crate::error::QueryError;
 use crate::error::fail;
+use crate::functions::Grid;
 use crate::functions::function_annotation::rfc3339;
+use crate::partition_set::era_of;
 use crate::plan::{Op, Read};
 use crate::resolution::lookback::with_neighbors;
 use crate::source::{Estimate, LostSamples, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
@@ -110,17 +114,29 @@ fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec
 /// Returns the source partitions that the leaf as a whole reads, excluding those that cannot match.
 fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
     let Some(share) = &call.share else { return Ok(partitions_of(&*call.query.source, request).collect()) };
-    let count = call.query.source.partitions();
-    if let Some(unknown) = share.partitions.iter().find(|partition| **partition >= count) {
-        return Err(fail(unknown_partition(*unknown, count)));
-    }
+    check_units(&share.partitions, call.query.source.partitions()).map_err(fail)?;
     // The coordinator has pruned the share. This worker's layouts may be older.
     Ok(share.partitions.to_vec())
 }
 
-/// Returns the error for a worker that was assigned a partition that the source does not have.
-pub fn unknown_partition(unknown: usize, count: usize) -> QueryError {
-    QueryError::Internal(format!("partition {unknown} does not exist: there are {count} partitions"))
+/// Fails if a worker was assigned a partition that a source with `count` partitions does not have. The units of later
+/// eras are checked when they are read, because the worker may first have to learn of their era.
+pub(crate) fn check_units(units: &[usize], count: usize) -> Result<(), QueryError> {
+    match units.iter().find(|unit| **unit >= count && !(1..ERAS_MAX).contains(&era_of(**unit))) {
+        Some(unknown) => {
+            Err(QueryError::Internal(format!("partition {unknown} does not exist: there are {count} partitions")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns what a leaf reads at the steps of `grid`.
+pub(crate) fn leaf_request(op: &Op, grid: &Grid, tenant: &TenantId) -> SelectRequest {
+    match op {
+        Op::Scan(scan) => request_of(scan, grid, tenant),
+        Op::Raw { selector, range } => raw_request(selector, *range, grid.start_ms, tenant),
+        other => unreachable!("{other} is no leaf"),
+    }
 }
 
 impl Selected {

@@ -1,8 +1,11 @@
 use std::path::{Path, PathBuf};
 
+use pharos_model::Schedule;
+
 use super::run::Runner;
 use super::*;
 use crate::testing::Cluster;
+use crate::testing::stores::random_schedule;
 use stored::Stored;
 
 mod immediate;
@@ -105,10 +108,21 @@ fn own_scripts_pass_over_workers_that_die_and_that_do_not() {
 /// there. Nothing else may differ.
 #[test]
 fn scripts_pass_on_a_store_too() {
+    scripts_pass_on_stores(|| Schedule::fixed(3));
+}
+
+#[test]
+fn scripts_pass_on_a_store_that_grows_and_spreads_targets() {
+    let mut rng = fastrand::Rng::with_seed(new_seed());
+    scripts_pass_on_stores(|| random_schedule(&mut rng, &["api-server", "app-server"]));
+}
+
+fn scripts_pass_on_stores(mut schedule: impl FnMut() -> Schedule) {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
     let mut total = 0;
     for path in upstream_folder().into_iter().chain([own]).flat_map(|folder| scripts(&folder)) {
-        let mut report = run_file_on(&Runner::over(engine_options(), Stored::over).unwrap(), &path);
+        let stored = |memory| Stored::over(memory, schedule());
+        let mut report = run_file_on(&Runner::over(engine_options(), stored).unwrap(), &path);
         report.failures.retain(|failure| !lacks_a_hint(failure));
         print(&path.display().to_string(), &report);
         assert!(report.total > 0 && report.failures.is_empty(), "evaluations that failed are printed above");

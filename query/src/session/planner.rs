@@ -102,7 +102,7 @@ impl RowsPlanner {
         if query.snapshot.is_none() {
             return Ok(leaf(if is_small(node, query) { 1 } else { self.scan_partitions }, None));
         }
-        let shares = shares_of(query, &node.op);
+        let shares = shares_of(query, &node.op, &node.grid);
         let longest = shares.iter().map(|share| share.partitions.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);
         // The library needs a default plan for the leaf. It never runs, because there are always several tasks, each

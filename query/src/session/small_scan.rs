@@ -1,8 +1,7 @@
 //! Decides whether a local scan is too small to be worth reading on several threads.
 
 use crate::exec::logical::QueryNode;
-use crate::exec::{QueryContext, raw_request, request_of};
-use crate::plan::Op;
+use crate::exec::{QueryContext, leaf_request};
 
 /// A scan of at most this many samples and steps takes a few milliseconds. Waking other threads and merging their
 /// results would add a large share to that.
@@ -14,13 +13,9 @@ const SAMPLE_INTERVAL_MS: u64 = 15_000;
 
 /// Returns whether a leaf should be read as a single execution partition.
 pub(super) fn is_small(leaf: &QueryNode, query: &QueryContext) -> bool {
-    let request = match &*leaf.op {
-        Op::Scan(scan) => request_of(scan, &leaf.grid, &query.tenant),
-        Op::Raw { selector, range } => raw_request(selector, *range, leaf.grid.start_ms, &query.tenant),
-        other => unreachable!("{other} is no leaf"),
-    };
+    let request = leaf_request(&leaf.op, &leaf.grid, &query.tenant);
     // A large selection from one partition is still spread over threads, series by series.
-    if query.source.partition_of(&request).is_some() {
+    if query.source.partition_of(query.source.era_at(request.range.start_ms), &request).is_some() {
         return true;
     }
     let span_ms = if request.newest_only { 0 } else { request.range.end_ms.abs_diff(request.range.start_ms) };

@@ -38,7 +38,7 @@ impl SeriesSource for GatheredSource {
         1
     }
 
-    fn partition_of(&self, _: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _: usize, _: &SelectRequest) -> Option<usize> {
         None
     }
 

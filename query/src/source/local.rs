@@ -5,26 +5,33 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{Layout, TenantId, TimeRange};
+use pharos_model::{Layout, Layouts, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, SampleSlices};
 
+use super::across_eras::{AllPartitions, select_merged};
 use super::kept_readers::KeptReaders;
 use super::{
     ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ResolutionRead, Revision,
     SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
     partitions_of,
 };
+use crate::partition_set::{era_of, partition_of};
 
 /// A provider of partition readers: either a node whose replicas change over time, or a list of all partitions in ID
 /// order.
 #[async_trait]
 pub trait Readers: fmt::Debug + Send + Sync {
-    /// Returns the number of partitions in the cluster.
-    fn partitions(&self) -> usize;
+    /// Returns the eras that this node knows.
+    fn schedule(&self) -> Schedule;
 
-    /// See [`SeriesSource::layout`].
-    fn layout(&self, _tenant: &TenantId) -> Option<Layout> {
-        u16::try_from(self.partitions()).ok().map(Layout::all)
+    /// Returns the layouts of a tenant as this node knows them, or `None` if its series may be in any partition.
+    fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
+        Some(self.schedule().of_wide_tenant(tenant))
+    }
+
+    /// Returns whether a tenant may have samples although its layouts are unknown.
+    fn awaits_census(&self, _tenant: &TenantId) -> bool {
+        false
     }
 
     /// See [`SeriesSource::layout_epoch`].
@@ -47,19 +54,25 @@ pub trait Readers: fmt::Debug + Send + Sync {
 
 #[async_trait]
 impl Readers for Vec<PartitionReader> {
-    fn partitions(&self) -> usize {
-        self.len()
+    fn schedule(&self) -> Schedule {
+        Schedule::fixed(self.len() as u16)
     }
 
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
         Ok(partitions.iter().map(|partition| self[*partition].clone()).collect())
     }
+
+    /// The readers look up manifests themselves, unless they already know them.
+    async fn readers_for(&self, _: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        self.readers(partitions).await
+    }
 }
 
-/// A source that reads the partitions that this node holds.
+/// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
 #[derive(Clone, Debug)]
 pub struct Local {
     readers: Arc<dyn Readers>,
+    all: Option<Arc<dyn AllPartitions>>,
     fetched_bytes_max: u64,
     /// Set if this source is the view of a query.
     kept: Option<Arc<KeptReaders>>,
@@ -67,7 +80,12 @@ pub struct Local {
 
 impl Local {
     pub fn new(readers: Arc<dyn Readers>) -> Self {
-        Self { readers, fetched_bytes_max: u64::MAX, kept: None }
+        Self { readers, all: None, fetched_bytes_max: u64::MAX, kept: None }
+    }
+
+    /// Enables reads across eras, and of partitions without a local replica.
+    pub fn with_all_partitions(self, all: Arc<dyn AllPartitions>) -> Self {
+        Self { all: Some(all), ..self }
     }
 
     /// Limits the number of bytes that one query may read from the object store.
@@ -75,30 +93,76 @@ impl Local {
         Self { fetched_bytes_max, ..self }
     }
 
-    async fn readers(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers(&self, tenant: &TenantId, units: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        let partitions: Vec<usize> = units.iter().copied().map(partition_of).collect();
         match &self.kept {
-            Some(kept) => kept.get(&*self.readers, tenant, partitions).await,
-            None => self.readers.readers_for(tenant, partitions).await,
+            Some(kept) => kept.get(&*self.readers, tenant, &partitions).await,
+            None => self.readers.readers_for(tenant, &partitions).await,
         }
+    }
+
+    fn reads_in_place(&self, unit: usize) -> bool {
+        self.all.as_ref().is_none_or(|all| all.reads_in_place(partition_of(unit)))
+    }
+
+    /// Returns how many of the leading units can be read from their own local replicas alone, as far as this node knows.
+    fn count_direct(&self, units: &[usize], request: &SelectRequest) -> usize {
+        let (schedule, era) = (self.readers.schedule(), units.first().copied().map_or(0, era_of));
+        let is_uniform = || match self.readers.layouts(&request.tenant) {
+            Some(layouts) => layouts.is_uniform(era, request.range),
+            None => !self.readers.awaits_census(&request.tenant),
+        };
+        let is_known = era <= schedule.newest_era();
+        if !is_known || !(schedule.eras_in(request.range).all(|other| other == era) || is_uniform()) {
+            return 0;
+        }
+        units.iter().take_while(|unit| era_of(**unit) == era && self.reads_in_place(**unit)).count()
+    }
+
+    /// Selects from local replicas, or returns `None` if the first unit needs more than that.
+    async fn select_direct(
+        &self,
+        units: &[usize],
+        request: &SelectRequest,
+    ) -> Result<Option<Vec<select::Selection>>, ReadError> {
+        let direct = &units[..self.count_direct(units, request)];
+        if direct.is_empty() {
+            return Ok(None);
+        }
+        let readers = self.readers(&request.tenant, direct).await?;
+        // Getting the readers has waited for the metadata, which may have revealed a new era.
+        if self.count_direct(&direct[..1], request) == 0 {
+            return Ok(None);
+        }
+        PartitionReader::select_some(readers, request).await.map(Some)
     }
 }
 
 #[async_trait]
 impl SeriesSource for Local {
     fn partitions(&self) -> usize {
-        self.readers.partitions()
+        self.readers.schedule().partitions().into()
     }
 
     fn fetched_bytes_max(&self) -> u64 {
         self.fetched_bytes_max
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        self.layout(&request.tenant)?.of_matchers(&request.tenant, &request.matchers).map(|only| usize::from(only.0))
+    fn era_at(&self, ts: TimestampMs) -> usize {
+        match &self.kept {
+            Some(kept) => kept.schedule.get_or_init(|| self.readers.schedule()).era_at(ts),
+            None => self.readers.schedule().era_at(ts),
+        }
     }
 
-    fn layout(&self, tenant: &TenantId) -> Option<Layout> {
-        self.readers.layout(tenant)
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        let only = self.layout(era, &request.tenant)?.of_matchers(&request.tenant, &request.matchers)?;
+        Some(usize::from(only.0))
+    }
+
+    fn layout(&self, era: usize, tenant: &TenantId) -> Option<Layout> {
+        let layouts = self.readers.layouts(tenant)?;
+        (era <= layouts.schedule().newest_era()).then(|| layouts.in_era(era))
     }
 
     fn layout_epoch(&self) -> u64 {
@@ -114,11 +178,18 @@ impl SeriesSource for Local {
     }
 
     async fn catch_up(&self, tenant: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
-        self.readers(tenant, partitions).await.map(drop)
+        let local: Vec<usize> = partitions.iter().copied().filter(|unit| self.reads_in_place(*unit)).collect();
+        if local.is_empty() && !partitions.is_empty() {
+            return self.refresh_layouts().await;
+        }
+        self.readers(tenant, &local).await.map(drop)
     }
 
     fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
-        let readers = self.kept.as_ref()?.kept(partitions_of(self, request))?;
+        if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
+            return None;
+        }
+        let readers = self.kept.as_ref()?.kept(partitions_of(self, request).map(partition_of))?;
         readers.iter().map(|reader| reader.head_series_bound(request)).sum()
     }
 
@@ -127,8 +198,12 @@ impl SeriesSource for Local {
         partitions: &[usize],
         request: &SelectRequest,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let readers = self.readers(&request.tenant, partitions).await?;
-        let selections = PartitionReader::select_some(readers, request).await?;
+        let selections = match (self.select_direct(partitions, request).await?, &self.all) {
+            (Some(selections), _) => selections,
+            (None, _) if partitions.is_empty() => Vec::new(),
+            (None, Some(all)) => Box::pin(select_merged(&*self.readers, &**all, partitions, request)).await?,
+            (None, None) => return Err(ReadError::Stopped("this source cannot read across eras".to_owned())),
+        };
         Ok(selections.into_iter().map(|selection| Box::new(LocalSelection(selection)) as Box<dyn Selection>).collect())
     }
 
@@ -148,7 +223,10 @@ impl SeriesSource for Local {
         });
         let (relied, changed): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
         let mut changed = changed.concat();
-        if since.is_some() && earlier.is_none() {
+        // A caller that does not know the newest era has left out its partitions.
+        let newest_era = self.readers.schedule().era_at(tracked.until_ms);
+        let is_incomplete = tracked.partitions.iter().any(|unit| era_of(*unit) < newest_era);
+        if since.is_some() && (earlier.is_none() || is_incomplete) {
             changed.push(TimeRange::ALL);
         }
         Ok(ChangesSince { revision: Revision::Partitions(Arc::new(relied)), changed })

@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{Layout, ReadScope, TenantId};
+use pharos_model::{Layout, ReadScope, TenantId, TimestampMs};
 
 use self::selection::TenantSelections;
-use super::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, partitions_of};
+use super::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, units_in_era};
+use crate::partition_set::era_of;
 
 /// Number of tenants whose series are selected concurrently in one partition.
 const TENANTS_AT_ONCE: usize = 8;
@@ -49,7 +50,7 @@ impl ScopedSource {
         request: &SelectRequest,
     ) -> Result<Option<(TenantId, Box<dyn Selection>)>, ReadError> {
         let source = &*self.sources[at];
-        let may_match = partitions_of(source, request);
+        let may_match = units_in_era(source, partitions.first().copied().map_or(0, era_of), request);
         if !partitions.first().is_some_and(|first| may_match.contains(first)) {
             return Ok(None);
         }
@@ -70,18 +71,22 @@ impl SeriesSource for ScopedSource {
         self.sources[0].fetched_bytes_max()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
+    fn era_at(&self, ts: TimestampMs) -> usize {
+        self.sources[0].era_at(ts)
+    }
+
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
         match scoped_requests(&self.scope, request).as_slice() {
-            [(at, only)] => self.sources[*at].partition_of(only),
+            [(at, only)] => self.sources[*at].partition_of(era, only),
             _ => None,
         }
     }
 
     /// For several tenants, this has the partitions of all their layouts, and does not locate a single series.
-    fn layout(&self, _: &TenantId) -> Option<Layout> {
+    fn layout(&self, era: usize, _: &TenantId) -> Option<Layout> {
         let mut shard = BTreeSet::new();
         for part in self.scope.tenants() {
-            shard.extend(self.sources[0].layout(&part.tenant)?.shard()?.iter().copied());
+            shard.extend(self.sources[0].layout(era, &part.tenant)?.shard()?.iter().copied());
         }
         Layout::new(u16::try_from(self.partitions()).ok()?, Some(shard.into_iter().collect()))
     }

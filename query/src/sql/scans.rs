@@ -10,7 +10,8 @@ use pharos_model::duration::format_ms;
 use super::host::SqlContext;
 use crate::distributed::{WorkerId, WorkerPartitions, scan_on_worker};
 use crate::error::{QueryError, fail};
-use crate::source::{ReadError, partitions_of_matchers};
+use crate::placement::is_history;
+use crate::source::{ReadError, partitions_of, plain_request};
 use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
 
 /// The scan of one table, in shares that run in parallel.
@@ -28,10 +29,11 @@ struct Share {
 
 impl Scans {
     pub(super) fn plan(context: Arc<SqlContext>, scan: TableScan, threads: usize) -> Result<Arc<Self>> {
-        let may_match = partitions_of_matchers(&*context.query.source, &context.query.tenant, &scan.matchers);
+        let request = plain_request(&context.query.tenant, &scan.matchers, scan.range);
+        let may_match = partitions_of(&*context.query.source, &request);
         let partitions: Vec<usize> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();
-        for Share { worker, partitions } in assign(&context, &partitions, &[])? {
+        for Share { worker, partitions } in assign(&context, &scan, &partitions, &[])? {
             // A connection has a limited number of streams, and those with samples may wait for a slow client.
             let streams = if worker.is_some() && scan.buckets.is_none() { 1 } else { threads };
             let parts = partitions.chunks(partitions.len().div_ceil(streams).max(1));
@@ -65,7 +67,7 @@ impl Scans {
             _ => None,
         };
         let Some(worker) = lost.filter(|_| out.rewind()) else { return Err(error) };
-        let Ok(others) = assign(&self.context, &share.partitions, std::slice::from_ref(&worker)) else {
+        let Ok(others) = assign(&self.context, &self.scan, &share.partitions, std::slice::from_ref(&worker)) else {
             return Err(error);
         };
         tracing::warn!(%worker, %error, "SQL scan retried without a node that failed");
@@ -86,16 +88,23 @@ impl Scans {
 }
 
 /// Assigns each partition to one node that is not lost.
-fn assign(context: &SqlContext, partitions: &[usize], lost: &[WorkerId]) -> Result<Vec<Share>> {
+fn assign(context: &SqlContext, scan: &TableScan, partitions: &[usize], lost: &[WorkerId]) -> Result<Vec<Share>> {
     let all_local = || Ok(vec![Share { worker: None, partitions: partitions.to_vec() }]);
     let Some(placement) = &context.placement else { return all_local() };
-    let Some(snapshot) = placement.snapshot(lost).map_err(fail)? else { return all_local() };
+    let mut snapshot = None;
+    if is_history(scan.range.start_ms, context.query.clock().now_ms()) {
+        snapshot = placement.on_query_nodes(&context.query.tenant, lost).map_err(fail)?;
+    }
+    if snapshot.is_none() {
+        snapshot = placement.snapshot(lost).map_err(fail)?;
+    }
+    let Some(snapshot) = snapshot else { return all_local() };
     let own = placement.local_worker();
-    let shares = snapshot.shares().iter().map(|share| Share {
-        worker: Some(share.worker.clone()).filter(|worker| Some(worker) != own.as_ref()),
-        partitions: share.partitions.iter().copied().filter(|it| partitions.contains(it)).collect(),
+    let shares = snapshot.divide(partitions.iter().copied()).into_iter().map(|share| Share {
+        worker: Some(share.worker).filter(|worker| Some(worker) != own.as_ref()),
+        partitions: share.partitions.to_vec(),
     });
-    Ok(shares.filter(|share| !share.partitions.is_empty()).collect())
+    Ok(shares.collect())
 }
 
 impl fmt::Display for Scans {

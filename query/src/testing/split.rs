@@ -43,8 +43,8 @@ impl SeriesSource for SplitSource {
         self.memory.partitions()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        self.memory.partition_of(request)
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        self.memory.partition_of(era, request)
     }
 
     async fn select(

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use pharos_cluster::node::{ReplicaCondition, Survivor};
-use pharos_model::PartitionId;
 
 use super::super::print_line;
 use super::super::server::install_crypto;
@@ -65,7 +64,7 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 fn describe(survivor: &Survivor, newer_manifests: usize) -> String {
     let (cluster, own, topology) = (survivor.cluster(), survivor.node_id(), survivor.topology());
     let partitions = |condition: ReplicaCondition| -> Vec<String> {
-        let all = (0..cluster.partitions).filter(|number| survivor.replica(PartitionId(*number)) == condition);
+        let all = survivor.partitions().filter(|id| survivor.replica(*id) == condition).map(|id| id.0);
         all.map(|number| number.to_string()).collect()
     };
     let (damaged, missing) = (partitions(ReplicaCondition::Damaged), partitions(ReplicaCondition::Missing));
@@ -78,7 +77,10 @@ fn describe(survivor: &Survivor, newer_manifests: usize) -> String {
 
     lines.push("\nKept:".to_owned());
     let intact = partitions(ReplicaCondition::Intact).len();
-    lines.push(format!("  the samples and alert state on this disk: {intact} of {} partitions", cluster.partitions));
+    lines.push(format!(
+        "  the samples and alert state on this disk: {intact} of {} partitions",
+        survivor.partitions().len()
+    ));
     lines.push(format!(
         "  {} and {}, as of metadata entry {}",
         count(survivor.document_count(), "document"),

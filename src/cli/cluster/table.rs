@@ -8,6 +8,7 @@ use pharos_cluster::status::{
 };
 use pharos_model::duration;
 
+use super::eras;
 use super::wait_state::count;
 use crate::node::config::{Difference, Origin};
 
@@ -26,6 +27,7 @@ pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: 
     let problems = status.problems();
     parts.extend((!problems.is_empty()).then(|| problems.join("\n")));
     parts.extend(lost_quorum_advice(status).map(str::to_owned));
+    parts.extend(eras::status_lines(status));
     parts.push(nodes(status));
     parts.extend(gossip(status));
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();
@@ -140,7 +142,11 @@ fn wrong_clock(status: &ClusterStatus, node: &NodeStatus) -> Option<String> {
 fn nodes(status: &ClusterStatus) -> String {
     let mut table = plain(&NODE_COLUMNS);
     for node in &status.nodes {
-        let state = if node.state == MemberState::Draining { "draining" } else { "active" };
+        let state = match node.state {
+            MemberState::Draining => "draining",
+            MemberState::Query => "query",
+            MemberState::Active | MemberState::Removed => "active",
+        };
         let address = [&node.http, &node.peer].into_iter().find(|address| !address.is_empty());
         table.add_row([
             short(status, &node.id).to_owned(),

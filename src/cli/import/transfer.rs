@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
-use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, LabelSet, Layout, Layouts, PartitionId, TenantId, TimestampMs};
 use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{Block, BlockError};
 use serde_json::Value;
@@ -18,7 +18,7 @@ use super::progress::Progress;
 use super::source::{BlockSource, DownloadError};
 use super::{eprint_line, time};
 use crate::node::ImportState;
-use crate::node::import_part::block_name;
+use crate::node::import_part::{ResumePosition, block_name};
 
 /// Number of partitions that are sent to concurrently, because a part mostly waits for disks. Their parts together stay
 /// below the memory that a node reserves for request bodies.
@@ -54,6 +54,13 @@ pub enum BlockOutcome {
     Refused(String),
 }
 
+/// What has been sent of a block.
+#[derive(Debug, Default)]
+struct Totals {
+    bytes: AtomicU64,
+    samples: AtomicU64,
+}
+
 /// An import into one cluster.
 #[derive(Debug)]
 pub struct Transfer {
@@ -84,30 +91,54 @@ impl Transfer {
         }
         let refused = (meta.min_time < keep_from_ms)
             .then(|| format!("samples before {} are not imported, they are {retention}", time(keep_from_ms)));
-        let is_done = |position: &Option<_>| {
-            position.is_some_and(|position| ImportPosition::from(position).until_ms >= meta.max_time)
-        };
-        let layout = state.layout().ok_or_else(|| older_release("invalid partitions of the tenant"))?;
-        if refused.is_none() && layout.partitions().all(|id| is_done(&state.positions[usize::from(id.0)])) {
-            return Ok(BlockOutcome::ThereAlready);
-        }
-        let _download = self.source.fetch(block).await?;
-
-        let (files, tenant, labels) = (block.files()?, self.tenant.clone(), external_labels.clone());
-        let (files, series) = blocking(move || {
-            let series = SeriesByPartition::read(&files, &labels, &tenant, &layout)?;
-            Ok::<_, BlockError>((files, series))
-        })
-        .await?;
+        let layouts = state.layouts(&self.tenant).ok_or_else(|| older_release("invalid partitions of the tenant"))?;
         let span = BlockSpan { start_ms: meta.min_time.max(keep_from_ms), end_ms: meta.max_time };
-        let source = Arc::new(PartSource { name, files, external_labels, span });
-        let (sent, samples) = (AtomicU64::default(), AtomicU64::default());
-        let parts = state.positions.into_iter().zip(series.0).enumerate().map(|(partition, (position, series))| {
+        let (mut download, totals, mut state) = (None, Totals::default(), Some(state));
+        for (era, span, layout) in spans_by_layout(&layouts, span) {
+            // Each layout divides the series differently, so its progress is recorded under a name of its own.
+            let name = if era == 0 { name.clone() } else { format!("{name}E{era}") };
+            let positions = match state.take().filter(|_| era == 0) {
+                Some(state) => state.positions,
+                None => self.state(&name, block.bytes).await?.positions,
+            };
+            let is_done = |id: PartitionId| {
+                let position = positions.get(usize::from(id.0)).copied().flatten();
+                position.is_some_and(|position| ImportPosition::from(position).until_ms >= span.end_ms)
+            };
+            if refused.is_none() && layout.partitions().all(is_done) {
+                continue;
+            }
+            if download.is_none() {
+                download = Some(self.source.fetch(block).await?);
+            }
+            let source = PartSource { name, files: block.files()?, external_labels: external_labels.clone(), span };
+            self.send_span(block, source, layout, positions, &totals, progress).await?;
+        }
+        Ok(match (totals.bytes.into_inner(), totals.samples.into_inner(), refused) {
+            (0, _, None) => BlockOutcome::ThereAlready,
+            (_, samples, refused) => BlockOutcome::Imported { samples, refused },
+        })
+    }
+
+    /// Sends the samples of a block in a time span that has one layout. `positions` is indexed by partition.
+    async fn send_span(
+        &self,
+        block: &Block,
+        source: PartSource,
+        layout: Layout,
+        positions: Vec<Option<ResumePosition>>,
+        totals: &Totals,
+        progress: &Progress,
+    ) -> Result<(), TransferError> {
+        let (source, tenant) = (Arc::new(source), self.tenant.clone());
+        let read = Arc::clone(&source);
+        let series = blocking(move || SeriesByPartition::read(&read.files, &read.external_labels, &tenant, &layout));
+        let series = series.await?;
+        let parts = positions.into_iter().zip(series.0).enumerate().map(|(partition, (position, series))| {
             let segments = block.segments()?;
             let position = position.map(ImportPosition::from);
             Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, partition as u16, series, position))
         });
-        let (all_sent, all_samples) = (&sent, &samples);
         let sending = parts.map(|parts| async move {
             let mut parts = parts?;
             loop {
@@ -116,15 +147,11 @@ impl Transfer {
                 let Some(part) = part else { return Ok::<_, TransferError>(()) };
                 let bytes = part.len() as u64;
                 let count = self.send(part).await?;
-                all_samples.fetch_add(count, Ordering::Relaxed);
-                progress.add(count, all_sent.fetch_add(bytes, Ordering::Relaxed) + bytes);
+                totals.samples.fetch_add(count, Ordering::Relaxed);
+                progress.add(count, totals.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes);
             }
         });
-        stream::iter(sending).buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
-        Ok(match (sent.into_inner(), samples.into_inner(), refused) {
-            (0, _, None) => BlockOutcome::ThereAlready,
-            (_, samples, refused) => BlockOutcome::Imported { samples, refused },
-        })
+        stream::iter(sending).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
     }
 
     async fn state(&self, name: &str, bytes: u64) -> Result<ImportState, ClientError> {
@@ -146,6 +173,19 @@ impl Transfer {
         let answer: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
         Ok(answer["data"]["samples"].as_u64().unwrap_or_default())
     }
+}
+
+/// Cuts a time span where the layout changes. Returns each piece with the era in which its layout begins.
+fn spans_by_layout(layouts: &Layouts, whole: BlockSpan) -> Vec<(usize, BlockSpan, Layout)> {
+    let (mut end_ms, mut spans) = (whole.end_ms, Vec::new());
+    for (era, layout) in layouts.changes().into_iter().rev() {
+        let start_ms = layouts.schedule().times_of(era).start_ms.max(whole.start_ms);
+        if start_ms < end_ms {
+            spans.insert(0, (era, BlockSpan { start_ms, end_ms }, layout));
+            end_ms = start_ms;
+        }
+    }
+    spans
 }
 
 fn older_release(reason: impl std::fmt::Display) -> ClientError {

@@ -51,7 +51,7 @@ fn cluster(app: &App, view: &View<'_>, tenant: &AlertingTenant) -> Value {
     let own = app.node.id();
     let is_alive = |id: NodeId| id == own || view.ctx.alive_peers.contains(&id.0);
     // Tenants are not shown the addresses of the nodes.
-    let members = topology.current_members().filter(|member| tenant.0.is_none() && is_alive(member.spec.id));
+    let members = topology.storage_members().filter(|member| tenant.0.is_none() && is_alive(member.spec.id));
     let peers: Vec<Value> =
         members.map(|member| json!({"address": member.spec.peer, "name": member.spec.id.to_string()})).collect();
     let status = if view.dispatcher.has_settled(view.ctx) { "ready" } else { "settling" };

@@ -17,7 +17,7 @@ pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
     let tenant = tenant_of(&headers)?;
     let keys = app.node.limits().of(&tenant);
     let rates = keys.rates();
-    let layout = app.node.meta().layout_of(&tenant);
+    let layout = app.node.meta().layouts_of(&tenant).map(|layouts| layouts.newest());
     let partitions: Vec<u16> = layout.iter().flat_map(|layout| layout.partitions()).map(|id| id.0).collect();
     let limits = json!({
         "series_limit": keys.series_limit.unwrap_or(0),

@@ -72,6 +72,8 @@ pub struct AlertmanagerConfigError {
 pub struct OwnAlertmanager {
     node: Arc<Node>,
     flags: AlertmanagerFlags,
+    /// A query node sends no notifications, so it never loads a configuration.
+    is_query_node: bool,
     storage_path: PathBuf,
     config_dir: PathBuf,
     external_url: Arc<str>,
@@ -115,6 +117,7 @@ impl OwnAlertmanager {
         Ok(Self {
             node,
             flags: flags.alertmanager.clone(),
+            is_query_node: flags.node.is_query_node(),
             storage_path: flags.node.storage_path.clone(),
             config_dir: flags.config_file.parent().unwrap_or(Path::new("")).to_owned(),
             external_url,
@@ -179,6 +182,9 @@ impl OwnAlertmanager {
     }
 
     fn source(&self, documents: &Documents) -> Result<Option<Source>, AlertmanagerConfigError> {
+        if self.is_query_node {
+            return Ok(None);
+        }
         let current = documents.get(ALERTMANAGER_DOCUMENT).map(|document| document.current());
         if let Some(current) = current.filter(|current| !current.content.trim().is_empty()) {
             let name = format!("document {ALERTMANAGER_DOCUMENT} version {}", current.version);

@@ -100,7 +100,7 @@ impl HealthMonitor {
     async fn check(&self, previous: &mut Previous) {
         let node = &self.node;
         let topology = node.meta().topology().borrow().clone();
-        let others = topology.current_members().map(|member| member.spec.id).filter(|id| *id != node.id());
+        let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
         let mut alive = node.locator.liveness.filter_alive(others);
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {

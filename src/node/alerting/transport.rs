@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
+use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
 use pharos_model::{NodeId, TenantId};
 use pharos_rpc::peers::{ByteStream, CallError};
@@ -105,12 +106,15 @@ impl RejectionCounts {
 impl Peers for ClusterPeers {
     fn alive_peers(&self) -> BTreeSet<u64> {
         let topology = Arc::clone(&self.locator.topology.borrow());
-        let peers = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.locator.own);
+        if topology.state(self.locator.own) == Some(MemberState::Query) {
+            return BTreeSet::new();
+        }
+        let peers = topology.storage_members().map(|member| member.spec.id).filter(|node| *node != self.locator.own);
         self.locator.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
     }
 
     fn members(&self) -> usize {
-        self.locator.topology.borrow().current_members().count().max(1)
+        self.locator.topology.borrow().storage_members().count().max(1)
     }
 
     fn support_leases(&self) -> bool {

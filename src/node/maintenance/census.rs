@@ -82,7 +82,7 @@ async fn find_tenants(cluster: &RaftNode, epoch: u64) -> Result<BTreeMap<String,
         response.map(|response| (partition, response)).map_err(|error| CensusError::Partition(partition, error))
     };
     let mut found = BTreeMap::<String, BTreeSet<u16>>::new();
-    for (partition, response) in try_join_all((0..cluster.cluster().partitions).map(list)).await? {
+    for (partition, response) in try_join_all((0..cluster.partitions()).map(list)).await? {
         for tenant in fence::decode_tenants(&response)? {
             found.entry(tenant).or_default().insert(partition);
         }

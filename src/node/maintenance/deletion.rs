@@ -57,7 +57,7 @@ impl Node {
     ) -> Result<(), DeleteError> {
         tenant_ids::check(tenant, self.cluster.protocol()).map_err(HeadLogError)?;
         self.meta().refresh_layouts().await.map_err(|error| HeadLogError(with_causes(&error)))?;
-        let layout = self.meta().layout_of(tenant).unwrap_or(Layout::all(self.cluster.cluster().partitions));
+        let layout = self.meta().layouts_of(tenant).map_or(Layout::all(self.cluster.partitions()), |it| it.newest());
         for partition in layout.partitions() {
             self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
         }

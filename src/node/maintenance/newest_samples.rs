@@ -27,7 +27,7 @@ impl NewestSamples {
         if let Some(known) = known {
             return known;
         }
-        let catalogs: Vec<_> = local.catalogs.iter().collect();
+        let catalogs = local.all_catalogs();
         // An unreadable manifest is reported where its partition is sealed. Until it is repaired, only the heads count.
         let manifests = Catalog::current_of(&catalogs, tenant).await.unwrap_or_default();
         let in_heads = local.stores.all().into_iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);

@@ -73,8 +73,7 @@ impl Node {
         };
         let files: Vec<_> = manifests.into_iter().flat_map(of_manifest).collect();
         let count = files.len();
-        // All catalogs share the same object store.
-        let bucket = self.local.catalogs[0].bucket();
+        let bucket = self.local.catalogs.bucket();
         let checks = files.into_iter().map(|(tenant, partition, file)| {
             let bucket = bucket.clone();
             async move {
@@ -89,7 +88,7 @@ impl Node {
     /// Repairs a file on the partition's leader, which may be another node. `key` is the key of the data file or of its
     /// index.
     pub async fn repair_file(&self, tenant: &TenantId, partition: u16, key: &str) -> Result<Repaired, String> {
-        if usize::from(partition) >= self.local.catalogs.len() {
+        if partition >= self.cluster.partitions() {
             return Err(format!("there is no partition {partition}"));
         }
         let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());

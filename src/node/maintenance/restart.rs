@@ -72,7 +72,7 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>, stop: Cancellation
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
-    let catch_up = CatchUp::read(Arc::clone(&local.catalogs[usize::from(partition.0)]), &local.stores).await?;
+    let catch_up = CatchUp::read(Arc::clone(local.catalogs.get(partition)), &local.stores).await?;
     Ok(local.cluster.restart_replica(partition, |machine| catch_up.apply(machine)).await?)
 }
 

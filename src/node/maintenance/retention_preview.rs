@@ -56,7 +56,7 @@ impl Node {
         let of_tenant_ms = NewestSamples::default().of(tenant, &self.local, &*self.clock).await;
         let newest = Newest { sample_ms, settled_ms: self.clock.settled_ms() }.or_later(of_tenant_ms);
         let expiry = SeriesExpiry::default();
-        let catalogs: Vec<&Arc<Catalog>> = self.local.catalogs.iter().collect();
+        let catalogs: Vec<&Arc<Catalog>> = self.local.all_catalogs();
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
             let context = ExpiryContext {
                 catalog: Arc::clone(catalog),

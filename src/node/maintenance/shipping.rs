@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use pharos_model::{NodeId, PartitionId};
 use pharos_query::memory::MemoryKind;
 use pharos_storage::shipping::Shipper;
@@ -75,12 +77,22 @@ pub(crate) fn report(local: &LocalPartitions) -> ShippingReport {
 
 /// Ships until `stop` is cancelled, and then ships what remains.
 pub(crate) async fn ship_loop(local: Arc<LocalPartitions>, stop: CancellationToken) {
-    let shipping = join_all(local.partitions().map(|partition| ship_while_leading(&local, partition)));
-    stop.run_until_cancelled(futures::future::join(shipping, update_gauges(&local))).await;
+    stop.run_until_cancelled(futures::future::join(ship_all(&local), update_gauges(&local))).await;
     let shippers = local.shippers.all();
     let finished = timeout(FINISH_TIMEOUT, join_all(shippers.iter().map(|shipper| shipper.finish()))).await;
     if !finished.is_ok_and(|results| results.iter().all(Result::is_ok)) {
         info!("the newest samples could not be shipped before the shutdown, the next leader ships them");
+    }
+}
+
+/// Ships every partition, including those that are added later. Never returns.
+async fn ship_all(local: &LocalPartitions) {
+    let mut shipping = FuturesUnordered::new();
+    loop {
+        let added = local.partitions().skip(shipping.len());
+        shipping.extend(added.map(|partition| ship_while_leading(local, partition)));
+        // None of them ends, so this only drives them for a while.
+        drop(timeout(CHECK_INTERVAL, shipping.next()).await);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Backs up the partition count, the documents and the silences to the object store whenever they change, so that the
+//! Backs up the partition count, the eras, the documents and the silences to the object store whenever they change, so that the
 //! store alone is enough to restore the cluster. The leader of the metadata group does this.
 
 mod content;
@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::lineage::supersedes;
-use pharos_cluster::meta::{Documents, RegistryStatus, Silences};
+use pharos_cluster::meta::{Documents, EraChange, NextEra, RegistryStatus, Silences};
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
-use pharos_model::{Clock, metrics};
+use pharos_model::{Clock, Era, metrics};
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::StateObjects;
 use prometheus::{IntCounter, IntGauge, Registry};
@@ -37,8 +37,16 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The additional pause after a failed backup.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The documents, the silences, the revision of the tenants' configuration and the tenant registry of a backup.
-type Contents = (Arc<Documents>, Arc<Silences>, u64, RegistryStatus);
+/// What a backup holds, in a form that is cheap to compare.
+#[derive(PartialEq)]
+struct Contents {
+    documents: Arc<Documents>,
+    silences: Arc<Silences>,
+    tenants_revision: u64,
+    registry: RegistryStatus,
+    eras: usize,
+    next_era: Option<NextEra>,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct StateBackup {
@@ -46,6 +54,7 @@ pub(crate) struct StateBackup {
     clock: Arc<dyn Clock>,
     key_file: Option<PathBuf>,
     retention_flags: String,
+    next_era: watch::Sender<Option<NextEra>>,
     failures: IntCounter,
     left_out: IntGauge,
 }
@@ -64,6 +73,7 @@ impl StateBackup {
             clock,
             key_file: config.state_key_file.clone(),
             retention_flags: retention_flags(config),
+            next_era: watch::Sender::default(),
             failures: metrics::counter(
                 registry,
                 "pharos_state_backup_failures_total",
@@ -77,6 +87,11 @@ impl StateBackup {
         })
     }
 
+    /// Returns a watch on the next era in the newest backup that this node has written.
+    pub(crate) fn backed_up_era(&self) -> watch::Receiver<Option<NextEra>> {
+        self.next_era.subscribe()
+    }
+
     /// Keeps the backup in `bucket` up to date until `stop` is cancelled. The census runs here, because it waits for it.
     pub(crate) async fn run(self, bucket: Bucket, stop: CancellationToken) {
         let (registry, backed_up) = watch::channel(RegistryStatus::default());
@@ -84,17 +99,16 @@ impl StateBackup {
             let (mut saved, mut is_failing) = (None, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
-                let meta = self.cluster.meta();
-                let revision = meta.tenant_configs().borrow().revision;
-                let (documents, silences) = (meta.documents().borrow().clone(), meta.silences().borrow().clone());
-                let current = (documents, silences, revision, meta.registry_status());
+                let current = self.local_contents();
                 if !self.cluster.meta_group().status().is_leader {
                     saved = None;
+                    self.next_era.send_replace(None);
                     self.left_out.set(0);
                 } else if saved != Some(current) {
                     match self.back_up(&bucket, saved.is_none()).await {
                         Ok(contents) => {
-                            registry.send_replace(contents.3);
+                            registry.send_replace(contents.registry);
+                            self.next_era.send_replace(contents.next_era.clone());
                             (saved, is_failing) = (Some(contents), false);
                         }
                         Err(error) => {
@@ -110,6 +124,19 @@ impl StateBackup {
             }
         };
         stop.run_until_cancelled(futures::future::join(backups, census::run(&self.cluster, backed_up))).await;
+    }
+
+    fn local_contents(&self) -> Contents {
+        let meta = self.cluster.meta();
+        let topology = meta.topology().borrow().clone();
+        Contents {
+            documents: meta.documents().borrow().clone(),
+            silences: meta.silences().borrow().clone(),
+            tenants_revision: meta.tenant_configs().borrow().revision,
+            registry: meta.registry_status(),
+            eras: topology.eras.len(),
+            next_era: topology.next_era.clone(),
+        }
     }
 
     /// Writes one backup to an empty store, for a snapshot.
@@ -130,6 +157,7 @@ impl StateBackup {
             && let Some(saved) = SavedState::newest(&objects).await?
             && (saved.cluster == *own || supersedes(own, &saved.cluster))
         {
+            restore_eras(&self.cluster, Arc::clone(&saved.eras)).await?;
             let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
             if changes > 0 {
                 info!(changes, "took over documents and silences that are newer in the object store than on disk");
@@ -155,8 +183,22 @@ impl StateBackup {
         state.tenant_layouts = meta.read_layouts().await?;
         let registry = state.tenant_layouts.status();
         let tenants = meta.read_tenant_configs().await?;
-        Ok((state.with_tenants(&tenants, keys)?, (documents, silences, tenants.revision, registry)))
+        // The eras are read last, so that they have all partitions that the registry names.
+        let topology = meta.read_topology().await?;
+        let (eras, next_era) = (topology.eras.len(), topology.next_era.clone());
+        state.eras = Arc::clone(&topology.eras);
+        state.fenced_era = next_era.clone().filter(|next| next.is_fenced).map(|next| next.era);
+        let contents = Contents { documents, silences, tenants_revision: tenants.revision, registry, eras, next_era };
+        Ok((state.with_tenants(&tenants, keys)?, contents))
     }
+}
+
+/// Adds the eras that the metadata lacks, and places their partitions on this node.
+pub(crate) async fn restore_eras(cluster: &RaftNode, eras: Arc<[Era]>) -> Result<(), RestoreError> {
+    if eras.len() > cluster.meta().schedule().newest_era() {
+        cluster.meta().change_eras(EraChange::Restore { eras, founder: cluster.node_id() }).await?;
+    }
+    Ok(())
 }
 
 /// Returns the node's retention flags as they would be typed, or nothing if it uses the default.

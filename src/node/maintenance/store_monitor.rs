@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::disk_counter::DiskCounter;
-use super::state_backup::SavedState;
+use super::state_backup::{SavedState, restore_eras};
 use crate::flags::node_config::NodeConfig;
 use crate::node::replicas::adoption::{Adopter, Outdated};
 use crate::node::restore_error::RestoreError;
@@ -189,6 +189,7 @@ impl StoreMonitor {
     async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
         let is_compared = suspects.is_some();
         let (mut suspects, mut has_replayed) = (suspects.unwrap_or_default(), false);
+        while self.may_catch_up && !has_succeeded(self.take_over_eras(&mut suspects).await).await? {}
         while !suspects.is_empty() {
             let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
                 sleep(QUORUM_PAUSE).await;
@@ -209,6 +210,17 @@ impl StoreMonitor {
         }
         self.is_compared.store(is_compared, Ordering::Relaxed);
         self.store.release();
+        Ok(())
+    }
+
+    /// Adds the eras that began after the disks were copied. The manifests of their partitions become suspects.
+    async fn take_over_eras(&self, suspects: &mut Vec<Outdated>) -> Result<(), RestoreError> {
+        let eras = SavedState::read(&self.adopter.bucket).await?.eras;
+        if !eras.is_empty() {
+            restore_eras(&self.cluster, eras).await?;
+            self.adopter.create_partitions().await?;
+            *suspects = self.adopter.find_outdated(usize::MAX).await?;
+        }
         Ok(())
     }
 

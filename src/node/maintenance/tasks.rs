@@ -31,6 +31,7 @@ use tracing::{debug, warn};
 pub(crate) use self::compaction::{has_downsampled, merges_at_once};
 pub(crate) use self::damage::Damage;
 use self::sealing::IdleTimes;
+use super::eras::Eras;
 use super::newest_samples::NewestSamples;
 use super::restart::restart_loop;
 use crate::flags::node_config::Downsampling;
@@ -144,6 +145,13 @@ impl Tasks {
         self.running.lock().push(tokio::spawn(task));
     }
 
+    /// Adds the task that prepares new eras and spreads huge targets.
+    pub(crate) fn change_eras(&self, eras: Eras, supervisor: &Supervisor) {
+        let stop = self.stop.clone();
+        let task = supervisor.run("eras", Need::Optional, move || eras.clone().run(stop.clone()));
+        self.running.lock().push(tokio::spawn(task));
+    }
+
     /// Stops the tasks and waits for the steps in progress. Every step can be repeated, so no work stays half done
     /// permanently.
     pub(crate) async fn stop(&self) {
@@ -178,11 +186,9 @@ async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
 /// Aborts abandoned uploads at startup and once a day. Every node does this, because the node that started an upload
 /// may never return.
 async fn abort_uploads_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    // All partitions share one bucket.
-    let Some(catalog) = maintenance.local.catalogs.first() else { return };
     let work = async {
         loop {
-            catalog.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
+            maintenance.local.catalogs.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
             tokio::time::sleep(UPLOAD_SEARCH_PAUSE).await;
         }
     };
@@ -213,7 +219,7 @@ impl Maintenance {
     /// Releases the partitions that this node does not lead. Their files are counted in the leader's gauges.
     fn resign(&self) {
         self.local.resign();
-        let partitions = self.local.catalogs.iter().map(|catalog| catalog.partition());
+        let partitions = self.local.partitions();
         partitions.filter(|it| self.local.owner(*it).is_none()).for_each(|it| self.metrics.forget(it));
     }
 

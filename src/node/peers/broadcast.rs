@@ -29,7 +29,10 @@ impl Node {
         memory: &Account,
     ) -> Vec<(NodeId, Result<T, String>)> {
         let topology = Arc::clone(&self.locator.topology.borrow());
-        let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
+        // Query nodes come and go, so one that is silent is not worth a warning.
+        let query_nodes = self.locator.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
+        let others = topology.storage_members().map(|member| member.spec.id).chain(query_nodes);
+        let others = others.filter(|node| *node != self.id());
         join_all(others.map(|node| async move { (node, self.ask_node(node, method, question, memory).await) })).await
     }
 

@@ -65,6 +65,12 @@ pub(crate) mod method {
     pub(crate) const SHIPPING: Method = Method(0x110);
     /// A call: returns the total sizes of the data files of a partition.
     pub(crate) const FILE_SIZES: Method = Method(0x116);
+    /// A download: the matching samples in the head of a partition.
+    pub(crate) const COPY_HEAD: Method = Method(0x150);
+    /// A call: returns whether some partitions have sent all samples before a time to a remote write destination.
+    pub(crate) const SENT_BEFORE: Method = Method(0x151);
+    /// A download: a manifest from the cache on the node's disk.
+    pub(crate) const MANIFEST: Method = Method(0x152);
 }
 
 /// Timeout of a call.
@@ -106,6 +112,24 @@ pub(crate) async fn download<T: DeserializeOwned>(
         text.add(&piece)?;
     }
     Ok(decode(&text.bytes)?)
+}
+
+/// Requests a response of at most `bytes_max` bytes from a node, and does not decode it.
+pub(crate) async fn download_bytes(
+    peers: &dyn Peers,
+    node: NodeId,
+    method: Method,
+    request: &(impl Serialize + Sync),
+    bytes_max: usize,
+) -> Result<Bytes, CallError> {
+    let (mut pieces, mut bytes) = (peers.download(node, method, encode(request)).await?, Vec::new());
+    while let Some(piece) = pieces.try_next().await? {
+        if bytes.len() + piece.len() > bytes_max {
+            return Err(rejected(format!("the response of node {node} exceeds {bytes_max} bytes")));
+        }
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(bytes.into())
 }
 
 /// A response buffer that is charged to a memory account. The charge is released on drop, even after an error, because

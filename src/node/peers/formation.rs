@@ -58,7 +58,8 @@ impl Formation {
 
 fn is_formed(topology: &Topology, meta_voters: usize, replicas: usize) -> bool {
     // A cluster that has drained or removed a node is not new, and may have fewer nodes than it started with.
-    let is_established = topology.members.values().any(|member| member.state != MemberState::Active);
+    let is_established =
+        topology.members.values().any(|member| matches!(member.state, MemberState::Draining | MemberState::Removed));
     is_established
         || meta_voters >= replicas && topology.placement.iter().all(|placed| placed.replicas.len() >= replicas)
 }

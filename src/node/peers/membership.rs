@@ -129,6 +129,7 @@ impl ClusterOpener<'_> {
             listen: of_cluster.listen.clone(),
             http: of_cluster.http(self.web),
             zone: of_cluster.zone.clone(),
+            is_query_node: of_cluster.is_query_node,
             node: self.node_options()?,
             clock: Arc::clone(&self.clock),
             limits: ControllerLimits::default(),

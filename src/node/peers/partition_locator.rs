@@ -1,21 +1,23 @@
 //! Routing for distributed queries: which node reads which partitions, and the channels to those nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::liveness::Liveness;
-use pharos_cluster::meta::Topology;
+use pharos_cluster::meta::{NodeSpec, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, NoReplica, Placement, PlacementSnapshot, Remote, Transport,
     Worker, WorkerId, WorkerPartitions,
 };
 use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
+use twox_hash::XxHash64;
 
 use crate::node::peers::client::{ANSWER_MAX, method};
 use crate::node::query_threads;
@@ -47,6 +49,17 @@ impl PartitionLocator {
         shares(&topology, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
     }
 
+    /// Returns the replicas of a partition in the order in which to try them: this node, and then those that are alive.
+    pub(crate) fn replicas_by_preference(&self, partition: PartitionId) -> Vec<NodeId> {
+        let placed = self.topology.borrow().placement.get(usize::from(partition.0)).map(|it| it.replicas.clone());
+        let mut replicas = placed.unwrap_or_default();
+        let alive = self.liveness.filter_alive(replicas.iter().copied());
+        // The leader comes last among equals, because it has the most other work.
+        replicas.reverse();
+        replicas.sort_by_key(|node| (*node != self.own, !alive.contains(node)));
+        replicas
+    }
+
     /// Returns the connections to the other nodes.
     pub(crate) fn peers(&self) -> &Arc<dyn Peers> {
         self.liveness.peers()
@@ -61,7 +74,7 @@ fn shares(
     has_fallen_silent: impl Fn(NodeId) -> bool,
 ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
     let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
-    for (partition, placed) in topology.placement.iter().enumerate() {
+    for (partition, placed) in topology.placement.iter().enumerate().take(topology.partitions_in_use().into()) {
         // A node that is leaving keeps its replica until the placement changes. A node that is receiving a replica is
         // not queried yet.
         let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));
@@ -90,18 +103,51 @@ impl Placement for PartitionLocator {
         if shares.iter().all(|(node, _)| *node == self.own) {
             return Ok(None);
         }
-        let share = |(node, partitions): (NodeId, Vec<PartitionId>)| {
-            WorkerPartitions::new(
-                worker_of(node),
-                partitions.into_iter().map(|partition| usize::from(partition.0)).collect(),
-            )
-        };
-        Ok(Some(PlacementSnapshot::new(shares.into_iter().map(share).collect())))
+        Ok(Some(PlacementSnapshot::new(of_workers(shares))))
     }
 
     fn local_worker(&self) -> Option<WorkerId> {
         Some(worker_of(self.own))
     }
+
+    fn has_query_nodes(&self) -> bool {
+        self.topology.borrow().query_nodes().next().is_some()
+    }
+
+    fn on_query_nodes(&self, tenant: &TenantId, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let topology = Arc::clone(&self.topology.borrow());
+        let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
+        let alive = self.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
+        let usable = topology.query_nodes().map(|member| &member.spec);
+        let usable: Vec<&NodeSpec> = usable.filter(|it| it.id == self.own || alive.contains(&it.id)).collect();
+        // After a query node has failed, the replicas get the only retry, because other query nodes may be starting or
+        // stopping too.
+        if usable.is_empty() || topology.query_nodes().any(|member| lost.contains(&member.spec.id)) {
+            return Ok(None);
+        }
+        let readers = spread_over(&usable, tenant, topology.partitions_in_use());
+        Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(self.shares(&lost)?))))
+    }
+}
+
+fn of_workers(shares: Vec<(NodeId, Vec<PartitionId>)>) -> Vec<WorkerPartitions> {
+    let share = |(node, partitions): (NodeId, Vec<PartitionId>)| {
+        WorkerPartitions::new(worker_of(node), partitions.into_iter().map(|id| usize::from(id.0)).collect())
+    };
+    shares.into_iter().map(share).collect()
+}
+
+/// Assigns partitions to query nodes by rendezvous hashing, so that their caches stay warm when other nodes come and
+/// go. The hash uses the address, because a query node gets a new id at each start.
+fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: u16) -> Vec<(NodeId, Vec<PartitionId>)> {
+    let mut shares = BTreeMap::<NodeId, Vec<PartitionId>>::new();
+    for partition in 0..partitions {
+        let seed = XxHash64::oneshot(partition.into(), tenant.as_str().as_bytes());
+        if let Some(node) = nodes.iter().max_by_key(|node| XxHash64::oneshot(seed, node.peer.as_bytes())) {
+            shares.entry(node.id).or_default().push(PartitionId(partition));
+        }
+    }
+    shares.into_iter().collect()
 }
 
 /// The first protocol version in which workers can run fragments at a low priority.
@@ -146,7 +192,7 @@ pub(crate) fn channels(
 
 #[cfg(test)]
 mod tests {
-    use pharos_cluster::meta::PartitionPlacement;
+    use pharos_cluster::meta::{Cluster, PartitionPlacement};
 
     use super::*;
 
@@ -157,7 +203,8 @@ mod tests {
             replicas: replicas.to_vec(),
             ..PartitionPlacement::default()
         };
-        Topology { placement: replicas.iter().map(placed).collect(), ..Topology::default() }
+        let cluster = Cluster { id: String::new(), name: String::new(), partitions: replicas.len() as u16 };
+        Topology { cluster: Some(cluster), placement: replicas.iter().map(placed).collect(), ..Topology::default() }
     }
 
     fn asked(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {

@@ -10,7 +10,7 @@ use crate::node::Node;
 impl Node {
     /// Returns the tenant's current manifests of all partitions, including those without a replica on this node.
     pub async fn manifests(&self, tenant: &TenantId) -> Result<Vec<Arc<Manifest>>, CommitError> {
-        Catalog::current_of(&self.local.catalogs.iter().collect::<Vec<_>>(), tenant).await
+        Catalog::current_of(&self.local.all_catalogs(), tenant).await
     }
 
     /// Returns whether the tenant has series in the heads on this node.

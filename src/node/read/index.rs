@@ -24,8 +24,9 @@ use crate::node::read::index_query::IndexResult;
 pub use crate::node::read::index_query::Newest;
 pub use crate::node::read::index_query::NewestValue;
 use crate::node::read::index_query::WireRequest;
-use crate::node::read::index_query::run_index_query;
+use crate::node::read::index_query::{newest_across_eras, run_index_query};
 use crate::node::read::label_counts::LabelCounts;
+use crate::node::replicas::local_partitions::LayoutVersion;
 
 /// Number of node failures that one request tolerates.
 const FAILED_NODES_MAX: usize = 2;
@@ -78,13 +79,17 @@ impl Node {
 
     /// Returns the exemplars of the series that match any of the matcher sets, grouped by series.
     pub async fn exemplars(&self, asked: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
-        let mut all = BTreeMap::new();
+        let mut all = BTreeMap::<LabelSet, Vec<Exemplar>>::new();
         for found in self.find(&IndexQuery::Exemplars, &asked).await? {
             match found {
-                IndexResult::Exemplars(exemplars) => all.extend(exemplars),
+                IndexResult::Exemplars(found) => {
+                    found.into_iter().for_each(|(series, exemplars)| all.entry(series).or_default().extend(exemplars));
+                }
                 other => return Err(unexpected_response(&other)),
             }
         }
+        // A series that has moved has exemplars in several partitions.
+        all.values_mut().for_each(|exemplars| exemplars.sort_by_key(|exemplar| exemplar.ts));
         Ok(all.into_iter().collect())
     }
 
@@ -125,6 +130,13 @@ impl Node {
                 other => return Err(unexpected_response(&other)),
             }
         }
+        // The lookup has brought the eras up to date. Across two of them, the sample or the staleness marker in one
+        // partition can supersede the newest sample of another.
+        if self.local.schedule().eras_in(asked.range).nth(1).is_some() {
+            all.clear();
+            asked.memory.clear();
+            all.extend(newest_across_eras(&*self.source, &asked).await?);
+        }
         Ok(all)
     }
 
@@ -133,9 +145,10 @@ impl Node {
         let (mut lost, mut is_refreshed) = (Vec::new(), false);
         loop {
             // After a refresh, the layouts cover all writes that were acknowledged before the request.
-            let epoch = if is_refreshed { u64::MAX } else { self.local.layout_epoch() };
+            let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
+            let version = if is_refreshed { newest } else { self.local.layout_version() };
             let shares = self.shares(asked, &lost)?;
-            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions, epoch));
+            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions, version));
             let mut answers = Vec::new();
             let mut failed = None;
             for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
@@ -169,7 +182,7 @@ impl Node {
             Some(_) => self.locator.shares(lost)?,
             None => vec![(self.id(), self.local.partitions().collect())],
         };
-        if let Some(only) = self.local.layout(&asked.tenant).map(|layout| asked.partitions(&layout)) {
+        if let Some(only) = self.local.layouts(&asked.tenant).map(|layouts| asked.partitions(&layouts)) {
             shares.retain_mut(|(_, partitions)| {
                 partitions.retain(|partition| only.contains(partition));
                 !partitions.is_empty()
@@ -184,13 +197,13 @@ impl Node {
         what: &IndexQuery,
         asked: &IndexRequest,
         partitions: &[PartitionId],
-        layout_epoch: u64,
+        version: LayoutVersion,
     ) -> Result<Vec<IndexResult>, QueryError> {
         if node == self.id() {
             let found = run_index_query(&self.local, what, asked, partitions).await?;
-            return self.local.check_layout_epoch(layout_epoch, partitions).map(|()| found);
+            return self.local.check_layouts(version, partitions).map(|()| found);
         }
-        let question = WireRequest::new(what, asked, partitions).in_layout_epoch(layout_epoch);
+        let question = WireRequest::new(what, asked, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.locator.peers();
         let answer = client::download(peers, node, method::FIND, &question, &asked.memory).await;

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::{Exemplar, LabelSet, Layout, Matcher, PartitionId, StringList, TenantId, TimeRange};
+use pharos_model::{Exemplar, LabelSet, Layouts, Matcher, PartitionId, StringList, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
-use pharos_query::source::Readers;
+use pharos_query::source::{Readers, SeriesSource};
 use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
 use serde::{Deserialize, Serialize};
 
@@ -82,11 +82,13 @@ pub(crate) enum IndexResult {
 }
 
 impl IndexRequest {
-    /// Returns the partitions of a layout that can have matching series.
-    pub(crate) fn partitions(&self, layout: &Layout) -> BTreeSet<PartitionId> {
-        let of_sets = self.matcher_sets.iter().map(|matchers| layout.of_matchers(&self.tenant, matchers));
-        let only = of_sets.collect::<Option<BTreeSet<_>>>().filter(|partitions| !partitions.is_empty());
-        only.unwrap_or_else(|| layout.partitions().collect())
+    /// Returns the partitions that can have matching series.
+    pub(crate) fn partitions(&self, layouts: &Layouts) -> BTreeSet<PartitionId> {
+        // Exemplars may have timestamps of their own, and some lookups ignore the range, so all eras count.
+        match self.matcher_sets.as_slice() {
+            [] => layouts.newest().partitions().collect(),
+            sets => sets.iter().flat_map(|matchers| layouts.partitions_of(matchers, TimeRange::ALL)).collect(),
+        }
     }
 
     fn selects(&self, newest_only: bool) -> Vec<SelectRequest> {
@@ -105,6 +107,18 @@ impl IndexRequest {
             self.matcher_sets.iter().cloned().map(select).collect()
         }
     }
+}
+
+/// Returns the newest sample of each matching series, which `source` merges from all partitions that it has been in.
+pub(crate) async fn newest_across_eras(
+    source: &dyn SeriesSource,
+    asked: &IndexRequest,
+) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
+    let mut found = Vec::new();
+    for select in asked.selects(true) {
+        found.extend(newest::of_source(source, &select, &asked.memory).await?);
+    }
+    Ok(found)
 }
 
 /// Runs an index query on local partitions.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_cluster::meta::{ManifestRow, TenantDeletions};
 use pharos_cluster::node::RaftNode;
+use pharos_model::causes::with_causes;
 use pharos_model::{Clock, PartitionId, TenantId};
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
@@ -45,6 +46,16 @@ pub(crate) struct Adopter {
 }
 
 impl Adopter {
+    /// Creates the empty groups of the partitions that restored eras have placed on this node. The task that usually does
+    /// so is not running yet.
+    pub(crate) async fn create_partitions(&self) -> Result<(), RestoreError> {
+        for partition in self.cluster.pending_restarts() {
+            let created = self.cluster.restart_replica(partition, |_| std::future::ready(Ok(()))).await;
+            created.map_err(|error| RestoreError::Partition(with_causes(&error)))?;
+        }
+        Ok(())
+    }
+
     /// Applies the deletions of tenants that the store records. This must precede adoptions and replays.
     pub(crate) async fn apply_deletions(&self) -> Result<(), RestoreError> {
         let stored = deletion_markers::read(&self.bucket).await?;
@@ -79,7 +90,7 @@ impl Adopter {
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (0..self.cluster.cluster().partitions).map(PartitionId)
+        (0..self.cluster.partitions()).map(PartitionId)
     }
 
     /// Replays the shipped WAL, and adopts the store's version of each of these manifests unless it has changed since.
@@ -122,8 +133,7 @@ impl Adopter {
     /// Compares about `manifests_max` manifests with this node's replica of the metadata, which needs no quorum. The
     /// replica may merely lag, so the result must be [confirmed](Self::confirm).
     pub(crate) async fn find_outdated(&self, manifests_max: usize) -> Result<Vec<Outdated>, ObjectError> {
-        let (known, partitions) =
-            (Versions::of(self.cluster.meta().local_manifests()), self.cluster.cluster().partitions);
+        let (known, partitions) = (Versions::of(self.cluster.meta().local_manifests()), self.cluster.partitions());
         let mut tenants = stored_tenants(&self.bucket).await?;
         // Tenants that the metadata lacks are the most likely to be outdated, followed by those that change most.
         tenants.sort_by_cached_key(|tenant| known.changes(tenant).map(Reverse));

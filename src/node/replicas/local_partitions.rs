@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::{try_join, try_join_all};
 use pharos_cluster::group::Group;
+use pharos_cluster::meta::Registration;
 use pharos_cluster::node as cluster;
 use pharos_cluster::read_error::ReadError as ReadIndexError;
 use pharos_model::causes::with_causes;
-use pharos_model::{Layout, PartitionId, TenantId};
+use pharos_model::{Layouts, PartitionId, Schedule, TenantId};
 use pharos_query::QueryError;
 use pharos_query::source::{ReadError, Readers};
 use pharos_storage::datafile::FileCache;
@@ -20,6 +21,7 @@ use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::partition::Partition;
 use pharos_storage::select::PartitionReader;
 
+use crate::node::replicas::catalogs::Catalogs;
 use crate::node::replicas::shippers::Shippers;
 use crate::node::replicas::stores::Stores;
 
@@ -33,13 +35,19 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const PAUSE_PER_HEAD: Duration = Duration::from_millis(1);
 const PAUSE_FOR_HEADS_MAX: Duration = Duration::from_secs(60);
 
-/// This node's partitions. There is a catalog for every partition of the cluster, because a replica may be added at any
-/// time.
+/// What a node knew about the layouts when it chose the partitions to read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LayoutVersion {
+    pub epoch: u64,
+    pub era: usize,
+}
+
+/// This node's partitions.
 #[derive(Debug)]
 pub(crate) struct LocalPartitions {
     pub cluster: Arc<cluster::RaftNode>,
     pub stores: Arc<Stores>,
-    pub catalogs: Vec<Arc<Catalog>>,
+    pub catalogs: Catalogs,
     pub cache: Arc<FileCache>,
     pub metrics: StorageMetrics,
     pub shippers: Shippers,
@@ -49,8 +57,14 @@ pub(crate) struct LocalPartitions {
 }
 
 impl LocalPartitions {
+    /// Returns all partitions of the cluster that can have samples.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (0..self.cluster.cluster().partitions).map(PartitionId)
+        (0..self.cluster.partitions()).map(PartitionId)
+    }
+
+    /// Returns the catalogs of [`Self::partitions`].
+    pub(crate) fn all_catalogs(&self) -> Vec<&Arc<Catalog>> {
+        self.partitions().map(|id| self.catalogs.get(id)).collect()
     }
 
     /// Returns readers of all local partitions in their current state, without waiting for a read index.
@@ -60,7 +74,7 @@ impl LocalPartitions {
 
     /// Returns the tenants that have data files in any partition.
     pub(crate) async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
-        let tenants = try_join_all(self.catalogs.iter().map(|catalog| catalog.tenants())).await?;
+        let tenants = try_join_all(self.all_catalogs().into_iter().map(|catalog| catalog.tenants())).await?;
         Ok(tenants.into_iter().flatten().collect())
     }
 
@@ -100,15 +114,20 @@ impl LocalPartitions {
 
     /// Leaves the unfinished work in partitions that this node does not lead to their leaders.
     pub(crate) fn resign(&self) {
-        let others = self.catalogs.iter().filter(|catalog| self.owner(catalog.partition()).is_none());
+        let others = self.all_catalogs().into_iter().filter(|catalog| self.owner(catalog.partition()).is_none());
         others.for_each(|catalog| catalog.resign());
     }
 
-    /// Fails if partitions that have just been read were chosen in an outdated epoch of the tenant registry. The fences
-    /// show that even to a read that has not waited for the metadata.
-    pub(crate) fn check_layout_epoch(&self, epoch: u64, partitions: &[PartitionId]) -> Result<(), QueryError> {
-        let current = self.layout_epoch().max(self.stores.fence(partitions));
-        if epoch < current { Err(QueryError::outdated_layout()) } else { Ok(()) }
+    pub(crate) fn layout_version(&self) -> LayoutVersion {
+        LayoutVersion { epoch: self.layout_epoch(), era: self.schedule().newest_era() }
+    }
+
+    /// Fails if partitions that have just been read were chosen by outdated layouts. The fences show an outdated epoch
+    /// even to a read that has not waited for the metadata.
+    pub(crate) fn check_layouts(&self, chosen_in: LayoutVersion, partitions: &[PartitionId]) -> Result<(), QueryError> {
+        let own = self.layout_version();
+        let is_outdated = chosen_in.epoch < own.epoch.max(self.stores.fence(partitions)) || chosen_in.era < own.era;
+        if is_outdated { Err(QueryError::outdated_layout()) } else { Ok(()) }
     }
 
     pub(crate) fn owner(&self, partition: PartitionId) -> Option<WriterTerm> {
@@ -117,7 +136,7 @@ impl LocalPartitions {
     }
 
     fn reader(&self, partition: PartitionId, store: Arc<Partition>) -> PartitionReader {
-        PartitionReader::new(store, Arc::clone(&self.catalogs[usize::from(partition.0)]), Arc::clone(&self.cache))
+        PartitionReader::new(store, Arc::clone(self.catalogs.get(partition)), Arc::clone(&self.cache))
     }
 
     /// Returns readers of the partitions in their current state.
@@ -150,12 +169,16 @@ fn elsewhere(partition: PartitionId, reason: impl ToString) -> ReadError {
 
 #[async_trait]
 impl Readers for LocalPartitions {
-    fn partitions(&self) -> usize {
-        usize::from(self.cluster.cluster().partitions)
+    fn schedule(&self) -> Schedule {
+        self.cluster.meta().schedule()
     }
 
-    fn layout(&self, tenant: &TenantId) -> Option<Layout> {
-        self.cluster.meta().layout_of(tenant)
+    fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
+        self.cluster.meta().layouts_of(tenant)
+    }
+
+    fn awaits_census(&self, tenant: &TenantId) -> bool {
+        self.cluster.meta().registration(tenant).0 == Registration::AwaitsCensus
     }
 
     fn layout_epoch(&self) -> u64 {

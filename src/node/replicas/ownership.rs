@@ -9,7 +9,7 @@ use pharos_cluster::meta::{MetaClient, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
-use pharos_model::{LabelSet, Layout, PartitionId, Supervisor, TenantId, partition, tenant};
+use pharos_model::{Clock, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,6 +24,7 @@ pub(crate) const SCRAPE_TENANTS_SINCE: u32 = 7;
 #[derive(Clone, Debug)]
 pub struct OwnedPartitions {
     tenant: TenantId,
+    /// Rule groups stay on the partitions that the cluster was created with.
     partitions: u16,
     meta: MetaClient,
     led: Arc<ArcSwap<Led>>,
@@ -38,14 +39,17 @@ struct Led {
     protocol: u32,
     /// A registration can move the targets of a tenant.
     registry: RegistryStatus,
+    /// Targets move when an era starts, so that their samples are written where they are scraped.
+    era: usize,
 }
 
 impl Led {
-    fn of(cluster: &cluster::RaftNode) -> Self {
+    fn of(cluster: &cluster::RaftNode, clock: &dyn Clock) -> Self {
         Self {
             partitions: cluster.led_partitions(),
             protocol: cluster.protocol(),
             registry: cluster.meta().registry_status(),
+            era: cluster.meta().schedule().era_at(clock.now_ms()),
         }
     }
 
@@ -56,12 +60,18 @@ impl Led {
 }
 
 impl OwnedPartitions {
-    pub fn watch(cluster: &Arc<cluster::RaftNode>, tenant: TenantId, supervisor: &Supervisor) -> Self {
-        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster)));
+    pub fn watch(
+        cluster: &Arc<cluster::RaftNode>,
+        tenant: TenantId,
+        clock: Arc<dyn Clock>,
+        supervisor: &Supervisor,
+    ) -> Self {
+        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock)));
         let (sender, changes) = watch::channel(0);
         let (leader, kept) = (Arc::clone(cluster), Arc::clone(&led));
-        let watching = supervisor
-            .run("scrape-ownership", Need::Vital, move || keep(Arc::clone(&leader), Arc::clone(&kept), sender.clone()));
+        let watching = supervisor.run("scrape-ownership", Need::Vital, move || {
+            keep(Arc::clone(&leader), Arc::clone(&kept), clock.clone(), sender.clone())
+        });
         let watching = tokio::spawn(watching);
         let partitions = cluster.cluster().partitions;
         Self {
@@ -80,14 +90,19 @@ impl OwnedPartitions {
     }
 }
 
-async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<Led>>, changes: watch::Sender<u64>) {
+async fn keep(
+    cluster: Arc<cluster::RaftNode>,
+    led: Arc<ArcSwap<Led>>,
+    clock: Arc<dyn Clock>,
+    changes: watch::Sender<u64>,
+) {
     let mut statuses = cluster.statuses();
     loop {
         // The status channel closes when the node has shut down.
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
             return;
         }
-        let now = Led::of(&cluster);
+        let now = Led::of(&cluster, &*clock);
         if now != **led.load() {
             led.store(Arc::new(now));
             changes.send_modify(|change| *change += 1);
@@ -98,8 +113,9 @@ async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<Led>>, changes: 
 impl Ownership for OwnedPartitions {
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
         // The first scrape of a new tenant registers it.
-        let layout = self.meta.layout_of(tenant).unwrap_or(Layout::all(self.partitions));
-        self.led.load().scrapes(tenant, layout.of_series(tenant, labels))
+        let led = self.led.load();
+        let layouts = self.meta.layouts_of(tenant).unwrap_or_else(|| self.meta.schedule().of_wide_tenant(tenant));
+        led.scrapes(tenant, layouts.in_era(led.era).of_scrape_target(tenant, labels))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -124,7 +140,8 @@ mod tests {
     #[test]
     fn the_targets_of_tenants_wait_for_the_end_of_an_upgrade() {
         let scraped = |protocol| {
-            let led = Led { partitions: [PartitionId(0)].into(), protocol, registry: RegistryStatus::default() };
+            let led =
+                Led { partitions: [PartitionId(0)].into(), protocol, registry: RegistryStatus::default(), era: 0 };
             ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
         };
         assert_eq!((scraped(SCRAPE_TENANTS_SINCE - 1), scraped(SCRAPE_TENANTS_SINCE)), ([true, false], [true, true]));

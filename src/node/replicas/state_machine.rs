@@ -18,6 +18,7 @@ use pharos_storage::record;
 
 use super::dropped_tenants::{self, DroppedTenants, RECORD_KIND as DELETION_RECORD};
 use super::fence::Fence;
+use super::series_labels::{self, RECORD_KIND as LABELS_RECORD};
 pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
@@ -114,6 +115,7 @@ impl StateMachine for PartitionStateMachine {
             Some(&RULE_RECORD) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
             Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
             Some(&DELETION_RECORD) => self.apply_deletion(command),
+            Some(&LABELS_RECORD) => series_labels::apply(command, &self.partition),
             Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
             Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
             _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),

@@ -107,6 +107,11 @@ impl MemoryGuard {
         self.plan.borrow().clone()
     }
 
+    /// Returns the part of its budget for heads that the fullest node uses.
+    pub(crate) fn usage_ratio(&self) -> f64 {
+        self.plan().ratio()
+    }
+
     /// Requests a measurement for `samples` that a ceiling has held back, and waits for a plan from reports that were
     /// requested after this call. An earlier one may lack part of the caller's series, and give their room away again.
     pub(crate) async fn next_plan(&self, samples: usize) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_model::causes::with_causes;
-use pharos_model::{Layout, NodeId, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_rpc::peers::{ByteStream, CallError};
 use pharos_storage::import::Importer;
 use pharos_storage::manifest::{CommitError, Manifest};
@@ -39,12 +39,19 @@ pub struct ImportState {
     /// The partitions of the tenant, unless it uses all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     shard: Option<Vec<u16>>,
+    /// The number of partitions that the cluster was created with, and its later eras, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    schedule: Option<(u16, Arc<[Era]>)>,
 }
 
 impl ImportState {
-    /// Returns the layout of the tenant, or `None` if the state is invalid.
-    pub fn layout(&self) -> Option<Layout> {
-        Layout::new(u16::try_from(self.positions.len()).ok()?, self.shard.as_deref().map(Arc::from))
+    /// Returns the layouts of the tenant, or `None` if the state is invalid.
+    pub fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
+        let count = u16::try_from(self.positions.len()).ok()?;
+        let schedule =
+            self.schedule.clone().map_or(Schedule::fixed(count), |(first, later)| Schedule::new(first, later));
+        let registered = Layout::new(count, self.shard.as_deref().map(Arc::from))?;
+        (schedule.partitions() <= count).then(|| schedule.of_tenant(tenant, registered))
     }
 }
 
@@ -90,14 +97,15 @@ impl Node {
         bytes: u64,
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
-        let layout = self.router.layout_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
-        let shard = layout.shard().map(<[u16]>::to_vec);
+        let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+        let (shard, later) = (layouts.newest().shard().map(<[u16]>::to_vec), layouts.schedule().later());
+        let schedule = (!later.is_empty()).then(|| (self.cluster.cluster().partitions, Arc::clone(later)));
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
         let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
         let keep_from_ms = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
-        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text(), shard })
+        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text(), shard, schedule })
     }
 
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
@@ -160,10 +168,10 @@ impl Node {
                 ImportAnswer::Failed(rejected) => Some(Err(rejected)),
             }
         };
-        if usize::from(partition) >= self.local.catalogs.len() {
+        self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+        if partition >= self.cluster.partitions() {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
-        self.router.layout_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
         let done = self.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
         done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
     }
@@ -209,10 +217,15 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     if let Err(error) = meta.refresh_layouts().await {
         return ImportAnswer::Failed(temporary(with_causes(&error)));
     }
-    let Some(layout) = meta.layout_of(tenant) else {
+    let times = TimeRange::new(part.header.start_ms, part.header.end_ms - 1);
+    if meta.topology().borrow().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
+        return ImportAnswer::Failed(temporary("a change of the partitions is being prepared"));
+    }
+    let Some(layouts) = meta.layouts_of(tenant) else {
         return ImportAnswer::Failed(temporary(format!("tenant {tenant} is not registered yet")));
     };
-    if let Some(labels) = part.labels().find(|labels| layout.of_series(tenant, labels) != id) {
+    let used: Vec<Layout> = layouts.schedule().eras_in(times).map(|era| layouts.in_era(era)).collect();
+    if let Some(labels) = part.labels().find(|labels| used.iter().any(|it| it.of_series(tenant, labels) != id)) {
         let advice = "run `pharos import` of the server's release again";
         let reason = format!("series {labels} does not belong to partition {id}: {advice}");
         return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });

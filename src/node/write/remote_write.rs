@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::RegexError;
-use pharos_model::{MatchOp, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_query::source::Readers;
 use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
 use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
 use pharos_storage::select::{self, SampleColumns, SelectRequest};
+use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
+use crate::node::peers::client::{self, method};
+use crate::node::peers::partition_locator::PartitionLocator;
 use crate::node::replicas::local_partitions::LocalPartitions;
 
 /// The first peer protocol version in which partition logs carry remote write records.
@@ -27,22 +30,50 @@ const WRITE_MAX: Duration = Duration::from_secs(10);
 
 /// The partitions that this node leads.
 #[derive(Debug)]
-pub struct LedPartitions(Arc<LocalPartitions>);
+pub struct LedPartitions {
+    local: Arc<LocalPartitions>,
+    locator: PartitionLocator,
+}
+
+/// Asks whether some partitions have sent all their samples before a time to a destination.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SentRequest {
+    tenant: String,
+    destination: String,
+    before_ms: TimestampMs,
+    partitions: Vec<u16>,
+}
+
+impl SentRequest {
+    /// Returns `false` if the local replicas cannot tell.
+    pub(crate) async fn answer(self, local: &LocalPartitions) -> bool {
+        let partitions: Vec<usize> = self.partitions.iter().copied().map(usize::from).collect();
+        let (Ok(tenant), Ok(readers)) = (TenantId::new(&self.tenant), local.readers(&partitions).await) else {
+            return false;
+        };
+        let recipient = Recipient { tenant, destination: self.destination };
+        readers.iter().all(|reader| {
+            let newest_ms = reader.partition().extent(&recipient.tenant).and_then(|head| head.max_ts);
+            let position = local.stores.sent(reader.catalog().partition()).map(|sent| sent.get(&recipient));
+            position.is_some_and(|it| it.is_none_or(|position| position.has_sent_before(self.before_ms, newest_ms)))
+        })
+    }
+}
 
 impl Node {
     /// Returns the source from which remote write reads samples.
     pub fn led_partitions(&self) -> Arc<LedPartitions> {
-        Arc::new(LedPartitions(Arc::clone(&self.local)))
+        Arc::new(LedPartitions { local: Arc::clone(&self.local), locator: self.locator.clone() })
     }
 }
 
 impl Source for LedPartitions {
     fn is_in_force(&self) -> bool {
-        self.0.cluster.protocol() >= RECORDS_SINCE
+        self.local.cluster.protocol() >= RECORDS_SINCE
     }
 
     fn led(&self) -> BTreeSet<PartitionId> {
-        self.0.cluster.led_partitions()
+        self.local.cluster.led_partitions()
     }
 
     fn position<'a>(
@@ -52,26 +83,46 @@ impl Source for LedPartitions {
     ) -> BoxFuture<'a, Result<Option<Position>, SourceError>> {
         Box::pin(async move {
             // This returns once the local replica has applied everything that was acknowledged.
-            self.0.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
-            Ok(self.0.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+            self.local.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
+            Ok(self.local.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+        })
+    }
+
+    fn era_starts(&self) -> Vec<TimestampMs> {
+        self.local.schedule().later().iter().map(|era| era.from_ms).collect()
+    }
+
+    fn is_sent_before<'a>(&'a self, before_ms: TimestampMs, of: &'a Recipient) -> BoxFuture<'a, bool> {
+        let ask = move |(node, partitions): (NodeId, Vec<PartitionId>)| async move {
+            let (tenant, destination) = (of.tenant.to_string(), of.destination.clone());
+            let request =
+                SentRequest { tenant, destination, before_ms, partitions: partitions.iter().map(|id| id.0).collect() };
+            if node == self.locator.own {
+                return request.answer(&self.local).await;
+            }
+            client::call(&**self.locator.peers(), node, method::SENT_BEFORE, &request).await.unwrap_or(false)
+        };
+        Box::pin(async move {
+            let Ok(shares) = self.locator.shares(&[]) else { return false };
+            join_all(shares.into_iter().map(ask)).await.into_iter().all(|has_sent| has_sent)
         })
     }
 
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient> {
-        self.0.stores.sent(partition).map_or_else(Vec::new, |sent| sent.recipients())
+        self.local.stores.sent(partition).map_or_else(Vec::new, |sent| sent.recipients())
     }
 
     fn behind(&self, partition: PartitionId, of: &Recipient) -> Behind {
-        self.0.stores.sent(partition).map_or_else(Behind::default, |sent| sent.behind(of))
+        self.local.stores.sent(partition).map_or_else(Behind::default, |sent| sent.behind(of))
     }
 
     fn newest_ms(&self, partition: PartitionId, tenant: &TenantId) -> Option<TimestampMs> {
-        self.0.stores.get(partition)?.extent(tenant)?.max_ts
+        self.local.stores.get(partition)?.extent(tenant)?.max_ts
     }
 
     fn exemplars<'a>(&'a self, partition: PartitionId, tenant: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>> {
         Box::pin(async move {
-            let Some(store) = self.0.stores.get(partition) else { return Vec::new() };
+            let Some(store) = self.local.stores.get(partition) else { return Vec::new() };
             let tenant = tenant.clone();
             let found =
                 tokio::task::spawn_blocking(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
@@ -85,7 +136,7 @@ impl Source for LedPartitions {
             // A retry is safe, because a duplicate record is detected as outdated.
             let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
             let answer =
-                self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
+                self.local.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
             Verdict::decode(&answer)
                 .ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
         })
@@ -99,7 +150,7 @@ impl Source for LedPartitions {
         metrics: &'a [String],
     ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>> {
         Box::pin(async move {
-            let (reader, _) = self.0.led_partition(partition).ok_or_else(|| gone(partition))?;
+            let (reader, _) = self.local.led_partition(partition).ok_or_else(|| gone(partition))?;
             let request = SelectRequest {
                 tenant: tenant.clone(),
                 matchers: named(metrics).map_err(failed)?.into_iter().collect(),
@@ -116,8 +167,7 @@ impl Source for LedPartitions {
 
 /// Returns a matcher for these metric names, or `None` if the list is empty.
 fn named(metrics: &[String]) -> Result<Option<Matcher>, RegexError> {
-    let pattern = metrics.iter().map(|name| regex::escape(name)).collect::<Vec<_>>().join("|");
-    (!metrics.is_empty()).then(|| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern)).transpose()
+    (!metrics.is_empty()).then(|| Matcher::any_of(METRIC_NAME, metrics)).transpose()
 }
 
 fn failed(error: impl ToString) -> SourceError {

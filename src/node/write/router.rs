@@ -3,7 +3,9 @@
 mod admission;
 mod generations;
 mod global_limits;
+mod homes;
 mod limits;
+mod moved_markers;
 mod reference;
 mod route;
 mod split;
@@ -23,8 +25,9 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sampl
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{Clock, Layout, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
+use tokio::time::Instant;
 
 use crate::node::replicas::dropped_tenants;
 use crate::node::replicas::fence;
@@ -34,6 +37,7 @@ use crate::node::write::append_health::AppendHealth;
 use crate::node::write::guard::{Ceiling, MemoryGuard};
 use crate::node::write::sample_rates::WriteRates;
 use crate::node::write::series_limit::Ledger;
+use homes::Homes;
 pub use limits::{SeriesLimits, WriteLimits};
 use route::Route;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
@@ -52,6 +56,8 @@ const VERSION_7_RULES_SINCE: u32 = 7;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Maximum time for which a batch is retried, including a change of leader. Remote write senders time out after 30 s.
 const WRITE_MAX: Duration = Duration::from_secs(25);
+/// Maximum time for which a batch is routed again because fences refuse it.
+const REROUTE_MAX: Duration = Duration::from_secs(10);
 /// Batches above these limits are split on a blocking thread. Smaller ones take less than half a millisecond.
 const SPLIT_INLINE_MAX: usize = 2_000;
 const SPLIT_INLINE_LABEL_BYTES_MAX: usize = 256 << 10;
@@ -152,15 +158,20 @@ impl WriteRouter {
     }
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
-    fn terms_of(&self, batch: &SampleBatch) -> RecordRules {
+    fn terms_of(&self, batch: &SampleBatch, homes: &Homes) -> RecordRules {
         let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
-            series_max: self.limits.load().of(&batch.tenant),
+            series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(homes)),
         };
         let has_version_7_rules = self.cluster.protocol() >= VERSION_7_RULES_SINCE;
         RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
+    }
+
+    /// See [`Homes::copies_at`].
+    fn copies(&self, homes: &Homes) -> u32 {
+        if homes.has_changed() { homes.copies_at(self.clock.now_ms(), FUTURE_TOLERANCE.as_millis() as i64) } else { 1 }
     }
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {
@@ -175,13 +186,21 @@ impl WriteRouter {
 
     async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
-        let batch = route.generations.without_old_handles(batch);
+        if batch.in_order_only
+            && route.homes.has_changed()
+            && let Some(markers) = Box::pin(self.relabel_markers(&batch, route)).await?
+        {
+            // The series exist, so neither the memory guard nor the limits apply.
+            let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
+            Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
+        }
+        let batch = route.generations.without_old_handles(&route.homes, batch);
         self.fix_reference_times(&batch, route).await?;
         match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
             Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
             None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
         }
-        route.generations.stamp(&mut outcome.handles);
+        route.generations.stamp(&route.homes, &batch, &mut outcome.handles);
         let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
         let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
         self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
@@ -198,7 +217,7 @@ impl WriteRouter {
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
         let selection = Arc::new(selection);
-        let partitions = self.split(batch, &selection, &route.layout).await?;
+        let partitions = self.split(batch, &selection, &route.homes).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
         if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
             let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
@@ -231,14 +250,14 @@ impl WriteRouter {
         &self,
         batch: &Arc<SampleBatch>,
         selection: &Arc<Selection>,
-        layout: &Layout,
+        homes: &Homes,
     ) -> Result<Vec<PartitionParts>, AppendError> {
-        let terms = self.terms_of(batch);
+        let terms = self.terms_of(batch, homes);
         if is_small(batch) {
-            return Ok(split(batch, selection, terms, layout));
+            return Ok(split(batch, selection, terms, homes));
         }
-        let (batch, selection, layout) = (Arc::clone(batch), Arc::clone(selection), layout.clone());
-        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, &layout)).await;
+        let (batch, selection, homes) = (Arc::clone(batch), Arc::clone(selection), homes.clone());
+        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, &homes)).await;
         parts.map_err(|panicked| unavailable(panicked.to_string()))
     }
 
@@ -268,7 +287,8 @@ impl WriteRouter {
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
-            let (generation, command) = (route.generations.get(partition), fence::routed(route.epoch, command));
+            let (generation, command) =
+                (route.generations.get(partition), fence::routed(route.epoch, route.era, command));
             let proposed = self.cluster.propose_in(PartitionId(partition as u16), generation, command, sending).await;
             let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             self.health.succeeded(partition);
@@ -311,13 +331,15 @@ impl Sink for WriteRouter {
             ));
         }
         let mut route = self.route(&batch.tenant).await?;
-        let appended = self.append_by(&route, Arc::clone(&batch)).await;
-        if !route.is_outdated() {
-            return appended;
+        let mut deadline = None;
+        loop {
+            let appended = self.append_by(&route, Arc::clone(&batch)).await;
+            if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
+                return appended;
+            }
+            // The parts that passed before a fence was raised are then reported as duplicates.
+            route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
         }
-        // The parts that passed before a fence was raised are now reported as duplicates.
-        route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
-        Box::pin(self.append_by(&route, batch)).await
     }
 }
 

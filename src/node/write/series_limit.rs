@@ -25,6 +25,13 @@ pub struct GlobalLimits {
     pub series_per_metric: Option<u64>,
 }
 
+impl GlobalLimits {
+    pub(crate) fn times(self, factor: u64) -> Self {
+        let raised = |limit: Option<u64>| limit.map(|limit| limit.saturating_mul(factor));
+        Self { series: raised(self.series), series_per_metric: raised(self.series_per_metric) }
+    }
+}
+
 /// A number of series of one tenant, in total and for some of its metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Counts {

@@ -5,6 +5,9 @@
 //! samples of all partitions are batched together and sent by several concurrent shards. Within a cycle a series always
 //! uses the same shard, and cycles do not overlap, so the samples of a series arrive in order.
 //!
+//! A series can move to another partition when an era starts. No partition sends past that time until all have sent up
+//! to it, because a destination would otherwise reject the older samples of the series.
+//!
 //! The backlog stays in the partitions. While a destination is down, only the batches that its shards hold are in
 //! memory.
 
@@ -13,11 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use pharos_model::{Clock, PartitionId, TenantId, TimeRange};
+use pharos_model::{Clock, PartitionId, TenantId, TimeRange, TimestampMs};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use crate::batch::Batch;
@@ -46,6 +50,8 @@ pub(crate) struct Runner {
     /// For each partition, the number of the last round (time range of samples) that this node has sent completely. An
     /// entry is removed when this node stops leading the partition.
     sent: BTreeMap<PartitionId, u64>,
+    /// The newest start of an era up to which all partitions are known to have sent their samples.
+    passed_ms: TimestampMs,
     filler: Option<Box<Filler>>,
 }
 
@@ -73,12 +79,23 @@ impl Runner {
     pub(crate) fn new(source: Arc<dyn Source>, sender: Arc<Sender>, clock: Arc<dyn Clock>, tenant: TenantId) -> Self {
         let recipient = Recipient { tenant, destination: sender.destination.id.clone() };
         let pace = CycleSettings::new(&sender.destination.config.queue_config);
-        Self { source, sender, clock, recipient, pace, sent: BTreeMap::new(), filler: None }
+        Self {
+            source,
+            sender,
+            clock,
+            recipient,
+            pace,
+            sent: BTreeMap::new(),
+            passed_ms: TimestampMs::MIN,
+            filler: None,
+        }
     }
 
     /// Sends until `stop` is cancelled.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let deadline = self.sender.destination.config.queue_config.batch_send_deadline.as_std();
+        let (source, clock, recipient) = (Arc::clone(&self.source), Arc::clone(&self.clock), self.recipient.clone());
+        let _beginning = AbortOnDropHandle::new(tokio::spawn(begin_new_partitions(source, clock, recipient)));
         while !stop.is_cancelled() {
             let begun = Instant::now();
             let is_behind = tokio::select! {
@@ -116,9 +133,10 @@ impl Runner {
         let begun = Instant::now();
         let led = self.source.led();
         self.sent.retain(|partition, _| led.contains(partition));
-        let Rounds { rounds, is_behind, are_all_known } = self.rounds(&led).await;
+        let barriers = if led.is_empty() { Vec::new() } else { self.barriers().await };
+        let Rounds { rounds, is_behind, are_all_known } = self.rounds(&led, &barriers).await;
         if rounds.is_empty() {
-            if are_all_known {
+            if are_all_known && barriers.first().is_none_or(|start_ms| *start_ms > self.clock.now_ms()) {
                 self.sender.metrics.set_all_sent();
             }
             return is_behind;
@@ -186,12 +204,26 @@ impl Runner {
         }
     }
 
+    /// Returns the starts of eras that sending must not pass yet, in ascending order.
+    async fn barriers(&mut self) -> Vec<TimestampMs> {
+        let mut starts = self.source.era_starts();
+        for &start_ms in starts.iter().rev() {
+            if (self.passed_ms + 1..=self.clock.now_ms()).contains(&start_ms)
+                && self.source.is_sent_before(start_ms, &self.recipient).await
+            {
+                self.passed_ms = start_ms;
+            }
+        }
+        starts.retain(|start_ms| *start_ms > self.passed_ms);
+        starts
+    }
+
     /// Chooses the time range to send next from each partition in `led`. Returns the ranges after they have been
     /// committed to the partitions' Raft logs.
-    async fn rounds(&self, led: &BTreeSet<PartitionId>) -> Rounds {
+    async fn rounds(&self, led: &BTreeSet<PartitionId>, barriers: &[TimestampMs]) -> Rounds {
         self.show_highest();
         let mut rounds = Rounds { are_all_known: true, ..Rounds::default() };
-        let begin = |partition: PartitionId| async move { (partition, self.begin(partition).await) };
+        let begin = |partition: PartitionId| async move { (partition, self.begin(partition, barriers).await) };
         for (partition, begun) in join_all(led.iter().copied().map(begin)).await {
             match begun {
                 Ok(Some((round, has_more))) => {
@@ -210,10 +242,16 @@ impl Runner {
 
     /// Returns the samples to send next from a partition, if any, and whether newer samples are ready to be sent
     /// immediately after them.
-    async fn begin(&self, partition: PartitionId) -> Result<Option<(Round, bool)>, SourceError> {
+    async fn begin(
+        &self,
+        partition: PartitionId,
+        barriers: &[TimestampMs],
+    ) -> Result<Option<(Round, bool)>, SourceError> {
         let newest_ms = self.source.newest_ms(partition, &self.recipient.tenant);
-        let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
         let mut position = self.source.position(partition, &self.recipient).await?;
+        let barrier = position.as_ref().and_then(|it| barriers.iter().find(|start_ms| **start_ms > it.watermark_ms));
+        let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
+        let settled_ms = barrier.map_or(settled_ms, |start_ms| settled_ms.min(start_ms - 1));
         let sent_round = self.sent.get(&partition).copied();
         let seen = PartitionProgress { sent_round, newest_ms, settled_ms, step_ms: self.pace.step_ms };
         let mut is_repeated = true;
@@ -342,6 +380,21 @@ impl Runner {
                     Ok(next) => from = next,
                     Err(error) => return (filler, Err(error)),
                 }
+            }
+        }
+    }
+}
+
+/// Starts tracking the partitions that growth adds. A cycle does so too, but it does not end while the destination is
+/// down, and the samples that a new partition got in the meantime would never be sent.
+async fn begin_new_partitions(source: Arc<dyn Source>, clock: Arc<dyn Clock>, recipient: Recipient) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        for partition in source.led().into_iter().filter(|_| source.is_in_force()) {
+            if !source.recipients(partition).contains(&recipient) {
+                let change = Change::Begin { watermark_ms: clock.now_ms() };
+                // The next check repeats a command that has failed.
+                let _ = source.write(partition, Record { recipient: recipient.clone(), change }).await;
             }
         }
     }

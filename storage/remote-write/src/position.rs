@@ -96,6 +96,13 @@ impl Position {
     pub fn is_empty(&self) -> bool {
         self.sent_ms >= self.watermark_ms && self.resend.is_empty()
     }
+
+    /// Returns whether no sample before `ts` is waiting, given the newest sample of the partition. A partition that has
+    /// begun to send later samples counts as done, because it began only after all partitions were.
+    pub fn has_sent_before(&self, ts: TimestampMs, newest_ms: Option<TimestampMs>) -> bool {
+        let has_reached = self.watermark_ms == ts - 1 || newest_ms <= Some(self.watermark_ms);
+        self.watermark_ms >= ts || (has_reached && self.is_empty() && self.behind.is_empty())
+    }
 }
 
 /// The sending progress of one partition, for every tenant and destination.

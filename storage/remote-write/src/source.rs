@@ -31,6 +31,14 @@ pub trait Source: fmt::Debug + Send + Sync {
         of: &'a Recipient,
     ) -> BoxFuture<'a, Result<Option<Position>, SourceError>>;
 
+    /// Returns the sample times at which series move between partitions, in ascending order.
+    fn era_starts(&self) -> Vec<TimestampMs> {
+        Vec::new()
+    }
+
+    /// Returns whether all partitions of the cluster are known to have sent their samples before `ts`.
+    fn is_sent_before<'a>(&'a self, ts: TimestampMs, of: &'a Recipient) -> BoxFuture<'a, bool>;
+
     /// Returns each tenant and destination for which the partition records sending progress.
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient>;
 

@@ -35,12 +35,17 @@ struct Partition {
 pub(crate) struct Memory {
     partitions: Vec<Mutex<Partition>>,
     pub led: Mutex<BTreeSet<PartitionId>>,
+    pub era_starts: Mutex<Vec<TimestampMs>>,
 }
 
 impl Memory {
     pub(crate) fn new(partitions: u16) -> Arc<Self> {
         let led = Mutex::new((0..partitions).map(PartitionId).collect());
-        Arc::new(Self { partitions: (0..partitions).map(|_| Mutex::default()).collect(), led })
+        Arc::new(Self {
+            partitions: (0..partitions).map(|_| Mutex::default()).collect(),
+            led,
+            era_starts: Mutex::default(),
+        })
     }
 
     fn partition(&self, id: PartitionId) -> &Mutex<Partition> {
@@ -83,6 +88,18 @@ impl Source for Memory {
         of: &'a Recipient,
     ) -> BoxFuture<'a, Result<Option<Position>, SourceError>> {
         Box::pin(async move { Ok(self.partition(partition).lock().positions.get(of)) })
+    }
+
+    fn era_starts(&self) -> Vec<TimestampMs> {
+        self.era_starts.lock().clone()
+    }
+
+    fn is_sent_before<'a>(&'a self, ts: TimestampMs, of: &'a Recipient) -> BoxFuture<'a, bool> {
+        let has_sent = move |id: PartitionId| {
+            let position = self.partition(id).lock().positions.get(of);
+            position.is_none_or(|position| position.has_sent_before(ts, self.newest_ms(id, &of.tenant)))
+        };
+        Box::pin(async move { (0..self.partitions.len() as u16).map(PartitionId).all(has_sent) })
     }
 
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient> {

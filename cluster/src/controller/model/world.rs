@@ -352,6 +352,9 @@ impl World {
             Step::PreferLeader { partition, epoch, leader } => {
                 self.metadata(|topology| topology.set_preferred_leader(partition.0, epoch, leader).is_ok());
             }
+            Step::RemoveQueryNode { node } => {
+                self.metadata(|topology| topology.remove(node, false, 0).is_ok());
+            }
             Step::RaiseProtocol { to, ref speakers } => {
                 self.metadata(|topology| topology.raise_protocol(to, speakers).is_ok());
             }

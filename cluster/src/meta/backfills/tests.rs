@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use super::{Backfill, BackfillChange, BackfillProgress, Backfills, ENDED_PER_TENANT_MAX, RUNNING_PER_TENANT_MAX};
-use crate::meta::state_machine::State;
+use crate::meta::state::State;
 
 /// Commands, and on the last line the checkpoint that they lead to.
 const FIXTURE: &str = include_str!("protocol-7.jsonl");

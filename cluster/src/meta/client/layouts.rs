@@ -1,14 +1,15 @@
-//! Reads and changes the tenant registry. Lookups use the local replica, and are linearizable only after
+//! Reads and changes the eras and the tenant registry. Lookups use the local replica, and are linearizable only after
 //! [`MetaClient::refresh_layouts`].
 
-use pharos_model::{Layout, TenantId};
+use pharos_model::{Layouts, Schedule, TenantId};
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
 use crate::meta::command::Command;
+use crate::meta::eras::EraChange;
 use crate::meta::layouts::{LayoutChange, Registration, RegistryStatus, TenantLayouts};
 
-/// The first protocol version with the tenant registry.
+/// The first protocol version with the tenant registry, eras and query nodes.
 pub const LAYOUTS_SINCE: u32 = 7;
 
 impl MetaClient {
@@ -29,11 +30,15 @@ impl MetaClient {
         self.machine.with_layouts(|layouts, count| (layouts.get(tenant.as_str(), count), layouts.status().epoch))
     }
 
-    /// Returns a tenant's layout, or `None` if it is not registered. A reader must then read all partitions.
-    pub fn layout_of(&self, tenant: &TenantId) -> Option<Layout> {
+    pub fn schedule(&self) -> Schedule {
+        self.topology().borrow().schedule()
+    }
+
+    /// Returns a tenant's layouts, or `None` if it is not registered. A reader must then read all partitions.
+    pub fn layouts_of(&self, tenant: &TenantId) -> Option<Layouts> {
         match self.registration(tenant).0 {
-            Registration::Off => self.topology().borrow().cluster.as_ref().map(|it| Layout::all(it.partitions)),
-            Registration::Registered(layout) => Some(layout),
+            Registration::Off => Some(self.schedule().of_wide_tenant(tenant)),
+            Registration::Registered(layout) => Some(self.schedule().of_tenant(tenant, layout)),
             Registration::AwaitsCensus | Registration::New => None,
         }
     }
@@ -51,11 +56,20 @@ impl MetaClient {
 
     /// Applies a change, and waits until lookups see it. Concurrent calls share Raft entries and read indexes.
     pub async fn change_layouts(&self, change: LayoutChange) -> Result<(), MetaError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < LAYOUTS_SINCE {
-            return Err(MetaError::Protocol { needed: LAYOUTS_SINCE, in_force });
-        }
+        self.require_layouts()?;
         self.change(Command::ChangeLayouts(change)).await?;
         self.refresh_layouts().await
+    }
+
+    /// Applies a change, and waits until lookups see it.
+    pub async fn change_eras(&self, change: EraChange) -> Result<(), MetaError> {
+        self.require_layouts()?;
+        self.change(Command::ChangeEras(change)).await?;
+        self.refresh_layouts().await
+    }
+
+    pub(super) fn require_layouts(&self) -> Result<(), MetaError> {
+        let in_force = self.machine.topology().borrow().protocol();
+        if in_force < LAYOUTS_SINCE { Err(MetaError::Protocol { needed: LAYOUTS_SINCE, in_force }) } else { Ok(()) }
     }
 }

@@ -1,6 +1,6 @@
 use crate::meta::TenantChange;
 use crate::meta::command::Command;
-use crate::meta::state_machine::State;
+use crate::meta::state::State;
 
 /// Returns a state with manifests of the tenants `a` and `b`, and the commands that begin and finish deleting `a`.
 fn kept() -> (State, Command, Command) {

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::super::command::{Answer, Command};
-use super::super::state_machine::State;
+use super::super::state::State;
 use super::*;
 
 fn write(expected: u64, keep_until_ms: i64, content: &str) -> SilenceWrite {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::meta::command::Answer;
-use crate::meta::state_machine::State;
+use crate::meta::state::State;
 
 fn put(configs: &mut TenantConfigs, tenant: usize, name: &str, bytes: usize, groups_max: Option<usize>) -> bool {
     let group = StoredGroup { interval_ms: 1, content: "x".repeat(bytes).into() };

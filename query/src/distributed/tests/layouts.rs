@@ -17,8 +17,8 @@ impl SeriesSource for Lagging {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        Some((self.inner.partition_of(request)? + usize::from(self.layout_epoch() == 0)) % self.partitions())
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        Some((self.inner.partition_of(era, request)? + usize::from(self.layout_epoch() == 0)) % self.partitions())
     }
 
     fn layout_epoch(&self) -> u64 {

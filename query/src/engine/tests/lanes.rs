@@ -75,7 +75,7 @@ impl SeriesSource for Rendezvous {
         1
     }
 
-    fn partition_of(&self, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
         None
     }
 

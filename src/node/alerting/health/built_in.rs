@@ -21,7 +21,7 @@ pub(super) fn partitions_without_quorum(topology: &Topology, alive: &BTreeSet<No
 /// Returns an alert for each member that is not in `alive`.
 pub(super) fn missing_nodes(topology: &Topology, alive: &BTreeSet<NodeId>) -> BuiltInAlerts {
     let (present, missing): (Vec<&NodeSpec>, Vec<&NodeSpec>) =
-        topology.current_members().map(|member| &member.spec).partition(|spec| alive.contains(&spec.id));
+        topology.storage_members().map(|member| &member.spec).partition(|spec| alive.contains(&spec.id));
     let present = present.iter().map(|spec| &*spec.peer).collect::<Vec<_>>().join(", ");
     let (affected, partitions) = (partitions_without_quorum(topology, alive), topology.placement.len());
     let alert = |spec: &NodeSpec| {

@@ -364,7 +364,7 @@ fn an_hour_of_rules_is_as_with_prometheus() {
     let threads = QueryThreads::start().unwrap();
     for folder in scenarios() {
         let of_folder = folder.clone();
-        let run = threads.runtime().spawn(async move { run(&of_folder).await });
+        let run = threads.runtime().spawn(async move { Box::pin(run(&of_folder)).await });
         let differences = threads.runtime().block_on(run).unwrap();
         assert!(differences.is_empty(), "{}:\n{}", folder.display(), differences.join("\n"));
     }

@@ -2,12 +2,13 @@
 //! `docs/format/state.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use pharos_cluster::meta::{
-    Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, SILENCE_WRITES_MAX, SilenceWrite, Silences,
+    Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, NextEra, SILENCE_WRITES_MAX, SilenceWrite, Silences,
     TenantConfigs, TenantLayouts,
 };
-use pharos_model::TimestampMs;
+use pharos_model::{Era, TimestampMs};
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::StateObjects;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,11 @@ pub(crate) struct SavedState {
     tenant_configs: Option<SavedTenants>,
     #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
     pub(super) tenant_layouts: TenantLayouts,
+    #[serde(default, skip_serializing_if = "<[Era]>::is_empty")]
+    pub eras: Arc<[Era]>,
+    /// The next era, if nothing but this backup kept it from becoming active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fenced_era: Option<Era>,
 }
 
 /// The current version of a document.
@@ -73,6 +79,8 @@ impl SavedState {
             silences: silences.clone(),
             tenant_configs: None,
             tenant_layouts: TenantLayouts::default(),
+            eras: Arc::default(),
+            fenced_era: None,
         })
     }
 
@@ -90,9 +98,21 @@ impl SavedState {
         Ok(objects.newest().await?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
     }
 
+    /// Returns the eras of a cluster that is lost. `known` is the next era in the metadata that has survived, which shows
+    /// whether the start was postponed after this backup.
+    pub(crate) fn eras_of_lost_cluster(&self, known: Option<&NextEra>) -> Arc<[Era]> {
+        let is_postponed = |era: &&Era| known.is_some_and(|next| next.era.from_ms > era.from_ms);
+        self.eras.iter().chain(self.fenced_era.as_ref().filter(|era| !is_postponed(era))).cloned().collect()
+    }
+
+    /// Returns the newest backup, or an empty one.
+    pub(crate) async fn read(bucket: &Bucket) -> Result<Self, RestoreError> {
+        Ok(Self::newest(&StateObjects::list(bucket).await?).await?.unwrap_or_default())
+    }
+
     /// Returns the tenant registry of the newest backup.
     pub(crate) async fn layouts(bucket: &Bucket) -> Result<TenantLayouts, RestoreError> {
-        Ok(Self::newest(&StateObjects::list(bucket).await?).await?.unwrap_or_default().tenant_layouts)
+        Ok(Self::read(bucket).await?.tenant_layouts)
     }
 
     /// Restores the tenant registry. This must come before manifests are adopted or samples are replayed.

@@ -120,7 +120,7 @@ impl Maintenance {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
             let versions = reader.catalog().versions().await.unwrap_or_default();
             let tenants = versions.len().max(reader.partition().tenant_count());
-            let shares = tenants as u64 * u64::from(self.local.cluster.cluster().partitions);
+            let shares = tenants as u64 * u64::from(self.local.cluster.partitions());
             let compactor = self.compactor(&reader, &retention, shares, available_bytes);
             for (tenant, version) in versions {
                 tokio::task::coop::consume_budget().await;
@@ -254,7 +254,7 @@ mod tests {
         let mut cluster = Cluster::of(1).await;
         cluster.first.retention = Retention::of(None, None);
         cluster.pass(54 * HOUR_MS).await;
-        let catalog = cluster.first.local.catalogs[0].clone();
+        let catalog = cluster.first.local.catalogs.get(pharos_model::PartitionId(0)).clone();
         let manifest = catalog.current(&TenantId::anonymous()).await.unwrap();
         let compacted = manifest.files.iter().filter(|file| file.level == 1).count();
         assert!(compacted >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);

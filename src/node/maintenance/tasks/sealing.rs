@@ -196,7 +196,7 @@ impl PartitionPass<'_> {
             settled_ms: clock.settled_ms(),
             ..SealRule::default()
         };
-        rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.cluster().partitions);
+        rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();
         // Retention by series is enforced together with compaction, not here.

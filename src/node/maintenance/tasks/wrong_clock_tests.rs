@@ -18,7 +18,6 @@ use pharos_query::source::Local;
 use pharos_query::value::{Point, Value};
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition;
 use pharos_storage::shipping::ShippingContext;
@@ -97,7 +96,7 @@ impl Cluster {
         let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
-            catalogs: vec![Arc::new(Catalog::new(PartitionId(0), bucket, pointers, HOUR_MS))],
+            catalogs: crate::node::replicas::catalogs::Catalogs::new(bucket, pointers, HOUR_MS, None),
             cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone())),
             metrics: metrics.clone(),
             shippers: Shippers::new(shipping, cluster.clone()),

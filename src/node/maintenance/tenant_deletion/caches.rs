@@ -34,7 +34,7 @@ impl Caches {
                 self.forget(tenant);
             }
             for (tenant, deletion) in &changed {
-                for catalog in &self.node.local.catalogs {
+                for catalog in self.node.local.all_catalogs() {
                     catalog.forget_deleted(tenant, deletion.id).await;
                 }
             }

@@ -124,7 +124,7 @@ impl Worker {
     async fn finish(&self, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), StepError> {
         // After a recovery, only the store may know that the deletion has finished and that the objects are new.
         self.take_over_markers().await?;
-        for folder in tenant_objects::folders(tenant, self.node.cluster.cluster().partitions) {
+        for folder in tenant_objects::folders(tenant, self.node.cluster.partitions()) {
             let keys = self.bucket().list(&folder).await?;
             for keys in keys.chunks(OBJECTS_PER_CHECK) {
                 // The check follows the listing, so a deposed leader deletes nothing of a tenant that reuses the name.

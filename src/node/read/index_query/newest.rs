@@ -6,7 +6,8 @@ use pharos_model::sample::is_stale;
 use pharos_model::{FloatHistogram, LabelSet, TimestampMs};
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
-use pharos_storage::select::{PartitionReader, SampleColumns, SampleSlices, SelectRequest};
+use pharos_query::source::{Local, SeriesSamples, SeriesSource, partitions_of};
+use pharos_storage::select::{PartitionReader, SampleColumns, SelectRequest};
 
 use super::labels_bytes;
 
@@ -34,10 +35,10 @@ pub(super) fn memory_bytes(found: &[(LabelSet, Newest)]) -> usize {
 
 impl Newest {
     /// Returns the newest sample, or `None` if there is none or it is a staleness marker.
-    fn of(samples: &SampleSlices<'_>) -> Option<Self> {
-        let float = samples.ts.last().zip(samples.values.last());
+    fn of(samples: &SeriesSamples<'_>) -> Option<Self> {
+        let float = samples.floats.ts.last().zip(samples.floats.values.last());
         let float = float.map(|(&ts, &value)| Self { ts, value: NewestValue::Float(value) });
-        let histogram = samples.histogram_ts.last().zip(samples.histograms.last());
+        let histogram = samples.histograms.ts.last().zip(samples.histograms.list.last());
         let histogram =
             histogram.map(|(&ts, histogram)| Self { ts, value: NewestValue::Histogram(Arc::clone(histogram)) });
         let newest = float.into_iter().chain(histogram).max_by_key(|newest| newest.ts)?;
@@ -55,12 +56,30 @@ pub(super) async fn of_all(
     select: &SelectRequest,
     memory: &Account,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
+    let positions: Vec<usize> = (0..readers.len()).collect();
+    of_units(&Local::new(Arc::new(readers.to_vec())), &positions, select, memory).await
+}
+
+/// Returns the newest sample of every selected series of a source.
+pub(super) async fn of_source(
+    source: &dyn SeriesSource,
+    select: &SelectRequest,
+    memory: &Account,
+) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
+    of_units(source, &Vec::from_iter(partitions_of(source, select)), select, memory).await
+}
+
+async fn of_units(
+    source: &dyn SeriesSource,
+    mut left: &[usize],
+    select: &SelectRequest,
+    memory: &Account,
+) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let mut found: Vec<(LabelSet, Newest)> = Vec::new();
     let mut scratch = SampleColumns::default();
-    let mut left = readers;
     // The selections of all partitions may be too large to hold at once.
     while !left.is_empty() {
-        let selections = PartitionReader::select_some(left.to_vec(), select).await?;
+        let selections = source.select(left, select).await?;
         left = &left[selections.len()..];
         for mut selection in selections {
             while let Some(batch) = selection.next_batch().await? {

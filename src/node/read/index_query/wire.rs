@@ -1,7 +1,7 @@
 //! The wire format of index queries and their results between nodes. Floats are sent as their bits, because JSON has no
 //! NaN.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::sync::Arc;
 
 use pharos_model::histogram::{CounterResetHint, Span};
@@ -9,7 +9,6 @@ use pharos_model::{Exemplar, FloatHistogram, LabelSet, Matcher, PartitionId, Ten
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
 use pharos_query::memory::{Account, MemoryError};
-use pharos_query::source::Readers;
 use pharos_storage::index::stats::{DistinctValues, IndexStats, LabelValues};
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
@@ -17,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries, run_index_query};
 use crate::node::read::head_stats::HeadStats;
 use crate::node::read::label_counts::LabelCounts;
-use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::replicas::local_partitions::{LayoutVersion, LocalPartitions};
 
 /// An index query for another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +31,9 @@ pub(crate) struct WireRequest {
     /// The epoch of the tenant registry in which the partitions were chosen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     layout_epoch: Option<NonZeroU64>,
+    /// The newest era that was known then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    era: Option<NonZeroUsize>,
 }
 
 /// The response to an index query, which can also be an error.
@@ -128,11 +130,12 @@ impl WireRequest {
             limit: asked.limit,
             partitions: partitions.iter().map(|partition| partition.0).collect(),
             layout_epoch: None,
+            era: None,
         }
     }
 
-    pub(crate) fn in_layout_epoch(self, epoch: u64) -> Self {
-        Self { layout_epoch: NonZeroU64::new(epoch), ..self }
+    pub(crate) fn chosen_in(self, LayoutVersion { epoch, era }: LayoutVersion) -> Self {
+        Self { layout_epoch: NonZeroU64::new(epoch), era: NonZeroUsize::new(era), ..self }
     }
 
     fn read(self, memory: Arc<Account>) -> Result<(IndexQuery, IndexRequest, Vec<PartitionId>), String> {
@@ -152,12 +155,14 @@ impl WireRequest {
 /// Handles an index query from a peer. The results are charged to `memory`.
 pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
     let epoch = question.layout_epoch.map_or(0, NonZeroU64::get);
+    let version = LayoutVersion { epoch, era: question.era.map_or(0, NonZeroUsize::get) };
     let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
-    if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(local)) {
+    let count = local.cluster.meta().topology().borrow().placement.len();
+    if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
     let found = run_index_query(local, &what, &asked, &partitions).await;
-    let found = found.and_then(|found| local.check_layout_epoch(epoch, &partitions).map(|()| found));
+    let found = found.and_then(|found| local.check_layouts(version, &partitions).map(|()| found));
     let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
 }

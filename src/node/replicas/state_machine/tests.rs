@@ -11,7 +11,7 @@ use pharos_storage::record::{AppendLimits, AppendRecordBuilder, seal_floor};
 use prometheus::Registry;
 
 use super::*;
-use crate::node::replicas::fence;
+use crate::node::replicas::fence::{self, EraEnd, Refusal};
 
 fn open(dir: &Path) -> (Arc<PartitionStateMachine>, Option<Bytes>) {
     let metrics = partition::Metrics::register(&Registry::new()).unwrap();
@@ -193,7 +193,7 @@ fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
         let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: 1, series_max: 1 };
         let mut record = AppendRecordBuilder::new(TenantId::new(tenant).unwrap(), limits);
         record.push_fresh(&LabelSet::from_pairs([("__name__", "m")]), 1, 1.0);
-        fence::routed(epoch, record.finish())
+        fence::routed(epoch, 0, record.finish())
     };
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (machine, _) = open(dirs[0].path());
@@ -207,8 +207,31 @@ fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
 
     for machine in [open(dirs[0].path()).0, copy] {
         let responses = machine.apply(&[append("a", 0), append("b", 1), append("c", 2), fence::census(1)]);
-        assert_eq!([0, 1, 2].map(|at| fence::refused_by(&responses[at])), [Some(2), Some(2), None]);
+        let outdated = Some(Refusal::Epoch(2));
+        assert_eq!([0, 1, 2].map(|at| fence::refusal(&responses[at])), [outdated, outdated, None]);
         assert_eq!(fence::decode_tenants(&responses[3]).unwrap(), ["c", "old"]);
         assert_eq!(machine.fence().epoch(), 2);
     }
+}
+
+#[test]
+fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_era() {
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, _) = open(dir.path());
+    let end = |era, at_ms| fence::end_era(EraEnd { era, at_ms });
+    let responses = machine.apply(&[sample(100), end(0, 100), end(0, 200), end(0, 150)]);
+    assert_eq!(
+        [1, 2, 3].map(|at| responses[at].is_empty()),
+        [false, true, true],
+        "a sample is in the way of the first"
+    );
+    assert_eq!(end(0, 200), &b"\x90\x00\x90\x03"[..]);
+    machine.begin_checkpoint(Bytes::from_static(b"\x01")).unwrap()().unwrap();
+
+    let (machine, _) = open(dir.path());
+    let is_refused = |era, ts| fence::refusal(&machine.apply(&[fence::routed(0, era, sample(ts))])[0]).is_some();
+    assert_eq!([is_refused(0, 199), is_refused(0, 200), is_refused(1, 200)], [false, true, false]);
+    machine.apply(&[end(1, 300)]);
+    assert_eq!([is_refused(0, 250), is_refused(1, 250), is_refused(1, 300)], [true, false, true]);
+    assert_eq!(fence::refusal(&machine.apply(&[fence::exempt(7, sample(400))])[0]), None);
 }

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
-use pharos_model::{Layout, PartitionId};
+use pharos_model::PartitionId;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::homes::Homes;
 use super::route::Route;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
@@ -43,9 +44,9 @@ impl WriteRouter {
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let refused = self.find_refused(guard, &plan, batch, &pending, &route.layout).await?;
+            let refused = self.find_refused(guard, &plan, batch, &pending, &route.homes).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
-            let mut admitted = self.apply_global_limits(guard, batch, &route.layout, &mut pending, outcome).await?;
+            let mut admitted = self.apply_global_limits(guard, batch, &route.homes, &mut pending, outcome).await?;
             let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
             let ceilings = self.ceilings(&plan, batch);
             let delayed =
@@ -74,7 +75,7 @@ impl WriteRouter {
     fn ceilings(&self, plan: &Plan, batch: &SampleBatch) -> Vec<Option<Ceiling>> {
         let series_max = self.limits.load().of(&batch.tenant);
         let is_needed = |ceiling: &Ceiling| !matches!(ceiling, Ceiling::Series(series) if *series >= series_max);
-        let partitions = 0..usize::from(self.cluster.cluster().partitions);
+        let partitions = 0..usize::from(self.cluster.partitions());
         partitions.map(|partition| plan.ceiling(partition, &batch.tenant).filter(is_needed)).collect()
     }
 
@@ -85,17 +86,17 @@ impl WriteRouter {
         plan: &Arc<Plan>,
         batch: &Arc<SampleBatch>,
         pending: &[bool],
-        layout: &Layout,
+        homes: &Homes,
     ) -> Result<Vec<Candidate>, AppendError> {
         if !plan.restricts(&batch.tenant) {
             return Ok(Vec::new());
         }
         let by_partition = if is_small(batch) {
-            candidates(plan, batch, pending, layout)
+            candidates(plan, batch, pending, homes)
         } else {
             let (plan, batch, pending) = (Arc::clone(plan), Arc::clone(batch), pending.to_vec());
-            let layout = layout.clone();
-            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &layout)).await;
+            let homes = homes.clone();
+            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &homes)).await;
             found.map_err(|panicked| unavailable(panicked.to_string()))?
         };
         let lookups = by_partition.into_iter().map(|(partition, found)| keep_new(guard, batch, partition, found));
@@ -108,7 +109,7 @@ fn candidates(
     plan: &Plan,
     batch: &SampleBatch,
     pending: &[bool],
-    layout: &Layout,
+    homes: &Homes,
 ) -> BTreeMap<PartitionId, Vec<Candidate>> {
     let (mut found, mut end) = (BTreeMap::<_, Vec<_>>::new(), 0);
     for series in batch.fresh.chunk_by(|a, b| a.labels == b.labels) {
@@ -117,7 +118,7 @@ fn candidates(
         let first = (end..last).find(|at| pending[*at]);
         end = last;
         let Some(first) = first else { continue };
-        let partition = layout.of_series(&batch.tenant, labels);
+        let partition = homes.of(labels, batch.fresh[first].sample.ts);
         let metric = labels.metric_name().unwrap_or_default();
         if let Some(scope) = plan.refusal(usize::from(partition.0), &batch.tenant, metric) {
             found.entry(partition).or_default().push(Candidate { samples: first..last, scope });

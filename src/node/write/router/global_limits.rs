@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
-use pharos_model::{Clock, Layout, PartitionId};
+use pharos_model::{Clock, PartitionId};
 
+use super::homes::Homes;
 use super::{WriteRouter, is_small, unavailable};
 use crate::node::off_thread;
 use crate::node::write::guard::MemoryGuard;
@@ -43,7 +44,7 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
-        layout: &Layout,
+        homes: &Homes,
         pending: &mut [bool],
         outcome: &mut AppendOutcome,
     ) -> Result<Admitted, AppendError> {
@@ -51,8 +52,9 @@ impl WriteRouter {
         if limits == GlobalLimits::default() || !pending.contains(&true) {
             return Ok(Admitted::default());
         }
+        let limits = limits.times(self.copies(homes).into());
         let series = pending_series(batch, pending);
-        let usage = self.usage(guard, batch, layout, &series, limits).await;
+        let usage = self.usage(guard, batch, homes, &series, limits).await;
         // Far from the limits, it does not matter which of the series are new.
         let all_fit = |verdicts: &[Verdict]| verdicts.iter().all(|verdict| *verdict == Verdict::Admit);
         if let (_, Some(grant)) = self.decide(batch, &series, &usage, all_fit) {
@@ -60,7 +62,7 @@ impl WriteRouter {
         }
 
         // The lookup follows the count, so a series that was counted is never mistaken for a new one.
-        let series = self.new_series(guard, batch, layout, series).await?;
+        let series = self.new_series(guard, batch, homes, series).await?;
         let (verdicts, grant) = self.decide(batch, &series, &usage, |verdicts| verdicts.contains(&Verdict::Admit));
         let mut waiting = Vec::new();
         for (samples, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
@@ -80,13 +82,13 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &SampleBatch,
-        layout: &Layout,
+        homes: &Homes,
         series: &[Series],
         limits: GlobalLimits,
     ) -> Usage {
         let metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
         let nodes = self.cluster.meta().topology().borrow().current_members().count() as u64;
-        let partitions = layout.partitions().collect();
+        let partitions = homes.newest().partitions().collect();
         let counted_at = self.clock.monotonic();
         Usage { limits, counts: guard.count_series(&batch.tenant, partitions, &metrics).await, counted_at, nodes }
     }
@@ -111,14 +113,15 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
-        layout: &Layout,
+        homes: &Homes,
         series: Vec<Series>,
     ) -> Result<Vec<Series>, AppendError> {
-        let (own, layout) = (Arc::clone(batch), layout.clone());
+        let (own, homes) = (Arc::clone(batch), homes.clone());
         let group = move || {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Series>>::new();
             for samples in series {
-                let partition = layout.of_series(&own.tenant, &own.fresh[samples.start].labels);
+                let first = &own.fresh[samples.start];
+                let partition = homes.of(&first.labels, first.sample.ts);
                 by_partition.entry(partition).or_default().push(samples);
             }
             by_partition

@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_append::{AppendError, SampleBatch};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
-use pharos_model::{Layout, PartitionId, TimestampMs};
+use pharos_model::{PartitionId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::record::{decode_reference_time, read_reference_time};
 
+use super::homes::Homes;
 use super::route::Route;
 use super::{VERSION_7_RULES_SINCE, WRITE_MAX, WriteRouter, append_error, is_small, open_handle, unavailable};
 
@@ -26,11 +27,11 @@ impl WriteRouter {
         if !is_needed || self.cluster.protocol() < VERSION_7_RULES_SINCE {
             return Ok(());
         }
-        let (layout, own) = (route.layout.clone(), Arc::clone(batch));
+        let (homes, own) = (route.homes.clone(), Arc::clone(batch));
         let partitions = if is_small(batch) {
-            partitions_of(batch, &layout)
+            partitions_of(batch, &homes)
         } else {
-            let found = tokio::task::spawn_blocking(move || partitions_of(&own, &layout)).await;
+            let found = tokio::task::spawn_blocking(move || partitions_of(&own, &homes)).await;
             found.map_err(|panicked| unavailable(panicked.to_string()))?
         };
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
@@ -57,9 +58,10 @@ fn outruns_itself(batch: &SampleBatch, window_ms: i64) -> bool {
     newest.saturating_sub(oldest) > allowed_ms
 }
 
-fn partitions_of(batch: &SampleBatch, layout: &Layout) -> BTreeSet<PartitionId> {
+fn partitions_of(batch: &SampleBatch, homes: &Homes) -> BTreeSet<PartitionId> {
     let known = batch.known.chunk_by(|a, b| a.series == b.series);
     let known = known.map(|series| PartitionId(open_handle(series[0].series).0 as u16));
-    let fresh = batch.fresh.chunk_by(|a, b| a.labels == b.labels);
-    known.chain(fresh.map(|series| layout.of_series(&batch.tenant, &series[0].labels))).collect()
+    let era = |ts| homes.span_at(ts).era;
+    let fresh = batch.fresh.chunk_by(|a, b| a.labels == b.labels && era(a.sample.ts) == era(b.sample.ts));
+    known.chain(fresh.map(|series| homes.of(&series[0].labels, series[0].sample.ts))).collect()
 }

@@ -1,49 +1,55 @@
-//! Finds the layout by which a batch is routed, and registers new tenants.
+//! Finds the layouts by which a batch is routed, and registers new tenants.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use pharos_append::AppendError;
 use pharos_cluster::meta::{LayoutChange, MetaError, Registration};
 use pharos_model::causes::with_causes;
-use pharos_model::{Layout, TenantId};
-use tokio::time::timeout;
+use pharos_model::{Layouts, TenantId};
+use tokio::time::{sleep, timeout};
 
 use super::generations::Generations;
+use super::homes::Homes;
 use super::{WriteRouter, unavailable};
-use crate::node::replicas::fence;
+use crate::node::replicas::fence::{self, Refusal};
 
 /// Maximum time for which the first write of a tenant waits for a census.
 const CENSUS_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The pause before a batch is routed again while the era that it needs is still being prepared.
+const ERA_PAUSE: Duration = Duration::from_millis(250);
 
 /// The view of the metadata under which one batch is proposed.
 #[derive(Debug)]
 pub(super) struct Route {
     pub generations: Generations,
-    pub layout: Layout,
+    pub homes: Homes,
     pub epoch: u64,
-    /// The highest fence that has refused a part of the batch, or 0.
-    fence: AtomicU64,
+    /// The newest era that this node knew.
+    pub era: usize,
+    /// Set once a fence has refused a part of the batch.
+    refusal: Mutex<Option<Refusal>>,
 }
 
 impl Route {
     /// Fails if a partition has responded that the route is outdated.
     pub(super) fn check(&self, response: &[u8]) -> Result<(), AppendError> {
-        let Some(epoch) = fence::refused_by(response) else { return Ok(()) };
-        self.fence.fetch_max(epoch, Ordering::Relaxed);
-        Err(unavailable("the layouts of tenants changed during the write".to_owned()))
+        let Some(refusal) = fence::refusal(response) else { return Ok(()) };
+        *self.refusal.lock() = Some(refusal);
+        Err(unavailable("the assignment of series to partitions changed during the write".to_owned()))
     }
 
-    pub(super) fn is_outdated(&self) -> bool {
-        self.fence.load(Ordering::Relaxed) > 0
+    pub(super) fn refusal(&self) -> Option<Refusal> {
+        *self.refusal.lock()
     }
 }
 
 impl WriteRouter {
-    /// Returns the current layout for data that does not pass through the router. A new tenant is registered.
-    pub async fn layout_for_write(&self, tenant: &TenantId) -> Result<Layout, AppendError> {
+    /// Returns the current layouts for data that does not pass through the router. A new tenant is registered.
+    pub async fn layouts_for_write(&self, tenant: &TenantId) -> Result<Layouts, AppendError> {
         self.cluster.meta().refresh_layouts().await.map_err(|error| no_layout(tenant, &error))?;
-        Ok(self.route(tenant).await?.layout)
+        self.route(tenant).await?;
+        self.cluster.meta().layouts_of(tenant).ok_or_else(|| deleted(tenant))
     }
 
     /// Waits for the metadata group only if the tenant has to be registered.
@@ -52,16 +58,22 @@ impl WriteRouter {
             return Ok(route);
         }
         Box::pin(self.register(tenant)).await.map_err(|error| no_layout(tenant, &error))?;
-        self.known_route(tenant).ok_or_else(|| unavailable(format!("tenant {tenant} was deleted during the write")))
+        self.known_route(tenant).ok_or_else(|| deleted(tenant))
     }
 
     /// Returns the route that replaces an outdated one.
     pub(super) async fn reroute(&self, tenant: &TenantId, outdated: &Route) -> Result<Route, AppendError> {
-        let (meta, epoch) = (self.cluster.meta(), outdated.fence.load(Ordering::Relaxed));
+        let meta = self.cluster.meta();
         meta.refresh_layouts().await.map_err(|error| no_layout(tenant, &error))?;
-        // After a recovery, a partition can be ahead of the metadata.
-        if meta.registry_status().epoch < epoch {
-            meta.change_layouts(LayoutChange::Advance { epoch }).await.map_err(|error| no_layout(tenant, &error))?;
+        match outdated.refusal() {
+            // After a recovery, a partition can be ahead of the metadata.
+            Some(Refusal::Epoch(epoch)) if meta.registry_status().epoch < epoch => {
+                meta.change_layouts(LayoutChange::Advance { epoch })
+                    .await
+                    .map_err(|error| no_layout(tenant, &error))?;
+            }
+            Some(Refusal::EraEnded) if meta.schedule().newest_era() == outdated.era => sleep(ERA_PAUSE).await,
+            _ => {}
         }
         self.route(tenant).await
     }
@@ -69,20 +81,24 @@ impl WriteRouter {
     fn known_route(&self, tenant: &TenantId) -> Option<Route> {
         let meta = self.cluster.meta();
         // A restarted partition may have lost its fence, so the layout must not be older than the generations.
-        let generations = Generations::of(&meta.topology().borrow());
-        let (registration, epoch) = meta.registration(tenant);
-        let layout = match registration {
-            Registration::Registered(layout) => layout,
-            Registration::Off if self.shard_size(tenant) == 0 => Layout::all(self.cluster.cluster().partitions),
+        let (generations, schedule) = {
+            let topology = meta.topology();
+            let topology = topology.borrow();
+            (Generations::of(&topology), topology.schedule())
+        };
+        let ((registration, epoch), era) = (meta.registration(tenant), schedule.newest_era());
+        let layouts = match registration {
+            Registration::Registered(layout) => schedule.of_tenant(tenant, layout),
+            Registration::Off if self.shard_size(tenant) == 0 => schedule.of_wide_tenant(tenant),
             _ => return None,
         };
-        Some(Route { generations, layout, epoch, fence: AtomicU64::new(0) })
+        Some(Route { generations, homes: Homes::new(tenant, &layouts), epoch, era, refusal: Mutex::default() })
     }
 
     /// Returns the configured shard size, or 0 if that means all partitions.
     fn shard_size(&self, tenant: &TenantId) -> u16 {
         let size = self.limits.load().write_limits(tenant).shard_size;
-        if size < self.cluster.cluster().partitions { size } else { 0 }
+        if size > 0 && size < self.cluster.partitions() { size } else { 0 }
     }
 
     async fn register(&self, tenant: &TenantId) -> Result<(), MetaError> {
@@ -108,6 +124,10 @@ impl WriteRouter {
         }
         register(self.shard_size(tenant)).await
     }
+}
+
+fn deleted(tenant: &TenantId) -> AppendError {
+    unavailable(format!("tenant {tenant} was deleted during the write"))
 }
 
 fn no_layout(tenant: &TenantId, error: &MetaError) -> AppendError {

@@ -4,9 +4,10 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
-use pharos_model::{LabelSet, Layout, PartitionId};
+use pharos_model::{LabelSet, PartitionId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
+use super::homes::Homes;
 use super::open_handle;
 use crate::node::write::guard::Ceiling;
 
@@ -76,9 +77,9 @@ pub(super) fn split(
     batch: &SampleBatch,
     selection: &Selection,
     terms: RecordRules,
-    layout: &Layout,
+    homes: &Homes,
 ) -> Vec<PartitionParts> {
-    let mut splitter = Splitter::new(batch, selection, terms, layout);
+    let mut splitter = Splitter::new(batch, selection, terms, homes);
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let mut histograms = batch.histograms.known.iter().peekable();
@@ -103,20 +104,21 @@ pub(super) fn split(
         if !selection.includes(position) {
             continue;
         }
-        let partition = splitter.partition_of(&fresh.labels);
+        let partition = splitter.partition_of(&fresh.labels, fresh.sample.ts);
+        let start = start.and_then(|(_, start)| splitter.prepare_start(partition, *start, fresh.sample.ts));
         let open = splitter.open(partition);
         match histogram {
             Some((_, histogram)) => open.record.push_fresh_histogram(&fresh.labels, fresh.sample.ts, histogram),
             None => open.record.push_fresh(&fresh.labels, fresh.sample.ts, fresh.sample.value),
         }
-        if let Some((_, start)) = start {
-            open.record.start_fresh(*start);
+        if let Some(start) = start {
+            open.record.start_fresh(start);
         }
         open.positions.fresh.push(position);
     }
     let is_included = selection.exemplar_filter(batch);
     for exemplar in batch.exemplars.iter().filter(|exemplar| is_included(&exemplar.series)) {
-        let partition = splitter.partition_of(&exemplar.series);
+        let partition = splitter.partition_of(&exemplar.series, exemplar.exemplar.ts);
         splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
     }
     splitter.finish()
@@ -125,19 +127,20 @@ pub(super) fn split(
 struct Splitter<'a> {
     batch: &'a SampleBatch,
     selection: &'a Selection,
-    layout: &'a Layout,
+    homes: &'a Homes,
     terms: RecordRules,
     /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
     open: Vec<Option<OpenRecord>>,
     expected: Vec<usize>,
-    /// The last series and its partition, cached because the samples of a series are adjacent.
-    last: Option<(&'a LabelSet, usize)>,
+    /// The last series with its era and its partition, cached because the samples of a series are adjacent.
+    last: Option<(&'a LabelSet, u8, usize)>,
 }
 
 struct OpenRecord {
     record: AppendRecordBuilder,
     positions: SamplePositions,
+    inserts_zeros: bool,
 }
 
 impl OpenRecord {
@@ -147,10 +150,10 @@ impl OpenRecord {
 }
 
 impl<'a> Splitter<'a> {
-    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, layout: &'a Layout) -> Self {
-        let partitions = layout.cluster_partitions();
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, homes: &'a Homes) -> Self {
+        let partitions = homes.newest().cluster_partitions();
         let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
-        Self { batch, selection, layout, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+        Self { batch, selection, homes, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
     }
 
     fn expect_known(&mut self, known: &[KnownSample]) {
@@ -159,15 +162,36 @@ impl<'a> Splitter<'a> {
         }
     }
 
-    fn partition_of(&mut self, series: &'a LabelSet) -> usize {
+    fn partition_of(&mut self, series: &'a LabelSet, ts: TimestampMs) -> usize {
+        let era = self.homes.span_at(ts).era;
         match self.last {
-            Some((last, partition)) if last == series => partition,
+            Some((last, last_era, partition)) if last_era == era && last == series => partition,
             _ => {
-                let partition = self.layout.of_series(&self.batch.tenant, series);
-                let partition = usize::from(partition.0);
-                self.last = Some((series, partition));
+                let partition = usize::from(self.homes.of(series, ts).0);
+                self.last = Some((series, era, partition));
                 partition
             }
+        }
+    }
+
+    /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
+    /// an earlier era, where the series may belong to another partition.
+    fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
+        let (mode, from_ms) = (self.terms.start_timestamps, self.homes.span_at(ts).from_ms);
+        let is_in_era = start >= from_ms;
+        if !mode.zero_samples {
+            Some(start)
+        } else if self.batch.is_delta {
+            // The total starts again in a new partition, and the zero makes that reset visible.
+            Some(start.max(from_ms))
+        } else if !mode.stored {
+            is_in_era.then_some(start)
+        } else {
+            if self.open[partition].as_ref().is_none_or(|open| open.inserts_zeros != is_in_era || open.record.is_full())
+            {
+                self.start_record(partition, is_in_era);
+            }
+            Some(start)
         }
     }
 
@@ -175,13 +199,13 @@ impl<'a> Splitter<'a> {
     #[inline]
     fn open(&mut self, partition: usize) -> &mut OpenRecord {
         if self.open[partition].as_ref().is_none_or(|open| open.record.is_full()) {
-            self.start_record(partition);
+            self.start_record(partition, self.terms.start_timestamps.zero_samples);
         }
         self.open[partition].as_mut().expect("a record has been started")
     }
 
     #[cold]
-    fn start_record(&mut self, partition: usize) {
+    fn start_record(&mut self, partition: usize, inserts_zeros: bool) {
         self.full[partition].extend(self.open[partition].take().map(OpenRecord::finish));
         let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
             Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
@@ -190,7 +214,7 @@ impl<'a> Splitter<'a> {
         };
         let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
         record.set_ceiling(ceiling_bytes);
-        record.use_start_timestamps(self.terms.start_timestamps);
+        record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.terms.start_timestamps });
         record.use_version_7_rules(self.terms.has_version_7_rules);
         let (request, time) = (self.batch.request.as_ref(), self.terms.time);
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
@@ -200,7 +224,7 @@ impl<'a> Splitter<'a> {
         let expected = self.expected[partition];
         record.reserve_known(expected);
         let positions = SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() };
-        self.open[partition] = Some(OpenRecord { record, positions });
+        self.open[partition] = Some(OpenRecord { record, positions, inserts_zeros });
     }
 
     fn finish(self) -> Vec<PartitionParts> {

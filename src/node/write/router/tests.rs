@@ -105,7 +105,7 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
         &SampleBatch { fresh: samples.clone(), ..SampleBatch::default() },
         &Selection::default(),
         TERMS,
-        &Layout::all(PARTITIONS),
+        &fixed(PARTITIONS),
     );
     let bytes: usize = parts.iter().flat_map(|of| &of.parts).map(|part| part.command.len()).sum();
     assert!(parts.len() == 1 && bytes > 2 * options.queue_bytes_max, "{bytes} bytes");
@@ -169,7 +169,7 @@ fn places_lead_back_to_the_batch() {
             .collect(),
         ..SampleBatch::default()
     };
-    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, &Layout::all(PARTITIONS)) {
+    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, &fixed(PARTITIONS)) {
         let [Part { positions, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
         assert_eq!(positions.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
         assert_eq!(positions.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
@@ -299,11 +299,16 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
         let ceilings = vec![Some(Ceiling::Bytes(7))];
         let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings };
-        let part = split(&batch, &selection, terms, &Layout::all(1)).remove(0).parts.remove(0);
+        let part = split(&batch, &selection, terms, &fixed(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
         assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));
         assert_eq!(record.histograms, [(known as u32, histogram(2.0))]);
         assert_eq!(record.start_timestamps.all.last(), Some(&2));
         assert_eq!(record.exemplars.into_iter().map(|exemplar| exemplar.series).collect::<Vec<_>>(), with_exemplars);
     }
+}
+
+fn fixed(partitions: u16) -> Homes {
+    let tenant = TenantId::anonymous();
+    Homes::new(&tenant, &pharos_model::Schedule::fixed(partitions).of_wide_tenant(&tenant))
 }

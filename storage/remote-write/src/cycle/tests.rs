@@ -278,3 +278,26 @@ async fn a_store_at_aws_gets_signed_requests() {
     let seen = seen.lock();
     assert!(!seen.is_empty() && seen.iter().all(|request| request.starts_with(signed)), "{seen:?}");
 }
+
+#[tokio::test]
+async fn a_series_that_moves_to_another_partition_arrives_in_order() {
+    let world = World::new(2).await;
+    let mut runner = world.runner("");
+    runner.cycle().await;
+    let moved_ms = START_MS + 3_600_000;
+    world.source.era_starts.lock().push(moved_ms);
+    for minute in 1..=90 {
+        world.pass(60);
+        let ts = world.clock.now_ms();
+        world.source.take(u16::from(ts >= moved_ms), "moved", ts, f64::from(minute));
+    }
+    // The leader of the old partition is away, and the new partition must wait for it.
+    world.source.led.lock().remove(&PartitionId(0));
+    settle(&world, &mut runner).await;
+    assert!(world.receiver.lock().samples.is_empty());
+    world.source.led.lock().insert(PartitionId(0));
+    for _ in 0..5 {
+        settle(&world, &mut runner).await;
+    }
+    assert_eq!(world.receiver.lock().samples.values().map(|samples| samples.len()).collect::<Vec<_>>(), [90]);
+}

@@ -197,8 +197,8 @@ impl SeriesSource for Lacking {
         self.source.partitions()
     }
 
-    fn partition_of(&self, request: &SelectRequest) -> Option<usize> {
-        self.source.partition_of(request)
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+        self.source.partition_of(era, request)
     }
 
     async fn select(&self, _: &[usize], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {

@@ -1,0 +1,58 @@
+//! Finds the partition of each sample of a tenant, which depends on its series and on its timestamp.
+
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimestampMs};
+
+/// A series that moves stays in the head of its former partition for at most about this long, which is the time after
+/// which even an idle head is sealed.
+const MOVING_MS: i64 = 28 * 3_600_000;
+
+/// The layouts of one tenant, prepared for routing. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Homes {
+    tenant: TenantId,
+    /// Ordered by time, and never empty.
+    spans: Arc<[Span]>,
+}
+
+/// A span of sample time in which the layout does not change.
+#[derive(Debug)]
+pub(super) struct Span {
+    pub from_ms: TimestampMs,
+    /// The first era of the span.
+    pub era: u8,
+    pub layout: Layout,
+}
+
+impl Homes {
+    pub(super) fn new(tenant: &TenantId, layouts: &Layouts) -> Self {
+        let span = |(era, layout)| Span { from_ms: layouts.schedule().times_of(era).start_ms, era: era as u8, layout };
+        Self { tenant: tenant.clone(), spans: layouts.changes().into_iter().map(span).collect() }
+    }
+
+    pub(super) fn has_changed(&self) -> bool {
+        self.spans.len() > 1
+    }
+
+    #[inline]
+    pub(super) fn span_at(&self, ts: TimestampMs) -> &Span {
+        self.spans.iter().rfind(|span| span.from_ms <= ts).unwrap_or(&self.spans[0])
+    }
+
+    pub(super) fn of(&self, labels: &LabelSet, ts: TimestampMs) -> PartitionId {
+        self.span_at(ts).layout.of_series(&self.tenant, labels)
+    }
+
+    /// Returns the layout that includes the partitions of all others.
+    pub(super) fn newest(&self) -> &Layout {
+        &self.span_at(TimestampMs::MAX).layout
+    }
+
+    /// Returns in how many heads one series may be at this time. Limits on series are multiplied by it, so that a series
+    /// is not refused in its new partition because its former partition still has it.
+    pub(super) fn copies_at(&self, now_ms: TimestampMs, ahead_ms: i64) -> u32 {
+        let is_moving = |span: &&Span| (-ahead_ms..MOVING_MS).contains(&now_ms.saturating_sub(span.from_ms));
+        1 + self.spans[1..].iter().filter(is_moving).count() as u32
+    }
+}

@@ -66,6 +66,7 @@ mod meta_voters;
 mod moves;
 mod progress;
 mod protocol;
+mod swaps;
 
 #[cfg(test)]
 mod model;
@@ -107,7 +108,9 @@ pub fn plan_steps(
     let view = View { topology, observed, limits, in_flight };
     let mut steps = if view.is_busy(GroupKey::Meta) { Vec::new() } else { meta_voters::next(view) };
     if steps.is_empty() && !view.is_busy(GroupKey::Meta) {
-        steps.extend(view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)));
+        steps.extend(
+            view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)),
+        );
     }
     let mut at_rest = BTreeSet::new();
     for (partition, placed) in view.placement() {

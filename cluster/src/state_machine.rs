@@ -40,6 +40,11 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// Returns the memory that the state needs on each replica, without blocking. The controller balances it.
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
+
     /// Captures everything applied so far together with `raft_state` (opaque, at most a few KiB). Returns a closure
     /// that makes both durable atomically.
     ///

@@ -30,6 +30,10 @@ pub struct ControllerLimits {
     pub dead_at_a_time_max: usize,
     /// A query node that has been silent for this long is removed. Default 10 min.
     pub query_node_silence_max: Duration,
+    /// Two nodes swap replicas if their memory differs by more than this percentage of the mean. Default 15.
+    pub memory_gap_percent_max: u64,
+    /// A smaller difference in bytes is never worth a swap. Default 32 MiB.
+    pub memory_gap_bytes_min: u64,
 }
 
 impl Default for ControllerLimits {
@@ -44,6 +48,8 @@ impl Default for ControllerLimits {
             dead_after: None,
             dead_at_a_time_max: 1,
             query_node_silence_max: Duration::from_secs(600),
+            memory_gap_percent_max: 15,
+            memory_gap_bytes_min: 32 << 20,
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Decides which replica moves start. Moves lead from the current placement to the target of [`crate::placement`], most
-//! urgent first and within the limits. When no replica is moving, this module updates the preferred leaders.
+//! urgent first and within the limits. When no replica is moving, this module updates the preferred leaders, and
+//! after that it swaps replicas to balance memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::{NodeId, PartitionId};
 
 use super::step::Step;
-use super::{ControllerLimits, View};
+use super::{ControllerLimits, View, swaps};
 use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, ReplicaMove};
 use crate::placement::{Candidate, Replicas, replication_factor, target};
@@ -39,6 +40,7 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     }
     moves.sort_by_key(|(reason, partition, _)| (*reason, *partition));
 
+    let is_at_target = moves.is_empty() && at_rest.len() == view.topology.placement.len() && view.in_flight.is_empty();
     let mut budget = MoveBudget::left(view);
     let mut steps = Vec::new();
     for (reason, partition, replica_move) in moves {
@@ -54,8 +56,24 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
         || view.topology.placement.iter().any(|placed| placed.replica_move.is_some());
     if steps.is_empty() && !moves {
         steps = prefer(view, at_rest, &wanted);
+        if steps.is_empty() && is_at_target {
+            steps = begin_swap(view);
+        }
     }
     steps
+}
+
+/// Begins both moves of a swap in one round, because either alone would unbalance the numbers of replicas.
+fn begin_swap(view: View<'_>) -> Vec<Step> {
+    let (mut budget, swap) = (MoveBudget::left(view), swaps::best(view));
+    let begin = |(partition, replica_move): (PartitionId, ReplicaMove)| {
+        let placed = &view.topology.placement[usize::from(partition.0)];
+        let report = view.observed.partitions.get(&partition)?;
+        (may_begin(view, partition, placed, report, Reason::Balance, replica_move)
+            && budget.take(replica_move, report.leader))
+        .then_some(Step::BeginMove { partition, epoch: placed.epoch, replica_move })
+    };
+    swap.into_iter().flatten().map(begin).collect::<Option<_>>().unwrap_or_default()
 }
 
 /// Returns the moves whose `BeginMove` step is in flight and not yet visible in the metadata.

@@ -99,6 +99,7 @@ fn group(leader: NodeId, voters: BTreeSet<NodeId>) -> GroupReport {
         last_index: 10_000,
         match_index,
         behind: Default::default(),
+        memory_bytes: None,
     }
 }
 
@@ -616,4 +617,57 @@ fn the_protocol_rises_once_every_member_speaks_a_newer_one() {
     assert_eq!(scene.next(), [Step::RaiseProtocol { to: 2, speakers: speakers.clone() }]);
     scene.topology.raise_protocol(2, &speakers).unwrap();
     assert_eq!(scene.next(), []);
+}
+
+/// Places 48 partitions on six nodes and makes every swap that the controller plans. Returns the memory of each node in
+/// MiB, and the number of swaps.
+fn after_swaps(zone: fn(NodeId) -> &'static str, mib: impl Fn(&Replicas) -> Option<u64>) -> (Vec<u64>, usize) {
+    use crate::placement::{Candidate, target};
+    let hosts: Vec<_> = (1..=6).map(NodeId).map(|node| Candidate { node, zone: zone(node).to_owned() }).collect();
+    let mut placement = target(&hosts, 48, 3, &[]);
+    let sizes: Vec<Option<u64>> = placement.iter().map(mib).collect();
+    for swaps in 0..100 {
+        let mut scene = Scene::new(&placement, 6, zone);
+        (0..).zip(&sizes).for_each(|(at, size)| scene.report(at).memory_bytes = size.map(|mib| mib << 20));
+        let steps = scene.next();
+        if steps.is_empty() {
+            let of = |host: &Candidate| {
+                placement
+                    .iter()
+                    .zip(&sizes)
+                    .filter(|(nodes, _)| nodes.contains(&host.node))
+                    .filter_map(|it| *it.1)
+                    .sum()
+            };
+            return (hosts.iter().map(of).collect(), swaps);
+        }
+        assert_eq!(steps.len(), 2, "{steps:?}");
+        for step in steps {
+            let Step::BeginMove { partition, replica_move: ReplicaMove { add, remove }, .. } = step else {
+                panic!("{step}")
+            };
+            *placement[usize::from(partition.0)].iter_mut().find(|node| Some(**node) == remove).unwrap() = add.unwrap();
+        }
+        let sets = |all: &[Replicas]| all.iter().map(|nodes| BTreeSet::from_iter(nodes.clone())).collect::<Vec<_>>();
+        let wanted = target(&hosts, 48, 3, &placement);
+        assert_eq!(sets(&wanted), sets(&placement), "the swap is not undone");
+        placement = wanted;
+    }
+    panic!("the swaps do not end")
+}
+
+#[test]
+fn nodes_swap_replicas_until_their_memory_is_nearly_equal() {
+    let on_first =
+        |large: u64, small: u64| move |nodes: &Replicas| Some(if nodes.contains(&NodeId(1)) { large } else { small });
+    let three_zones: fn(NodeId) -> &'static str = |node| ["a", "b", "c"][node.0 as usize % 3];
+    for zone in [no_zone, three_zones] {
+        let (memory, swaps) = after_swaps(zone, on_first(300, 100));
+        let mean = memory.iter().sum::<u64>() / 6;
+        assert!(swaps > 0 && memory.iter().all(|mib| mib.abs_diff(mean) <= mean * 15 / 100), "{memory:?}");
+    }
+    assert_eq!(after_swaps(no_zone, on_first(110, 100)).1, 0, "a small gap is tolerated");
+    assert_eq!(after_swaps(no_zone, on_first(1, 0)).1, 0, "small heads are not worth moving");
+    let with_older_leader = |nodes: &Replicas| on_first(300, 100)(nodes).filter(|_| nodes[0] != NodeId(2));
+    assert_eq!(after_swaps(no_zone, with_older_leader).1, 0, "a missing size is not taken for zero");
 }

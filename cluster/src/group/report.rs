@@ -31,6 +31,9 @@ pub struct GroupReport {
     /// The members that have lagged for several seconds. Leaders of older releases report none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub behind: BTreeMap<NodeId, Backlog>,
+    /// The memory that each replica needs. Leaders of older releases do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 impl GroupReport {

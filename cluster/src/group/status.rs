@@ -173,6 +173,7 @@ impl Group {
             last_index: self.last().map_or(0, |last| last.index),
             match_index,
             behind,
+            memory_bytes: Some(self.machine.state_machine().memory_bytes()),
         })
     }
 

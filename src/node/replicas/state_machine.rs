@@ -138,6 +138,10 @@ impl StateMachine for PartitionStateMachine {
         self.partition.estimated_checkpoint_bytes() as u64
     }
 
+    fn memory_bytes(&self) -> u64 {
+        self.partition.charged_bytes()
+    }
+
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
         let state = self.beside_samples(&raft_state);
         let capture = self.partition.begin_checkpoint(&state).map_err(store_error)?;

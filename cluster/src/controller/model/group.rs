@@ -276,6 +276,7 @@ impl Group {
         let config = self.config();
         Some(GroupReport {
             behind: Default::default(),
+            memory_bytes: None,
             leader: self.leader?,
             term: self.term,
             config_index: config.index,

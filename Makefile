@@ -29,6 +29,7 @@
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes. SEED=7 runs one and prints its events.
 #   make simulate-alerts  Does the same for alerts and notifications. FROM=1000 SEEDS=500 starts at seed 1000.
+#   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
 #   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about nine minutes.
@@ -68,7 +69,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-scale simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	python3 deploy/webhook.py $$$$ & exec $(DIST)/pharos server --config.file=deploy/prometheus.yml \
@@ -169,6 +170,9 @@ simulate:
 
 simulate-build:
 	$(SIMULATION_TEST) -p pharos-cluster --no-run
+
+simulate-scale:
+	PHAROS_SIM_NODES=$(or $(NODES),100) $(SIMULATION_TEST) -p pharos-cluster simulation::scale -- --nocapture
 
 # This shares the build folder of `make simulate`.
 simulate-alerts:

@@ -24,12 +24,14 @@ mod clients;
 mod cluster;
 mod damage;
 mod faults;
+mod growth;
 mod history;
 mod host;
 mod network;
 mod quiescence;
 pub(crate) mod random;
 mod run;
+mod scale;
 mod store;
 mod tests;
 

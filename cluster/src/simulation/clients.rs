@@ -24,7 +24,6 @@ pub(super) struct Client {
     pub member: Arc<Member>,
     pub stores: Stores,
     pub history: Arc<Mutex<History>>,
-    pub partitions: u16,
     pub clock: Arc<dyn Clock>,
     pub random: fastrand::Rng,
 }
@@ -39,7 +38,7 @@ impl Client {
         let sending = SendOptions { linger: Duration::ZERO, timeout: TIMEOUT, repeat: OnUnknownOutcome::Retry };
         loop {
             self.pause(200).await;
-            let partition = self.random.u16(0..self.partitions);
+            let partition = self.random.u16(0..self.member.node().partitions().max(1));
             let element = self.history.lock().propose(partition);
             let command = Bytes::copy_from_slice(&element.to_le_bytes());
             if self.member.node().propose(PartitionId(partition), command, sending).await.is_ok() {

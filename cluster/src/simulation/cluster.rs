@@ -19,6 +19,7 @@ use super::faults::{Fault, Host};
 use super::history::History;
 use super::host::{Ended, HostClock, Shared, SimHost};
 use super::network::PORT;
+use super::quiescence::convergence_blocker;
 use crate::bootstrap::BootstrapFlags;
 use pharos_wal::entry::{META_GROUP, group_of};
 
@@ -71,7 +72,13 @@ impl SimCluster {
             .simulation_duration(Duration::from_secs(86_400))
             .enable_random_order()
             .build();
-        let shared = Shared { seed, partitions, history: Arc::new(Mutex::new(History::default())), works: working };
+        let shared = Shared {
+            seed,
+            partitions,
+            wanted_partitions: Arc::new(partitions.into()),
+            history: Arc::new(Mutex::new(History::default())),
+            works: working,
+        };
         let mut cluster = Self {
             sim: RefCell::new(sim),
             now_ms: Arc::new(AtomicU64::new(0)),
@@ -119,6 +126,19 @@ impl SimCluster {
         self.build(BootstrapFlags { join: through, ..flags(host) });
         self.log_event(format!("{} comes", name(host)));
         host
+    }
+
+    /// Makes the cluster grow by some partitions.
+    pub(super) fn grow(&mut self, added: u16) {
+        self.shared.wanted_partitions.fetch_add(added, Ordering::SeqCst);
+        self.log_event(format!("it grows by {added} partitions"));
+    }
+
+    /// Returns the reason why the cluster has not converged, or `None` if it has.
+    pub(super) fn convergence_blocker(&self) -> Option<String> {
+        let (present, wanted) = (self.present(), self.shared.wanted_partitions.load(Ordering::SeqCst));
+        let is_growing = present.iter().filter_map(SimHost::member).any(|member| member.node().partitions() < wanted);
+        is_growing.then(|| format!("it has not grown to {wanted} partitions")).or_else(|| convergence_blocker(&present))
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -282,7 +302,8 @@ impl SimCluster {
         };
         let placed = (0..).map(PartitionId).zip(&topology.placement);
         let mut partitions = placed.map(|(at, placed)| placed.replica_move.is_none() && has_three(group_of(at)));
-        !topology.placement.is_empty() && has_three(META_GROUP) && partitions.all(|has_three| has_three)
+        let has_grown = topology.partitions_in_use() >= self.shared.wanted_partitions.load(Ordering::SeqCst);
+        has_grown && has_three(META_GROUP) && partitions.all(|has_three| has_three)
     }
 
     pub(super) fn begin(&mut self, fault: &Fault, lasts: Duration) {

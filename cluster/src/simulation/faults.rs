@@ -75,6 +75,8 @@ pub(super) struct Timed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PlanPhase {
     pub change: Option<Change>,
+    /// The number of partitions by which the cluster starts to grow.
+    pub added_partitions: Option<u16>,
     pub faults: Vec<Timed>,
 }
 
@@ -108,7 +110,10 @@ impl Plan {
             if population.active() < 3 {
                 faults.retain(|timed| !matches!(timed.fault, Fault::Damage(_)));
             }
-            plan.acts.push(PlanPhase { change, faults });
+            plan.acts.push(PlanPhase { change, added_partitions: None, faults });
+        }
+        for act in &mut plan.acts {
+            act.added_partitions = (random.u8(..4) == 0).then(|| random.u16(1..=3));
         }
         plan
     }
@@ -118,7 +123,7 @@ impl Plan {
         let seconds = Duration::from_secs;
         let calm = Timed { fault: Fault::WrongClock(0, 0), lasts: seconds(1), pause: seconds(5) };
         let dark = Timed { fault: Fault::PowerLoss(vec![0, 1, 2]), lasts: seconds(1), pause: seconds(2) };
-        let act = PlanPhase { change: None, faults: vec![calm, dark] };
+        let act = PlanPhase { change: None, added_partitions: None, faults: vec![calm, dark] };
         Self { hosts: 3, partitions: 3, faults_at_start: false, acts: vec![act] }
     }
 }

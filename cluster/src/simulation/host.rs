@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::join;
+use futures::future::{LocalBoxFuture, join, join3};
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_fs::sim::Sim;
@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::clients::Client;
+use super::growth;
 use super::history::History;
 use super::network::Wire;
 use super::store::ElementList;
@@ -42,6 +43,8 @@ use crate::proposer::ProposerOptions;
 use crate::raft::RaftTimes;
 
 pub(super) type Stores = Arc<Mutex<BTreeMap<PartitionId, Arc<ElementList>>>>;
+
+pub(super) type Job = Box<dyn FnOnce(Arc<Member>) -> LocalBoxFuture<'static, ()> + Send>;
 
 /// A host's clock: the simulated time plus its offsets.
 #[derive(Debug, Default)]
@@ -74,7 +77,9 @@ impl Clock for HostClock {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub seed: u64,
+    /// The number of partitions that the cluster is created with, and the number that it should grow to.
     pub partitions: u16,
+    pub wanted_partitions: Arc<AtomicU16>,
     pub history: Arc<Mutex<History>>,
     /// Whether the clients should run.
     pub works: watch::Receiver<bool>,
@@ -108,6 +113,10 @@ pub(super) struct State {
     pub stores: Stores,
     /// The queued operator actions for this host.
     pub operator_actions: VecDeque<MemberChange>,
+    /// Work that a test runs on this host. It is taken when it starts.
+    pub job: Option<Job>,
+    /// The metrics of the running process's connections.
+    pub rpc_metrics: Registry,
     /// The reason why the process exited by itself.
     pub ended: Option<Ended>,
 }
@@ -145,7 +154,7 @@ impl SimHost {
         let (disk, flags, stores, process) = {
             let mut state = self.0.state.lock();
             state.started += 1;
-            state.stores = Stores::default();
+            (state.stores, state.rpc_metrics) = Default::default();
             (state.disk.clone().expect("a host has a disk"), state.flags.clone(), state.stores.clone(), state.started)
         };
         let random = fastrand::Rng::with_seed(self.0.shared.seed ^ hash(&self.0.name) ^ (process << 40));
@@ -167,7 +176,6 @@ impl SimHost {
             member: Arc::clone(&member),
             stores: Arc::clone(&stores),
             history: Arc::clone(&self.0.shared.history),
-            partitions: self.0.shared.partitions,
             clock: Arc::clone(&self.0.clock) as Arc<dyn Clock>,
             random: fastrand::Rng::with_seed(seed),
         };
@@ -185,12 +193,13 @@ impl SimHost {
                 _ = clients => {}
             }
         };
+        let growing = growth::run(member.node(), &self.0.shared.wanted_partitions);
         tokio::select! {
             biased;
             reason = member.node().failed() => self.end(Ended::Failed(reason)),
             () = member.removed() => self.end(Ended::Removed),
             () = clock_file.run() => {}
-            ((), ()) = join(working, self.carry_out_orders(&member)) => {}
+            _ = join3(working, self.carry_out_orders(&member), growing) => {}
         }
     }
 
@@ -207,13 +216,17 @@ impl SimHost {
         clock.begin(kept);
     }
 
-    async fn carry_out_orders(&self, member: &Member) {
+    async fn carry_out_orders(&self, member: &Arc<Member>) {
         loop {
             sleep(Duration::from_millis(100)).await;
             let order = self.0.state.lock().operator_actions.pop_front();
             if let Some(order) = order {
                 // The result is ignored, because the simulation checks the outcome in the metadata.
                 drop(member.change_members(order).await);
+            }
+            let job = self.0.state.lock().job.take();
+            if let Some(job) = job {
+                job(Arc::clone(member)).await;
             }
         }
     }
@@ -287,7 +300,7 @@ impl SimHost {
             certificates: None,
             transport: Arc::new(Wire { has_expired: Arc::clone(&self.0.certificate_has_expired) }),
             rpc: RpcOptions { silence_max: ms(2500), ..RpcOptions::default() },
-            rpc_metrics: RpcMetrics::register(&Registry::new()).expect("a new registry has no metrics"),
+            rpc_metrics: RpcMetrics::register(&self.0.state.lock().rpc_metrics).expect("a new registry has no metrics"),
             metrics: ControllerMetrics::register(&Registry::new()).expect("a new registry has no metrics"),
             gossip: None,
             embedder: Arc::new(NoApplication),

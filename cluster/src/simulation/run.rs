@@ -10,7 +10,7 @@ use super::checks;
 use super::cluster::SimCluster;
 use super::faults::{Change, Host, Plan, PlanPhase};
 use super::host::{Ended, SimHost};
-use super::quiescence::{all_apply, convergence_blocker};
+use super::quiescence::all_apply;
 use super::random::Running;
 use crate::member::Member;
 use crate::meta::{MemberChange, MemberState, Topology};
@@ -112,8 +112,8 @@ impl Run {
     }
 
     fn rest(&mut self) {
-        if !self.run_until(REST_MAX, |run| convergence_blocker(&run.cluster.present()).is_none()) && !self.failed() {
-            let reason = convergence_blocker(&self.cluster.present()).unwrap_or_default();
+        if !self.run_until(REST_MAX, |run| run.cluster.convergence_blocker().is_none()) && !self.failed() {
+            let reason = self.cluster.convergence_blocker().unwrap_or_default();
             self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {reason}"));
         }
         let are_applied = all_apply(&self.cluster.present());
@@ -127,6 +127,9 @@ impl Run {
     fn act(&mut self, act: &PlanPhase) {
         if let Some(change) = act.change {
             self.begin_change(change);
+        }
+        if let Some(added) = act.added_partitions {
+            self.cluster.grow(added);
         }
         for timed in &act.faults {
             if self.failed() {

@@ -112,6 +112,24 @@ impl Case {
         }
     }
 
+    /// Compares the results of two engines that hold the same data.
+    pub(crate) async fn verdict_between(&self, data: &Data, reference: &Engine, tested: &Engine) -> Verdict {
+        let expr = self.expr();
+        let comparable = |reply: Reply| if self.native { reply.without_remarks() } else { reply };
+        let expected = comparable(Reply::of_engine(self.ask(reference).await, &expr));
+        let got = comparable(Reply::of_engine(self.ask(tested).await, &expr));
+        let Some((shown, shown_got)) = difference(&expected, &got, self.tolerance()) else { return Verdict::Same };
+        // The reference evaluator lists all errors that an execution may find first.
+        let (plain, is_open) = self.ask_plain(&expr, data);
+        if difference(&plain, &got, self.tolerance()).is_none() {
+            return Verdict::Same;
+        }
+        if is_open || self.hangs_on_order(&expr, data, &plain) || self.native && self.hangs_on_digits(&expr, data) {
+            return Verdict::Open;
+        }
+        Verdict::Differs { expected: shown, got: shown_got }
+    }
+
     fn tolerance(&self) -> Tolerance {
         if self.native { NATIVE } else { TIGHT }
     }
@@ -152,7 +170,7 @@ impl Case {
         })
     }
 
-    fn options(&self) -> EngineOptions {
+    pub(crate) fn options(&self) -> EngineOptions {
         EngineOptions {
             parser: ParserOptions::ALL,
             delayed_name_removal: self.delayed_names,
@@ -177,7 +195,7 @@ impl Case {
         self.ask(&cluster.engine(self.options(), clock)?).await
     }
 
-    async fn ask(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {
+    pub(crate) async fn ask(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {
         let (tenant, options) = (TenantId::anonymous(), QueryOptions::default());
         match self.step_ms {
             None => engine.instant(&tenant, &self.text, self.start_ms, options).await,

@@ -20,15 +20,20 @@ mod cached;
 mod case;
 mod compare;
 mod data;
+mod eras;
 mod generate;
 mod plain;
 mod prometheus;
 mod shrink;
+#[path = "../../src/testing/stores.rs"]
+mod stores;
 
 use std::future::Future;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+// The module `stores` finds these below the crate root.
+use pharos_query::{memory_source, source};
 
 use crate::case::{Case, Verdict};
 use crate::data::{Data, ValuePattern};
@@ -43,6 +48,8 @@ const KEPT: &str = include_str!("seeds.txt");
 const KEPT_NATIVE: &str = include_str!("native_seeds.txt");
 /// The number of regression seeds that are also run against Prometheus. Each needs its own Prometheus process.
 const PROMETHEUS_SEEDS: usize = 5;
+/// The number of fixed seeds for clusters that have grown.
+const ERA_SEEDS: u64 = 24;
 /// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
 const STACK_BYTES: usize = 16 << 20;
 /// The number of failures after which the run stops.
@@ -202,6 +209,28 @@ fn engine_and_results_cache_agree() {
             tally.same += compared.same;
             tally.open += compared.open;
             tally.failures.extend(compared.failures.iter().map(|failure| format!("seed {seed}: {failure}")));
+            if tally.failures.len() >= FAILURES_MAX {
+                break;
+            }
+        }
+        tally
+    });
+}
+
+#[test]
+fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
+    check(async {
+        let mut tally = Tally::default();
+        let new = new_seed();
+        println!("new seed {new}");
+        for seed in seeds((0..ERA_SEEDS).chain([new])) {
+            let (data, outcomes) = eras::run(seed).await;
+            for (case, verdict) in outcomes {
+                tally.count(&verdict);
+                if matches!(verdict, Verdict::Differs { .. }) {
+                    tally.failures.push(report(seed, &case, &case, &data, &verdict));
+                }
+            }
             if tally.failures.len() >= FAILURES_MAX {
                 break;
             }

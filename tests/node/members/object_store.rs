@@ -170,15 +170,8 @@ fn a_member_restarts_and_serves_recent_samples_while_the_bucket_is_down() {
         String::from_utf8_lossy(&cluster.store(&["ls"]).stdout).contains("anonymous")
     });
     let secs = |number| time_ms(start_ms, number) as f64 / 1000.0;
-    let newest = format!("/api/v1/query?query=fed&time={}", secs(149));
-    // Sealing may commit another manifest just before the outage, which the node would not know.
-    eventually("the outage starts while the node has the newest manifests", || {
-        cluster.proxy.set_down(false);
-        cluster.nodes[0].get(&newest);
-        cluster.proxy.set_down(true);
-        cluster.nodes[0].get(&newest).0 == 200
-    });
-
+    // Sealing is still going on, so the outage may start at any step of a commit.
+    cluster.proxy.set_down(true);
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     write(&cluster.nodes[0], start_ms, 75..76);
@@ -190,4 +183,20 @@ fn a_member_restarts_and_serves_recent_samples_while_the_bucket_is_down() {
     eventually("all nodes can use the bucket", || !reports_the_outage(&cluster.nodes[0]));
     let all = cluster.nodes[0].number("sum(count_over_time(fed[2h]))", Some(secs(151)));
     assert_eq!(all, Some((152 * SERIES) as f64));
+}
+
+#[test]
+fn a_node_that_lacks_the_newest_manifests_gets_them_from_its_peers_while_the_bucket_is_down() {
+    let Some(mut cluster) = Cluster::start() else { return };
+    cluster.proxy.heal();
+    let start_ms = aligned_past_ms(3);
+    cluster.nodes[0].kill();
+    write(&cluster.nodes[1], start_ms, 0..75);
+    eventually("there are data files", || {
+        String::from_utf8_lossy(&cluster.store(&["ls"]).stdout).contains("anonymous")
+    });
+    cluster.proxy.set_down(true);
+    cluster.nodes[0].restart();
+    let newest = time_ms(start_ms, 149) as f64 / 1000.0;
+    assert_eq!(cluster.nodes[0].number("sum(fed)", Some(newest)), Some((149 * SERIES) as f64));
 }

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::harness::{NO_SCRAPES, Node, binary, eventually, now_ms};
 
 /// The start time of the fixture block, in milliseconds.
-const START_MS: i64 = 1_700_006_400_000;
+pub const START_MS: i64 = 1_700_006_400_000;
 /// A range that covers the whole block.
 const DAY: &str = "[25h]";
 const END: Option<f64> = Some((START_MS / 1000 + 24 * 3600) as f64);

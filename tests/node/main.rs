@@ -22,6 +22,7 @@ mod exemplars;
 mod features;
 mod full_disk;
 mod grafana;
+mod growth;
 mod harness;
 mod histograms;
 mod import;

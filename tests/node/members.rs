@@ -5,6 +5,7 @@ mod auth;
 mod backfill;
 mod bad_day;
 mod deltas;
+mod growth;
 mod ha_pairs;
 mod late_samples;
 mod layouts;
@@ -13,6 +14,7 @@ mod notifications;
 mod object_store;
 mod pushgateway;
 mod queries;
+mod query_nodes;
 mod recovery;
 mod remote_read;
 mod remote_write;
@@ -134,6 +136,10 @@ impl Cluster {
 
 /// Waits until each partition has `replicas` replicas, and no move or leadership transfer is in progress or pending.
 fn wait_at_rest(asked: &Node, replicas: usize) {
+    wait_for_partitions(asked, PARTITIONS, replicas);
+}
+
+fn wait_for_partitions(asked: &Node, count: usize, replicas: usize) {
     eventually("all partitions are at rest", || {
         let status = asked.data("/api/v1/status/cluster");
         let partitions = status["partitions"].as_array().unwrap();
@@ -143,7 +149,7 @@ fn wait_at_rest(asked: &Node, replicas: usize) {
                 && partition["replicas"].as_array().unwrap().len() == replicas
         };
         let is_balanced = status["left"]["replicas"] == 0 && status["left"]["leaders"] == 0;
-        partitions.len() == PARTITIONS && partitions.iter().all(rests) && is_balanced
+        partitions.len() == count && partitions.iter().all(rests) && is_balanced
     });
 }
 

@@ -8,7 +8,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, binary, now_ms, send};
+use crate::growth::change_at;
+use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, now_ms, send};
 
 #[test]
 fn a_data_folder_of_format_version_1_opens_whole() {
@@ -45,9 +46,18 @@ fn check(release: &str, prepare: impl Fn(&Path)) {
     let alertmanager = folder.path().join("alertmanager.yml");
     std::fs::write(&alertmanager, "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
     let alertmanager = format!("--alertmanager.config.file={}", alertmanager.display());
-    let flags =
-        ["--storage.tsdb.retention.time=100y", "--cluster.partitions=2", "--web.enable-pushgateway", &alertmanager];
+    let flags = [
+        "--storage.tsdb.retention.time=100y",
+        "--cluster.partitions=2",
+        "--web.enable-pushgateway",
+        "--web.enable-admin-api",
+        &alertmanager,
+    ];
     let mut node = Node::start_in(folder.path(), NO_SCRAPES, &flags);
+    compare(&node, &expected);
+
+    // The stored samples are older than the new partitions.
+    change_at(&node, aligned_past_ms(1), &["grow", "--partitions=8"]);
     compare(&node, &expected);
 
     // A new sample lets this version write its own records after those of the release.

@@ -76,6 +76,8 @@ deaths=kill,kill-leader,kill-majority,kill-all,terminate,rolling,pause-leader,pa
 deaths+=,power-loss,power-loss-leader,power-loss-majority,power-loss-all,power-loss-and-pause
 links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-full,full-restart,slow-disk,hung-disk
 members=replace,resize
+# Changes take effect at the next block boundary, so blocks are short.
+growth=(--faults=grow,kill-leader,pause-leader,partition --flag=--storage.seal-interval=6s --flag=--cluster.partitions=3)
 sick="lasting-full-disk,lasting-hung-disk"
 lasting=$sick,lasting-crawling-disk,lasting-starved-link,lasting-store-down,lasting-no-quorum
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
@@ -104,6 +106,7 @@ short)
 	cluster deaths --seed=1 --seconds=80 --quiet-ms=2000 --faults="$deaths" "${often[@]}" "${few[@]}"
 	cluster links --seed=2 --seconds=60 --quiet-ms=1000 --faults="$links" "${few[@]}"
 	cluster members --seed=3 --seconds=40 --quiet-ms=2000 --faults="$members" "${often[@]}" "${few[@]}"
+	cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}"
 	cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}"
 	cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}"
 	upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}"
@@ -115,6 +118,7 @@ long)
 		cluster "every-fault-$round" --seconds=480
 		cluster "deaths-$round" --seconds=360 --quiet-ms=2500 --faults="$deaths" "${often[@]}"
 		cluster "members-$round" --seconds=240 --quiet-ms=4000 --faults="$members,kill-leader,power-loss" "${often[@]}"
+		cluster "growth-$round" --seconds=180 --quiet-ms=1000 "${growth[@]}" "${often[@]}"
 		cluster "alerts-$round" --seconds=300 --quiet-ms=3000 --alert-rate=50 --faults="$deaths,partition,leader-alone,loss,replace,reload,clocks-apart" "${often[@]}"
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"
 		cluster "sealing-$round" --seconds=180 --quiet-ms=8000 --faults=kill,terminate,power-loss,replace "${often[@]}" "${sealing[@]}"

@@ -44,6 +44,7 @@ pub enum Fault {
     Reload,
     Replace,
     Resize,
+    Grow,
     Lasting(Lasting),
 }
 
@@ -69,7 +70,7 @@ pub enum Reach {
 }
 
 impl Fault {
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 48] = [
         Self::Kill(Extent::One),
         Self::Kill(Extent::Leader),
         Self::Kill(Extent::Majority),
@@ -109,6 +110,7 @@ impl Fault {
         Self::Reload,
         Self::Replace,
         Self::Resize,
+        Self::Grow,
         Self::Lasting(Lasting::FullDisk),
         Self::Lasting(Lasting::HungDisk),
         Self::Lasting(Lasting::CrawlingDisk),
@@ -161,6 +163,7 @@ impl Fault {
             Self::Reload => "reload",
             Self::Replace => "replace",
             Self::Resize => "resize",
+            Self::Grow => "grow",
             Self::Lasting(fault) => fault.name(),
         }
     }
@@ -208,6 +211,7 @@ impl Fault {
             }
             Self::Replace => "one node is lost permanently, and an empty one joins at its address",
             Self::Resize => "a new node joins, then any one node leaves: drained and removed, or killed and removed",
+            Self::Grow => "partitions are added or the writers' series are spread, which the next faults then disturb",
             Self::Lasting(fault) => fault.about(),
         }
     }
@@ -237,7 +241,7 @@ impl Fault {
             Self::Damage(Files::Manifests) => &[Need::ThreeNodes, Need::StoreDirectory],
             Self::Damage(_) | Self::Certificate | Self::GuardedRolling => &[Need::ThreeNodes],
             Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes, Need::StoreDirectory],
-            Self::Replace | Self::Resize => &[Need::ThreeNodes, Need::Join],
+            Self::Replace | Self::Resize | Self::Grow => &[Need::ThreeNodes, Need::Join],
             Self::Lasting(fault) => fault.needs(),
         }
     }
@@ -256,7 +260,7 @@ impl Fault {
             },
             Self::PowerLossAndPause => Reach::Two,
             Self::Partition | Self::LeaderAlone | Self::Rolling | Self::Undeletable => Reach::Across,
-            Self::ClocksApart | Self::Reload | Self::GuardedRolling => Reach::Across,
+            Self::ClocksApart | Self::Reload | Self::GuardedRolling | Self::Grow => Reach::Across,
             Self::Lasting(fault) => fault.reach(),
             _ => Reach::One,
         }
@@ -291,6 +295,7 @@ impl Fault {
             Self::Kill(Extent::One | Extent::Leader) | Self::PowerLoss(Extent::One | Extent::Leader) => 0..8_000,
             Self::Kill(_) | Self::PowerLoss(_) => 0..3_000,
             Self::Terminate | Self::Rolling | Self::GuardedRolling | Self::Upgrade | Self::Reload => 0..500,
+            Self::Grow => 0..500,
             // This is the delay before another node is killed during the change.
             Self::Replace | Self::Resize => 500..8_000,
             Self::Pause(_) | Self::HungDisk => 2_000..12_000,

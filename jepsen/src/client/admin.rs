@@ -17,6 +17,11 @@ impl Client {
         self.post(api, &format!("/api/v1/admin/cluster/remove?node={node}&force=true"), None).await
     }
 
+    /// Requests a change of the partitions, such as `grow?partitions=8`.
+    pub async fn change_partitions(&self, api: &str, change: &str) -> Result<(), String> {
+        self.post(api, &format!("/api/v1/admin/cluster/{change}"), None).await
+    }
+
     /// Takes a snapshot and returns its name.
     pub async fn snapshot(&self, api: &str) -> Result<String, String> {
         let request = Request::post(format!("http://{api}/api/v1/admin/tsdb/snapshot")).body(Full::default());

@@ -14,6 +14,11 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     pub partitions: Vec<Partition>,
     pub drains: Vec<Drain>,
+    /// Older releases report neither of these.
+    #[serde(default)]
+    pub eras: Vec<Value>,
+    #[serde(default)]
+    pub next_era: Option<Value>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -19,6 +19,8 @@ const OUTCAST_WAIT: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(500);
 /// The number of replicas of a partition, if there are enough nodes.
 const REPLICAS: usize = 3;
+/// The number of partitions that each growth adds.
+const ADDED_PARTITIONS: usize = 2;
 
 impl Environment {
     /// Returns the status from the first node that responds, skipping the node `but`.
@@ -54,6 +56,34 @@ impl Environment {
             status.nodes.iter().find(|node| node.peer == peer).map_or(0, |node| node.leaders)
         };
         (0..self.nodes.len()).map(leads).collect()
+    }
+
+    /// Requests the next change of the partitions through a node, once the previous one has been prepared. It does not
+    /// wait for the new one, so that later faults strike during its preparation and around its start.
+    pub async fn change_partitions(&self, at: usize) -> Result<()> {
+        let (api, deadline) = (self.nodes[at].address.api.to_string(), Instant::now() + SETTLE_TIMEOUT);
+        loop {
+            let requested = match self.client.status(&api).await {
+                Ok(status) if status.next_era.is_some() => {
+                    Err("the previous change is still being prepared".to_owned())
+                }
+                Ok(status) => {
+                    let change = match status.eras.len() % 4 {
+                        1 => "spread?job=jepsen".to_owned(),
+                        3 => "unspread?job=jepsen".to_owned(),
+                        _ => format!("grow?partitions={}", status.partitions.len() + ADDED_PARTITIONS),
+                    };
+                    println!("{:11}era {}: {change}", "", status.eras.len() + 1);
+                    self.client.change_partitions(&api, &change).await
+                }
+                Err(error) => Err(error),
+            };
+            match requested {
+                Ok(()) => return Ok(()),
+                Err(error) if Instant::now() > deadline => bail!("cannot change the partitions: {error}"),
+                Err(_) => sleep(POLL).await,
+            }
+        }
     }
 
     /// Waits until every partition has all its replicas on live nodes and no move is in progress.
@@ -201,7 +231,7 @@ mod tests {
             metadata: Metadata { leader: Some("1".into()), voters: vec![String::new(); 3] },
             nodes: (0..3).map(node).collect(),
             partitions: vec![partition],
-            drains: Vec::new(),
+            ..Status::default()
         }
     }
 

@@ -176,6 +176,7 @@ pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result
         (Fault::GuardedRolling, _) => members::roll_guarded(environment, step).await?,
         (Fault::Replace, _) => members::replace(environment, step).await?,
         (Fault::Resize, _) => members::resize(environment, step).await?,
+        (Fault::Grow, _) => environment.change_partitions(step.order[0]).await?,
         (Fault::Lasting(fault), _) => fault.inject(environment, step).await?,
         (fault, detail) => {
             for &at in step.victims() {
@@ -284,7 +285,10 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
 
 /// Returns whether a fault is complete once it has been injected, so that there is nothing to hold or heal.
 fn is_over(fault: Fault) -> bool {
-    matches!(fault, Fault::Rolling | Fault::GuardedRolling | Fault::Reload | Fault::Replace | Fault::Resize)
+    matches!(
+        fault,
+        Fault::Rolling | Fault::GuardedRolling | Fault::Reload | Fault::Replace | Fault::Resize | Fault::Grow
+    )
 }
 
 fn pair(step: &Step) -> [usize; 2] {

@@ -107,6 +107,7 @@ impl Cause {
             | Fault::ClocksApart
             | Fault::Undeletable
             | Fault::Lasting(Lasting::StoreDown | Lasting::Explosion)
+            | Fault::Grow
             | Fault::Reload => None,
         }
     }

@@ -45,6 +45,12 @@ done
 expect statefulset.yaml 'nodeTaintsPolicy: Honor'
 expect secrets.yaml 'receiver: pager' "${extras[@]}"
 expect statefulset.yaml 'secret: {name: mine}' --set alertmanagerExistingSecret=mine
+check --set queryNodes.replicas=2 --set alertmanager.route.receiver=pager
+check --set queryNodes.autoscaling.enabled=true
+for text in '--cluster.role=query' 'app.kubernetes.io/name: pharos-query' 'replicas: 2'; do
+	expect statefulset.yaml "$text" --set queryNodes.replicas=2
+done
+expect query.yaml 'averageUtilization: 70' --set queryNodes.autoscaling.enabled=true
 auth=(--set auth.existingSecret=operator --set auth.required=true --set podAnnotations.team=a)
 check "${auth[@]}"
 for text in '--http.config.file=/etc/pharos-auth/client.yml]' 'name: "operator"' 'credentials_file: token' 'mountPath: /etc/pharos-auth'; do

@@ -12,8 +12,22 @@ replicas: 3
 initialReplicas: 3
 # Defaults to the release name. It cannot be changed after the first start.
 clusterName: ""
-# Use about 8 partitions per node of the largest cluster that you expect. It cannot be changed after the first start.
+# The number of partitions of a new cluster, about 8 per node. Leave it unchanged after `pharos cluster grow`.
 partitions: 24
+
+# Nodes without replicas, which run the queries that reach back more than a day.
+queryNodes:
+  replicas: 0
+  # Replaces `replicas` with a HorizontalPodAutoscaler.
+  autoscaling:
+    enabled: false
+    minReplicas: 1
+    maxReplicas: 8
+    # The target for the average CPU usage, as a percentage of the request.
+    cpuPercent: 70
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 4Gi}
 
 # The object store in which all nodes keep their data files. `url` is required, for example s3://BUCKET/PREFIX.
 objectStore:
@@ -42,7 +56,7 @@ config:
         - role: pod
           namespaces: {own_namespace: true}
       relabel_configs:
-        - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name], regex: pharos;http, action: keep}
+        - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name], regex: "pharos(-query)?;http", action: keep}
         - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
     # Scrapes pods that have the prometheus.io/scrape annotation.
     - job_name: pods

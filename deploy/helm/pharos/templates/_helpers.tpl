@@ -7,6 +7,22 @@ app.kubernetes.io/name: pharos
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{/* Query nodes have another name, which keeps them out of the main Service and the disruption budget. */}}
+{{- define "pharos.querySelector" -}}
+app.kubernetes.io/name: pharos-query
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{- define "pharos.hasQueryNodes" -}}
+{{- if or (.Values.queryNodes).replicas ((.Values.queryNodes).autoscaling).enabled }}true{{ end -}}
+{{- end }}
+
+{{/* A label selector for storage nodes and query nodes. */}}
+{{- define "pharos.allNodes" -}}
+matchLabels: {app.kubernetes.io/instance: {{ .Release.Name }}}
+matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [pharos, pharos-query]}]
+{{- end }}
+
 {{- define "pharos.labels" -}}
 {{ include "pharos.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

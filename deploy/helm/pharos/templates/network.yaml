@@ -5,8 +5,7 @@ metadata:
   name: {{ include "pharos.name" . }}
   labels: {{- include "pharos.labels" . | nindent 4 }}
 spec:
-  podSelector:
-    matchLabels: {{- include "pharos.selector" . | nindent 6 }}
+  podSelector: {{- include "pharos.allNodes" . | nindent 4 }}
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: http}]
@@ -18,6 +17,5 @@ spec:
       {{- end }}
     - ports: [{port: nodes}, {port: gossip, protocol: UDP}]
       from:
-        - podSelector:
-            matchLabels: {{- include "pharos.selector" . | nindent 14 }}
+        - podSelector: {{- include "pharos.allNodes" . | nindent 12 }}
 {{- end }}

@@ -23,7 +23,11 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
+  {{- if include "pharos.hasQueryNodes" . }}
+  selector: {app.kubernetes.io/instance: {{ .Release.Name }}}
+  {{- else }}
   selector: {{- include "pharos.selector" . | nindent 4 }}
+  {{- end }}
   ports:
     - {name: nodes, port: 9095, targetPort: nodes}
     - {name: gossip, port: 9095, targetPort: gossip, protocol: UDP}

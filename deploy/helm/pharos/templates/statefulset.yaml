@@ -1,13 +1,22 @@
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
 {{- $notifies := or .Values.alertmanager .Values.alertmanagerExistingSecret }}
+{{- /* Query nodes are a StatefulSet too, because their certificate covers only the DNS names of the headless Service. */}}
+{{- range $isQuery := ternary (list false true) (list false) (eq (include "pharos.hasQueryNodes" .) "true") }}
+{{- with $ }}
+{{- $selector := include (ternary "pharos.querySelector" "pharos.selector" $isQuery) . }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $name }}{{ if $isQuery }}-query{{ end }}
   labels: {{- include "pharos.labels" . | nindent 4 }}
 spec:
+  {{- if not $isQuery }}
   replicas: {{ .Values.replicas }}
+  {{- else if not .Values.queryNodes.autoscaling.enabled }}
+  replicas: {{ .Values.queryNodes.replicas }}
+  {{- end }}
   serviceName: {{ $name }}-nodes
   # The first node creates the cluster once the others respond, so no pod may wait for another to be ready.
   podManagementPolicy: Parallel
@@ -18,11 +27,11 @@ spec:
     whenDeleted: Retain
     whenScaled: Retain
   selector:
-    matchLabels: {{- include "pharos.selector" . | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
       {{- /* The chart's labels win, because the selector depends on them. */}}
-      {{- $labels := merge (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
+      {{- $labels := merge ($selector | fromYaml) (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
       labels: {{- toYaml $labels | nindent 8 }}
       {{- $annotations := .Values.podAnnotations | default dict }}
       {{- if ($.Values.auth).existingSecret }}
@@ -50,7 +59,7 @@ spec:
           # Otherwise a tainted machine, such as a control plane, counts as empty and leaves pods pending.
           nodeTaintsPolicy: Honor
           labelSelector:
-            matchLabels: {{- include "pharos.selector" $ | nindent 14 }}
+            matchLabels: {{- $selector | nindent 14 }}
         {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
@@ -75,7 +84,7 @@ spec:
             {{- with .Values.retention.size }}
             - --storage.tsdb.retention.size={{ . }}
             {{- end }}
-            {{- if $notifies }}
+            {{- if and $notifies (not $isQuery) }}
             - --alertmanager.config.file=/etc/pharos/alertmanager.yml
             {{- end }}
             - --web.shutdown-delay=10s
@@ -86,7 +95,11 @@ spec:
             - --cluster.zone=$(ZONE)
             - --cluster.listen-address=:9095
             - --cluster.advertise-address=$(POD).{{ $domain }}:9095
+            {{- if $isQuery }}
+            - --cluster.role=query
+            {{- else }}
             - --cluster.initial-nodes={{ include "pharos.initialNodes" . }}
+            {{- end }}
             - --cluster.join={{ include "pharos.initialNodes" . }}
             - --cluster.tls-cert-file=/etc/pharos-tls/tls.crt
             - --cluster.tls-key-file=/etc/pharos-tls/tls.key
@@ -134,12 +147,16 @@ spec:
             httpGet: {path: /-/ready, port: http}
             periodSeconds: 5
             timeoutSeconds: 4
+          {{- if not $isQuery }}
           lifecycle:
             preStop:
               # Kubernetes does not wait for other pods to be ready here, so the node waits until it can be spared.
               exec:
                 command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s{{ include "pharos.authArgument" $ }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- else }}
+          resources: {{- toYaml .Values.queryNodes.resources | nindent 12 }}
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pharos}
             - {name: config, mountPath: /etc/pharos}
@@ -187,6 +204,10 @@ spec:
           secret: {secretName: {{ include "pharos.tlsSecret" . }}, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
+        {{- if $isQuery }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
         {{- if (.Values.monitors).enabled }}
         - name: monitors
           emptyDir: {}
@@ -197,6 +218,7 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+  {{- if not $isQuery }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -207,3 +229,6 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.persistence.size }}}
+  {{- end }}
+{{- end }}
+{{- end }}

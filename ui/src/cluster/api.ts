@@ -57,6 +57,14 @@ export interface Drain {
   votes_in_metadata: boolean;
 }
 
+/** How samples from a time on are assigned to partitions. */
+export interface Era {
+  from_ms: number;
+  partitions: number;
+  /** The targets that are spread over all partitions, by tenant. */
+  spread?: Record<string, { job: string; instance?: string }[]>;
+}
+
 export interface Cluster {
   cluster: { id: string; name?: string } | null;
   revision: number;
@@ -66,6 +74,9 @@ export interface Cluster {
   partitions: Partition[];
   drains: Drain[];
   left: { replicas: number; leaders: number };
+  eras?: Era[];
+  next_era?: { era: Era } | null;
+  recommended_partitions?: number | null;
   config_differences?: (Config & { nodes: string[] })[];
 }
 

@@ -4,6 +4,7 @@ import { many } from "../lib/numbers";
 import { Note } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { cluster, shortNames, type Cluster } from "./api";
+import { Growth } from "./growth";
 import { Nodes } from "./nodes";
 import { Partitions } from "./partitions";
 import { allWell, problems } from "./problems";
@@ -40,6 +41,7 @@ function Shown({ status }: { status: Cluster }) {
       <Nodes status={status} short={short} />
       {status.nodes_removed > 0 && <p class="soft">{many(status.nodes_removed, "node")} removed.</p>}
     </section>
+    <Growth status={status} />
     <section class="card"><h2>Replica moves</h2><UnderWay status={status} short={short} /></section>
     <section class="card"><h2>{many(status.partitions.length, "partition")}</h2><Partitions partitions={status.partitions} silent={status.nodes.filter((node) => !node.alive).map((node) => node.id)} short={short} /></section>
   </>;

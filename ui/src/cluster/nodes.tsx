@@ -30,7 +30,7 @@ function OwnFreeDisk() {
 }
 
 function State({ node }: { node: Node }) {
-  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error && !node.disk_slow && !node.network_slow && !node.replicas_stalled;
+  const isWell = ["active", "query"].includes(node.state) && !node.disk_error && !node.object_store_error && !node.disk_slow && !node.network_slow && !node.replicas_stalled;
   return <div class="row">
     {node.alive ? <Pill tone={isWell ? "good" : "warn"}>{node.state}</Pill> : <Pill tone="bad">down</Pill>}
     {node.disk_error && <span title={node.disk_error}><Pill tone="bad">disk error</Pill></span>}

@@ -14,6 +14,7 @@ pub mod queries;
 pub mod remote_write;
 pub mod report;
 pub mod rules;
+pub mod scale;
 pub mod scrape;
 pub mod scrapes;
 pub mod selectors;

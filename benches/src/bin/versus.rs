@@ -7,7 +7,8 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use pharos_benches::versus::process::Kind;
 use pharos_benches::versus::{
-    alerts, cluster, dashboards, day, disk, history, queries, remote_write, report, rules, scrape, selectors, soak,
+    alerts, cluster, dashboards, day, disk, history, queries, remote_write, report, rules, scale, scrape, selectors,
+    soak,
 };
 
 /// Sends the same bytes to Pharos and to the installed peers, checks that their results agree, and prints cost ratios.
@@ -58,6 +59,12 @@ struct Arguments {
     /// Numbers of concurrent requests in the cluster part. Each value is measured in turn.
     #[arg(long, value_delimiter = ',', default_value = "32")]
     cluster_writers: Vec<usize>,
+    /// Numbers of series in the large-head part. Like huge-target and query-node, it does not run by default.
+    #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
+    head_series: Vec<usize>,
+    /// Number of series in the huge-target part.
+    #[arg(long, default_value_t = 2_000_000)]
+    target_series: usize,
     /// Another Pharos binary that the cluster and dashboards parts compare with this one.
     #[arg(long, alias = "cluster-before")]
     before: Option<PathBuf>,
@@ -182,6 +189,18 @@ async fn main() -> Result<()> {
                 };
                 report::print("clusters", &cluster::run(folder, &plan, now_ms).await?);
             }
+            "large-head" => {
+                for &series in &arguments.head_series {
+                    report::print(
+                        "a large head",
+                        &scale::large_head(&folder.join(series.to_string()), series, now_ms).await?,
+                    );
+                }
+            }
+            "huge-target" => {
+                report::print("a huge target", &scale::huge_target(folder, arguments.target_series, now_ms).await?)
+            }
+            "query-node" => report::print("a query node", &scale::query_node(folder, now_ms).await?),
             "rules" => {
                 let figures = rules::run(&kinds, folder, arguments.query_series, arguments.rules, now_ms).await?;
                 report::print("rules", &figures);
@@ -196,7 +215,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, queries, selectors, day, cluster, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
                 )
             }
         }

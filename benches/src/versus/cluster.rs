@@ -204,6 +204,17 @@ impl Cluster {
 
 /// Starts a standalone node if `size` is 1, and otherwise bootstraps a cluster of `size` nodes.
 pub(super) async fn start(root: &Path, size: usize, program: Option<&Path>) -> Result<Vec<Server>> {
+    start_with(root, size, program, "global: {}\n", &[]).await
+}
+
+/// Starts nodes like [`start`], with a configuration and more flags.
+pub(super) async fn start_with(
+    root: &Path,
+    size: usize,
+    program: Option<&Path>,
+    config: &str,
+    more: &[&str],
+) -> Result<Vec<Server>> {
     let ports = (0..size).map(|_| Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port()));
     let addresses: Vec<String> =
         ports.map(|port: Result<u16>| Ok(format!("127.0.0.1:{}", port?))).collect::<Result<_>>()?;
@@ -215,7 +226,7 @@ pub(super) async fn start(root: &Path, size: usize, program: Option<&Path>) -> R
         let folder = root.join(at.to_string());
         async move {
             let flags: Vec<&str> = if size == 1 { Vec::new() } else { flags.iter().map(String::as_str).collect() };
-            Server::start_program(Kind::Pharos, program, &folder, "global: {}\n", &flags).await
+            Server::start_program(Kind::Pharos, program, &folder, config, &[&flags, more].concat()).await
         }
     });
     let servers = try_join_all(starts).await?;

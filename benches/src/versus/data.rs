@@ -55,6 +55,20 @@ impl Fleet {
         Self { label_blocks: (0..series).map(block).collect(), shapes: vec![Shape::IntegerCounter; series] }
     }
 
+    /// Creates the container metrics of [`Self::of_pods`] as the series of a single target.
+    pub fn of_one_target(series: usize) -> Self {
+        let block = |i: usize| {
+            let mut labels = pod_labels(i / METRICS_PER_POD, i % METRICS_PER_POD);
+            labels.push(("instance", "state:8080".to_owned()));
+            labels.sort();
+            label_fields(labels.iter().map(|(name, value)| (*name, value.as_str())))
+        };
+        Self {
+            label_blocks: (0..series).map(block).collect(),
+            shapes: (0..series).map(|i| shape(i % METRICS_PER_POD)).collect(),
+        }
+    }
+
     pub fn len(&self) -> usize {
         self.shapes.len()
     }

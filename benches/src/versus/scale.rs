@@ -1,0 +1,215 @@
+//! Measures Pharos alone where it is meant to scale: a very large head, a huge target, and a query node.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use tokio::time::sleep;
+
+use super::cluster::start_with;
+use super::data::Fleet;
+use super::process::{Kind, Server, free_port};
+use super::remote_write::{INTERVAL_MS, median};
+use super::report::Figure;
+
+const NO_SCRAPES: &str = "global: {}\n";
+const HOUR_MS: i64 = 3_600_000;
+const POLL: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+/// The time that the allocator gets to return freed memory.
+const DECAY: Duration = Duration::from_secs(20);
+const CHECKPOINTS: &str = "pharos_storage_checkpoints_total";
+const HEAD_SERIES: &str = "prometheus_tsdb_head_series";
+
+/// Fills one node with `series`, and measures its costs, its restart, and the stalls that checkpoints cause.
+pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
+    const ROUNDS: usize = 5;
+    let (fleet, time_of) = (Fleet::new(series), |round: usize| now_ms - HOUR_MS + round as i64 * INTERVAL_MS);
+    let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &[]).await?;
+    let mut costs = Vec::new();
+    for round in 0..ROUNDS {
+        let (cpu, _) = server.cpu_of(write_round(&server, &fleet, round, time_of(round))).await?;
+        costs.push(cpu * 1e6 / series as f64);
+    }
+    let (memory, disk) = (server.anonymous_bytes()?, server.disk_bytes(&|_| true));
+    drop(server);
+
+    let began = Instant::now();
+    let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &["--storage.checkpoint-interval=5s"]).await?;
+    let restart = began.elapsed();
+    ensure!(server.counter(HEAD_SERIES).await? == series as f64, "series are missing after the restart");
+    // The first round after a restart sends labels, so its requests are slower for another reason.
+    write_round(&server, &fleet, ROUNDS, time_of(ROUNDS)).await?;
+    let (before, mut round, mut longest) = (server.counter(CHECKPOINTS).await?, ROUNDS, Duration::ZERO);
+    while server.counter(CHECKPOINTS).await? < before + 10.0 {
+        round += 1;
+        longest = longest.max(write_round(&server, &fleet, round, time_of(round)).await?);
+    }
+    let figure = |name: &str, unit, value| Figure::of_pharos(&format!("{series} series: {name}"), unit, value);
+    Ok(vec![
+        figure("anonymous memory per series", "bytes", memory as f64 / series as f64),
+        figure("local disk per series", "bytes", disk as f64 / series as f64),
+        figure("new series", "CPU-us", costs[0]),
+        figure("sample, median round", "CPU-us", median(&costs[2..])),
+        figure("longest write during 10 checkpoints", "ms", longest.as_secs_f64() * 1e3),
+        figure("ready after kill -9", "s", restart.as_secs_f64()),
+    ])
+}
+
+/// Sends one sample of every series, and returns the latency of the slowest request.
+async fn write_round(server: &Server, fleet: &Fleet, round: usize, ts: i64) -> Result<Duration> {
+    let mut longest = Duration::ZERO;
+    for body in fleet.round(round, ts) {
+        let began = Instant::now();
+        server.write_patiently(body).await?;
+        longest = longest.max(began.elapsed());
+    }
+    Ok(longest)
+}
+
+async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
+    let deadline = Instant::now() + WAIT_MAX;
+    while !holds().await? {
+        ensure!(Instant::now() < deadline, "not within {WAIT_MAX:?}: {what}");
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Sends one target to six nodes, and compares their memory before and after the cluster has spread it by itself.
+pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
+    let servers = start_with(root, 6, None, NO_SCRAPES, &["--storage.seal-interval=1m"]).await?;
+    let fleet = Fleet::of_one_target(series);
+    // Each node caches the handles of the series that it receives, so they take turns as behind a load balancer.
+    let write = async |round, ts| {
+        for (body, server) in fleet.round(round, ts).zip(servers.iter().cycle()) {
+            server.write_patiently(body).await?;
+        }
+        anyhow::Ok(())
+    };
+    let figures =
+        |when: &str| {
+            let memory =
+                servers.iter().map(|server| Ok(server.anonymous_bytes()? as f64 / 1e6)).collect::<Result<Vec<_>>>()?;
+            let mean = memory.iter().sum::<f64>() / memory.len() as f64;
+            let (least, most) = memory.iter().fold((f64::MAX, 0.0), |(least, most), it| (it.min(least), it.max(most)));
+            let values = [
+                ("mean", "MB", mean),
+                ("emptiest / mean", "times", least / mean),
+                ("fullest / mean", "times", most / mean),
+            ];
+            anyhow::Ok(values.map(|(name, unit, value)| {
+                Figure::of_pharos(&format!("{when}: memory of a node, {name}"), unit, value)
+            }))
+        };
+    // The first samples are hours old, so that the next ones let their partition seal them.
+    write(0, now_ms - 4 * HOUR_MS).await?;
+    let before = figures("in one partition")?;
+    let start = async || anyhow::Ok(servers[0].get("/api/v1/status/cluster").await?["eras"][0]["from_ms"].as_i64());
+    wait_until("the target is spread", async || Ok(start().await?.is_some())).await?;
+    let from_ms = start().await?.context("the era is active")?;
+    write(1, from_ms).await?;
+    let held =
+        async || anyhow::Ok(try_join_all(servers.iter().map(|it| it.counter(HEAD_SERIES))).await?.iter().sum::<f64>());
+    wait_until("the former partition has sealed the series", async || Ok(held().await? <= 3.0 * series as f64)).await?;
+    sleep(DECAY).await;
+    let after = figures("spread")?;
+    let query = [("query", "count({instance=\"state:8080\"})".to_owned()), ("time", (from_ms / 1000).to_string())];
+    let counted = servers[1].query("/api/v1/query", &query).await?;
+    ensure!(counted[0]["value"][1].as_str() == Some(&series.to_string()), "the cluster returned {counted}");
+    Ok(before.into_iter().chain(after).collect())
+}
+
+/// Measures what a query over a year costs the replicas while they ingest and evaluate rules, with and without a query
+/// node.
+pub async fn query_node(root: &Path, now_ms: i64) -> Result<Vec<Figure>> {
+    const STEP_MS: i64 = HOUR_MS / 4;
+    const ROUNDS_PER_DAY: usize = 96;
+    let rules =
+        (0..20).map(|at| format!("{{record: r{at}, expr: 'count({{job=\"node\", instance=~\".*{at}:.*\"}})'}}"));
+    let rules = format!("groups: [{{name: g, interval: 2s, rules: [{}]}}]", rules.collect::<Vec<_>>().join(", "));
+    std::fs::write(root.join("rules.yml"), rules)?;
+    let config = format!("rule_files: ['{}']\n", root.join("rules.yml").display());
+    let flags = ["--cluster.partitions=6", "--storage.seal-interval=7d", "--storage.tsdb.retention.time=2y"];
+    let (servers, history) = (start_with(root, 3, None, &config, &flags).await?, Fleet::of_one_metric(1000));
+    for day in 0..365 {
+        let rounds = day * ROUNDS_PER_DAY..(day + 1) * ROUNDS_PER_DAY;
+        for body in history.rounds(rounds, |round| now_ms - 366 * 24 * HOUR_MS + round as i64 * STEP_MS) {
+            servers[0].write_patiently(body).await?;
+        }
+    }
+    let status = servers[0].get("/api/v1/status/cluster").await?;
+    let join = format!("--cluster.join={}", status["nodes"][0]["peer"].as_str().context("a node has an address")?);
+    let mut load = Load { servers: &servers, fleet: Fleet::new(20_000), round: 0, now_ms };
+    load.measure("warm-up", None).await?;
+    let cpu = || servers.iter().map(Server::cpu_seconds).sum::<Result<f64>>();
+    wait_until("sealing and compaction have ended", async || {
+        let before = cpu()?;
+        sleep(10 * POLL).await;
+        Ok(cpu()? - before < 2.0)
+    })
+    .await?;
+
+    let mut figures = load.measure("no query", None).await?;
+    figures.extend(load.measure("query on the replicas", Some(&servers[0])).await?);
+    let own = [
+        format!("--object-store=file://{}", root.join("objects").display()),
+        format!("--cluster.listen-address=127.0.0.1:{}", free_port()?),
+        join,
+    ];
+    let all = own.iter().map(String::as_str).chain(["--cluster.name=versus", "--cluster.role=query"]).chain(flags);
+    let query_node = Server::start(Kind::Pharos, &root.join("query"), &config, &all.collect::<Vec<_>>()).await?;
+    figures.extend(load.measure("idle query node", None).await?);
+    figures.extend(load.measure("query on a query node", Some(&query_node)).await?);
+    Ok(figures)
+}
+
+/// A steady stream of writes.
+struct Load<'a> {
+    servers: &'a [Server],
+    fleet: Fleet,
+    round: usize,
+    now_ms: i64,
+}
+
+impl Load<'_> {
+    /// Writes for 20 seconds, while `queried` runs the query over a year again and again.
+    async fn measure(&mut self, name: &str, queried: Option<&Server>) -> Result<Vec<Figure>> {
+        const ROUNDS: usize = 40;
+        let cpu = || self.servers.iter().map(Server::cpu_seconds).sum::<Result<f64>>();
+        let (before, mut latencies, mut queries) = (cpu()?, Vec::new(), 0.0);
+        let writes = async {
+            let mut ticks = tokio::time::interval(POLL / 2);
+            for round in self.round..self.round + ROUNDS {
+                ticks.tick().await;
+                let ts = std::time::UNIX_EPOCH.elapsed()?.as_millis() as i64;
+                for body in self.fleet.round(round, ts) {
+                    let began = Instant::now();
+                    self.servers[0].write_patiently(body).await?;
+                    latencies.push(began.elapsed().as_secs_f64() * 1e3);
+                }
+            }
+            anyhow::Ok(())
+        };
+        let query = [("query", "sum(count_over_time(m[367d]))".to_owned()), ("time", (self.now_ms / 1000).to_string())];
+        let reads = async {
+            let Some(server) = queried else { return std::future::pending().await };
+            loop {
+                let counted = server.query("/api/v1/query", &query).await?;
+                ensure!(counted[0]["value"][1] == "35040000", "the query returned {counted}");
+                queries += 1.0;
+            }
+        };
+        tokio::select! {
+            done = writes => done?,
+            failed = reads => return failed,
+        }
+        self.round += ROUNDS;
+        Ok(vec![
+            Figure::of_pharos(&format!("{name}: CPU of the replicas"), "s", cpu()? - before),
+            Figure::of_pharos(&format!("{name}: write, median"), "ms", median(&latencies)),
+            Figure::of_pharos(&format!("{name}: queries"), "", queries),
+        ])
+    }
+}

@@ -13,8 +13,7 @@ use tokio::sync::watch;
 use crate::leader_router::Replicas;
 use crate::meta::{Member, Topology, TopologyView};
 
-/// The address book. Addresses learned from other nodes apply while they are newer than the local metadata, and for
-/// nodes that the local metadata does not know.
+/// The address book. Addresses learned from other nodes apply while they are newer than the local metadata.
 #[derive(Debug, Default)]
 pub(super) struct AddressBook {
     /// The addresses of the nodes that have probed this one since they were last taken.
@@ -115,6 +114,10 @@ impl AddressBook {
         // Removal is permanent, so a tombstone in either source counts.
         if by_own == PeerMembership::Removed || by_learned == PeerMembership::Removed {
             return PeerMembership::Removed;
+        }
+        // A query node leaves no tombstone, so an older list would keep it a member for ever.
+        if own.as_ref().is_some_and(|it| it.revision > learned.revision && !it.members.contains_key(&node)) {
+            return PeerMembership::Unknown;
         }
         let own_is_newer = own.is_some_and(|topology| topology.revision >= learned.revision);
         let (first, second) = if own_is_newer { (by_own, by_learned) } else { (by_learned, by_own) };

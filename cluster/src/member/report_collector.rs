@@ -16,7 +16,7 @@ use crate::agreed_clock::AgreedClock;
 use crate::controller::{GroupReport, NodeReport, Observed};
 use crate::generation::Generation;
 use crate::health::NodeHealth;
-use crate::meta::Topology;
+use crate::meta::{Member, MemberState, Topology};
 use crate::method;
 use crate::node::RaftNode;
 
@@ -71,7 +71,7 @@ impl ReportCollector {
             observed.nodes.insert(
                 node,
                 NodeReport {
-                    silence: self.silence(node),
+                    silence: self.silence(node, topology),
                     revision: report.revision,
                     replicas: partitions(report.replicas),
                     damaged: partitions(report.damaged),
@@ -95,16 +95,25 @@ impl ReportCollector {
         messages::decode(&answer).ok()
     }
 
-    fn silence(&self, node: NodeId) -> Duration {
+    fn silence(&self, node: NodeId, topology: &Topology) -> Duration {
         if node == self.node.node_id() {
             return Duration::ZERO;
         }
-        self.peers.since_last_message(node).unwrap_or_else(|| self.clock.monotonic().saturating_sub(self.began))
+        let uptime = self.clock.monotonic().saturating_sub(self.began);
+        let never_heard = || silence_without_contact(topology.members.get(&node), uptime, self.clock.now_ms());
+        self.peers.since_last_message(node).unwrap_or_else(never_heard)
     }
 
     pub(super) fn node(&self) -> &RaftNode {
         &self.node
     }
+}
+
+/// Returns the silence of a member that has never been heard from. That of a query node starts when it joined, because
+/// the controller would otherwise remove it before its first message.
+fn silence_without_contact(member: Option<&Member>, uptime: Duration, now_ms: i64) -> Duration {
+    let age = |member: &Member| Duration::from_millis(now_ms.saturating_sub(member.since_ms).max(0) as u64);
+    member.filter(|member| member.state == MemberState::Query).map_or(uptime, |member| uptime.min(age(member)))
 }
 
 /// Adds a leader's report. If two nodes claim leadership, the higher term wins, and within a term the higher node id,
@@ -125,4 +134,20 @@ fn add(observed: &mut Observed, group: GroupId, report: GroupReport) {
 
 fn is_older(known: &GroupReport, other: &GroupReport) -> bool {
     (known.term, known.leader) < (other.term, other.leader)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::NodeSpec;
+
+    #[test]
+    fn a_query_node_is_not_silent_for_longer_than_it_has_been_a_member() {
+        let spec = NodeSpec { id: NodeId(1), peer: String::new(), http: String::new(), zone: String::new() };
+        let silence = |state| {
+            let member = Member { spec: spec.clone(), state, since_ms: 5000 };
+            silence_without_contact(Some(&member), Duration::from_secs(3600), 7000).as_secs()
+        };
+        assert_eq!([MemberState::Query, MemberState::Active].map(silence), [2, 3600]);
+    }
 }

@@ -48,8 +48,16 @@ fn a_query_node_takes_historical_queries_and_can_come_and_go() {
     query.restart();
     feed.assert_same(query, 100);
     eventually("the restarted node has replaced its former self", || query_nodes(storage).len() == 1);
+
+    // A node that starts now also learns of the query node from its peers, and must forget that too.
+    storage.kill();
+    storage.restart();
+    let label = format!("=\"{}\"", query_nodes(storage)[0]["id"].as_str().unwrap());
+    let has_link =
+        || storage.get("/metrics").1.lines().any(|line| line.starts_with("pharos_rpc_") && line.contains(&label));
+    eventually("the nodes are connected", has_link);
     assert_eq!(query.terminate(), 0);
-    eventually("the node has left", || query_nodes(storage).is_empty());
+    eventually("the node has left and is not called any more", || query_nodes(storage).is_empty() && !has_link());
 }
 
 #[test]

@@ -213,7 +213,7 @@ pub async fn open(
         tenants: tenants.clone(),
         external_alertmanagers: alertmanagers.notifier(),
         external_url,
-        has_rules: !flags.node.is_only_alertmanager,
+        has_rules: !flags.node.is_only_alertmanager && !flags.node.is_query_node(),
     };
     let alerting_health = health_monitor.start(&registry)?;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });

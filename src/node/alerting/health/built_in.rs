@@ -11,11 +11,17 @@ use crate::node::write::guard::Offender;
 /// The labels of alerts, each with its summary.
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
-/// Returns the number of partitions that have no quorum among the nodes in `alive`.
+/// Returns the number of partitions that have no quorum among the nodes in `alive`. Those that growth is still creating
+/// have no samples, and do not count.
 pub(super) fn partitions_without_quorum(topology: &Topology, alive: &BTreeSet<NodeId>) -> usize {
     let lacks_quorum =
         |replicas: &[NodeId]| !replicas.is_empty() && !is_majority(replicas, |node| alive.contains(&node));
-    topology.placement.iter().filter(|placed| lacks_quorum(&placed.replicas)).count()
+    topology
+        .placement
+        .iter()
+        .take(topology.partitions_in_use().into())
+        .filter(|placed| lacks_quorum(&placed.replicas))
+        .count()
 }
 
 /// Returns an alert for each member that is not in `alive`.
@@ -23,7 +29,7 @@ pub(super) fn missing_nodes(topology: &Topology, alive: &BTreeSet<NodeId>) -> Bu
     let (present, missing): (Vec<&NodeSpec>, Vec<&NodeSpec>) =
         topology.storage_members().map(|member| &member.spec).partition(|spec| alive.contains(&spec.id));
     let present = present.iter().map(|spec| &*spec.peer).collect::<Vec<_>>().join(", ");
-    let (affected, partitions) = (partitions_without_quorum(topology, alive), topology.placement.len());
+    let (affected, partitions) = (partitions_without_quorum(topology, alive), topology.partitions_in_use());
     let alert = |spec: &NodeSpec| {
         let summary = format!(
             "Node {} at {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
@@ -64,7 +70,7 @@ fn labels(name: &str, node: &NodeSpec) -> LabelSet {
 
 #[cfg(test)]
 mod tests {
-    use pharos_cluster::meta::PartitionPlacement;
+    use pharos_cluster::meta::{Cluster, PartitionPlacement};
 
     use super::*;
 
@@ -77,7 +83,10 @@ mod tests {
             replica_move: None,
             generation: pharos_cluster::generation::Generation::default(),
         };
-        let topology = Topology { placement: vec![placed([1, 2, 3]), placed([3, 4, 5])], ..Topology::default() };
+        // The last partition is not in use yet.
+        let placement = vec![placed([1, 2, 3]), placed([3, 4, 5]), placed([6, 7, 8])];
+        let cluster = Some(Cluster { id: String::new(), name: String::new(), partitions: 2 });
+        let topology = Topology { cluster, placement, ..Topology::default() };
         let count = |alive: &[u64]| partitions_without_quorum(&topology, &alive.iter().copied().map(NodeId).collect());
         assert_eq!([count(&[1, 2, 4, 5]), count(&[1, 2, 3]), count(&[3])], [0, 1, 2]);
     }

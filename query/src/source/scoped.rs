@@ -50,7 +50,12 @@ impl ScopedSource {
         request: &SelectRequest,
     ) -> Result<Option<(TenantId, Box<dyn Selection>)>, ReadError> {
         let source = &*self.sources[at];
-        let may_match = units_in_era(source, partitions.first().copied().map_or(0, era_of), request);
+        let era = partitions.first().copied().map_or(0, era_of);
+        // A worker that does not know the era yet would skip its new partitions.
+        if era > 0 && source.layout(era, &request.tenant).is_none() {
+            source.refresh_layouts().await?;
+        }
+        let may_match = units_in_era(source, era, request);
         if !partitions.first().is_some_and(|first| may_match.contains(first)) {
             return Ok(None);
         }

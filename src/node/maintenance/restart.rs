@@ -97,7 +97,7 @@ impl CatchUp {
     /// lagged, and its first upload as the leader replaces what was shipped.
     pub(crate) async fn apply(self, machine: Arc<dyn StateMachine>) -> Result<(), BoxError> {
         let Self { deletions, floors, replay } = self;
-        for command in [deletions, floors].concat() {
+        for command in [deletions, floors, vec![fence::forget_end()]].concat() {
             apply_command(Arc::clone(&machine), command).await?;
         }
         let replayed = Box::pin(replay.run(move |command| apply_command(Arc::clone(&machine), command))).await?;

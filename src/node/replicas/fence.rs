@@ -69,6 +69,9 @@ impl Fence {
             // An end is only ever postponed, so a command that arrives late changes nothing.
             self.0.lock().end = state.end.max(Some(end));
             Bytes::new()
+        } else if *command == forget_end() {
+            self.0.lock().end = None;
+            Bytes::new()
         } else if state != State::default() && is_append(command) {
             state.refusal(0, 0, command).unwrap_or_else(|| next(command))
         } else {
@@ -114,9 +117,12 @@ impl State {
         }
         let end = self.end.filter(|end| epoch != ANY_EPOCH && era <= end.era)?;
         let Ok(Command::Append(record)) = Command::decode(append) else { return None };
-        let mut times = record.known_ts.iter().chain(record.fresh.iter().map(|fresh| &fresh.ts));
+        let times = record.known_ts.iter().chain(record.fresh.iter().map(|fresh| &fresh.ts));
+        // The head rejects a sample that is too far ahead by itself, and the others of its record must not wait for it.
+        let is_beyond = |ts: &TimestampMs| (end.at_ms..=record.limits.max_timestamp_ms).contains(ts);
+        let is_beyond = times.chain(record.start_timestamps.zero_samples()).any(is_beyond);
         // The ends of earlier eras are not kept, so a router that is further behind must update in any case.
-        (era < end.era || times.any(|ts| *ts >= end.at_ms)).then(|| Bytes::from_static(&[RESPONSE_ERA_ENDED]))
+        (era < end.era || is_beyond).then(|| Bytes::from_static(&[RESPONSE_ERA_ENDED]))
     }
 }
 
@@ -160,6 +166,12 @@ pub(crate) fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
     let mut out = header(KIND_END_ERA, era);
     put_signed(&mut out, at_ms);
     out.into()
+}
+
+/// Encodes a command that removes the end of an era. It is only for a partition that is being restarted, whose end may
+/// belong to an era that recovered metadata has lost. The preparation of an era sets it again after a restart.
+pub(crate) fn forget_end() -> Bytes {
+    Bytes::from_static(&[KIND_END_ERA])
 }
 
 fn is_append(command: &[u8]) -> bool {

@@ -77,7 +77,7 @@ impl SampleStartTimestamps {
     }
 
     /// Returns the start timestamps at which to insert a zero sample.
-    pub(crate) fn zero_samples(&self) -> &[TimestampMs] {
+    pub fn zero_samples(&self) -> &[TimestampMs] {
         if self.rule.zero_samples { &self.all } else { &[] }
     }
 }

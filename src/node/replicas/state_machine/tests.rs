@@ -233,5 +233,8 @@ fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_er
     assert_eq!([is_refused(0, 199), is_refused(0, 200), is_refused(1, 200)], [false, true, false]);
     machine.apply(&[end(1, 300)]);
     assert_eq!([is_refused(0, 250), is_refused(1, 250), is_refused(1, 300)], [true, false, true]);
+    assert!(!is_refused(1, 1001), "a sample that is too far ahead is left to the head");
     assert_eq!(fence::refusal(&machine.apply(&[fence::exempt(7, sample(400))])[0]), None);
+    machine.apply(&[fence::forget_end()]);
+    assert!(!is_refused(0, 500));
 }

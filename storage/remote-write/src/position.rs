@@ -69,6 +69,10 @@ impl Verdict {
     }
 }
 
+/// Late samples hold back the start of an era only if they are this close to it. A backfill of older ones could
+/// otherwise keep all current samples from being sent for hours.
+const AWAITED_LATE_MS: i64 = 5 * 60_000;
+
 /// How far one tenant's samples in a partition have been sent to one destination. Samples are sent in numbered rounds,
 /// each of which covers the next time range.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +105,9 @@ impl Position {
     /// begun to send later samples counts as done, because it began only after all partitions were.
     pub fn has_sent_before(&self, ts: TimestampMs, newest_ms: Option<TimestampMs>) -> bool {
         let has_reached = self.watermark_ms == ts - 1 || newest_ms <= Some(self.watermark_ms);
-        self.watermark_ms >= ts || (has_reached && self.is_empty() && self.behind.is_empty())
+        let is_awaited = |late: &Behind| late.range().is_some_and(|range| range.end_ms >= ts - AWAITED_LATE_MS);
+        let is_waiting = self.sent_ms < self.watermark_ms || is_awaited(&self.resend) || is_awaited(&self.behind);
+        self.watermark_ms >= ts || (has_reached && !is_waiting)
     }
 }
 

@@ -301,3 +301,18 @@ async fn a_series_that_moves_to_another_partition_arrives_in_order() {
     }
     assert_eq!(world.receiver.lock().samples.values().map(|samples| samples.len()).collect::<Vec<_>>(), [90]);
 }
+
+#[tokio::test]
+async fn a_stream_of_old_samples_does_not_hold_back_a_new_era() {
+    let world = World::new(2).await;
+    let mut runner = world.runner("");
+    runner.cycle().await;
+    world.source.era_starts.lock().push(START_MS + 60_000);
+    world.source.take(1, "current", START_MS + 61_000, 1.0);
+    for step in 0..10 {
+        world.pass(60);
+        world.source.take(0, "backfilled", START_MS - 3_600_000 + step, 1.0);
+        runner.cycle().await;
+    }
+    assert!(world.receiver.lock().samples.keys().any(|labels| labels.ends_with(b"current")));
+}

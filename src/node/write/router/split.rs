@@ -187,8 +187,9 @@ impl<'a> Splitter<'a> {
         } else if !mode.stored {
             is_in_era.then_some(start)
         } else {
-            if self.open[partition].as_ref().is_none_or(|open| open.inserts_zeros != is_in_era || open.record.is_full())
-            {
+            // A record without zeros stays open, because alternating between the two kinds could take a record per sample.
+            let cannot_take = |open: &OpenRecord| open.inserts_zeros && !is_in_era || open.record.is_full();
+            if self.open[partition].as_ref().is_none_or(cannot_take) {
                 self.start_record(partition, is_in_era);
             }
             Some(start)

@@ -219,7 +219,7 @@ impl Catalog {
             return Ok(known);
         }
         let manifest = match self.read(pointer).await {
-            Err(CommitError::Object(error)) => self.read_without_store(tenant, pointer).await.ok_or(error)?,
+            Err(CommitError::Object(error)) => Box::pin(self.read_without_store(tenant, pointer)).await.ok_or(error)?,
             read => read?,
         };
         let manifest = Arc::new(manifest);

@@ -17,7 +17,7 @@ use super::random::Running;
 use crate::leader_router::{OnUnknownOutcome, SendOptions};
 use crate::member::Member;
 
-const NODES: usize = 6;
+const NODES: usize = 4;
 const PARTITIONS_PER_NODE: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Simulated time for which each kind of request is counted. It is a multiple of the periods of all background calls.

@@ -159,7 +159,9 @@ impl Topology {
             let sets = [&placed.replicas, &placed.after_move()];
             sets.into_iter().any(|set| set.contains(&gone) && !self.has_majority(set, Some(gone)))
         };
-        self.placement.iter().enumerate().filter(|(_, placed)| lost(placed)).map(|(at, _)| at).collect()
+        // The partitions of the next era have no samples yet, and are restarted if they are lost.
+        let in_use = self.placement.iter().take(self.partitions_in_use().into());
+        in_use.enumerate().filter(|(_, placed)| lost(placed)).map(|(at, _)| at).collect()
     }
 
     /// Returns the partitions that have lost their quorum because too many replicas were removed. Only a forced removal

@@ -27,18 +27,19 @@ fn from(source: usize, loads: &[usize], best: impl Fn(usize, usize) -> Option<us
     let mut reached_by: Vec<Option<Reassignment>> = vec![None; loads.len()];
     let mut queue = std::collections::VecDeque::from([source]);
     while let Some(from) = queue.pop_front() {
-        let fresh: Vec<usize> = (0..loads.len()).filter(|to| *to != source && reached_by[*to].is_none()).collect();
+        let mut fresh: Vec<usize> = (0..loads.len()).filter(|to| *to != source && reached_by[*to].is_none()).collect();
+        // The emptiest node usually ends the path, which spares a large cluster the search of all others.
+        fresh.sort_by_key(|to| loads[*to]);
         let mut found: Vec<usize> = Vec::new();
         for to in fresh {
-            if let Some(partition) = best(from, to) {
-                reached_by[to] = Some(Reassignment { partition, from, to });
-                found.push(to);
+            let Some(partition) = best(from, to) else { continue };
+            reached_by[to] = Some(Reassignment { partition, from, to });
+            if loads[to] + 2 <= loads[source] {
+                return Some(back(source, to, &reached_by));
             }
+            found.push(to);
         }
-        let emptiest = found.iter().copied().min_by_key(|to| (loads[*to], *to));
-        if let Some(end) = emptiest.filter(|to| loads[*to] + 2 <= loads[source]) {
-            return Some(back(source, end, &reached_by));
-        }
+        found.sort_unstable();
         queue.extend(found);
     }
     None

@@ -147,8 +147,9 @@ fn calls_grow_with_the_partitions_of_a_request_and_not_with_the_cluster() {
     let (_running, partitions) = (Running::with_seed(1), (nodes * PARTITIONS_PER_NODE) as u16);
     let mut scale = Scale { cluster: SimCluster::new(1, nodes, 1), partitions };
     scale.cluster.works.send_replace(false);
+    println!("{nodes} nodes have formed a cluster in {:?}", scale.converge());
     scale.cluster.grow(partitions - 1);
-    println!("{nodes} nodes have formed a cluster of {partitions} partitions in {:?}", scale.converge());
+    println!("it has grown to {partitions} partitions in {:?}", scale.converge());
     scale.run_for(WINDOW);
 
     let mut idle = scale.count_calls();

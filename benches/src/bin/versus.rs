@@ -65,6 +65,9 @@ struct Arguments {
     /// Number of series in the huge-target part.
     #[arg(long, default_value_t = 2_000_000)]
     target_series: usize,
+    /// Number of series with a year of samples in the query-node part. Twenty times as many are being written.
+    #[arg(long, default_value_t = 1_000)]
+    year_series: usize,
     /// Another Pharos binary that the cluster and dashboards parts compare with this one.
     #[arg(long, alias = "cluster-before")]
     before: Option<PathBuf>,
@@ -200,7 +203,9 @@ async fn main() -> Result<()> {
             "huge-target" => {
                 report::print("a huge target", &scale::huge_target(folder, arguments.target_series, now_ms).await?)
             }
-            "query-node" => report::print("a query node", &scale::query_node(folder, now_ms).await?),
+            "query-node" => {
+                report::print("a query node", &scale::query_node(folder, arguments.year_series, now_ms).await?)
+            }
             "rules" => {
                 let figures = rules::run(&kinds, folder, arguments.query_series, arguments.rules, now_ms).await?;
                 report::print("rules", &figures);

@@ -20,6 +20,7 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The time that the allocator gets to return freed memory.
 const DECAY: Duration = Duration::from_secs(20);
 const CHECKPOINTS: &str = "pharos_storage_checkpoints_total";
+const FILES_WRITTEN: &str = "prometheus_tsdb_compactions_total";
 const HEAD_SERIES: &str = "prometheus_tsdb_head_series";
 
 /// Fills one node with `series`, and measures its costs, its restart, and the stalls that checkpoints cause.
@@ -123,31 +124,34 @@ pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<
 
 /// Measures what a query over a year costs the replicas while they ingest and evaluate rules, with and without a query
 /// node.
-pub async fn query_node(root: &Path, now_ms: i64) -> Result<Vec<Figure>> {
+pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
     const STEP_MS: i64 = HOUR_MS / 4;
-    const ROUNDS_PER_DAY: usize = 96;
+    const ROUNDS: usize = 365 * 96;
+    // A sample may be at most an hour behind the newest one of its partition.
+    const ROUNDS_AT_ONCE: usize = 4;
     let rules =
         (0..20).map(|at| format!("{{record: r{at}, expr: 'count({{job=\"node\", instance=~\".*{at}:.*\"}})'}}"));
     let rules = format!("groups: [{{name: g, interval: 2s, rules: [{}]}}]", rules.collect::<Vec<_>>().join(", "));
     std::fs::write(root.join("rules.yml"), rules)?;
     let config = format!("rule_files: ['{}']\n", root.join("rules.yml").display());
     let flags = ["--cluster.partitions=6", "--storage.seal-interval=7d", "--storage.tsdb.retention.time=2y"];
-    let (servers, history) = (start_with(root, 3, None, &config, &flags).await?, Fleet::of_one_metric(1000));
-    for day in 0..365 {
-        let rounds = day * ROUNDS_PER_DAY..(day + 1) * ROUNDS_PER_DAY;
+    let (servers, history) = (start_with(root, 3, None, &config, &flags).await?, Fleet::of_one_metric(series));
+    for first in (0..ROUNDS).step_by(ROUNDS_AT_ONCE) {
+        let rounds = first..first + ROUNDS_AT_ONCE;
         for body in history.rounds(rounds, |round| now_ms - 366 * 24 * HOUR_MS + round as i64 * STEP_MS) {
             servers[0].write_patiently(body).await?;
         }
     }
     let status = servers[0].get("/api/v1/status/cluster").await?;
     let join = format!("--cluster.join={}", status["nodes"][0]["peer"].as_str().context("a node has an address")?);
-    let mut load = Load { servers: &servers, fleet: Fleet::new(20_000), round: 0, now_ms };
+    let mut load =
+        Load { servers: &servers, fleet: Fleet::new(20 * series), round: 0, now_ms, stored: series * ROUNDS };
     load.measure("warm-up", None).await?;
-    let cpu = || servers.iter().map(Server::cpu_seconds).sum::<Result<f64>>();
+    let objects = async || anyhow::Ok(try_join_all(servers.iter().map(|it| it.counter(FILES_WRITTEN))).await?);
     wait_until("sealing and compaction have ended", async || {
-        let before = cpu()?;
+        let before = objects().await?;
         sleep(10 * POLL).await;
-        Ok(cpu()? - before < 2.0)
+        Ok(objects().await? == before)
     })
     .await?;
 
@@ -171,6 +175,8 @@ struct Load<'a> {
     fleet: Fleet,
     round: usize,
     now_ms: i64,
+    /// The number of samples in the year.
+    stored: usize,
 }
 
 impl Load<'_> {
@@ -197,7 +203,10 @@ impl Load<'_> {
             let Some(server) = queried else { return std::future::pending().await };
             loop {
                 let counted = server.query("/api/v1/query", &query).await?;
-                ensure!(counted[0]["value"][1] == "35040000", "the query returned {counted}");
+                ensure!(
+                    counted[0]["value"][1].as_str() == Some(&self.stored.to_string()),
+                    "the query returned {counted}"
+                );
                 queries += 1.0;
             }
         };

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs of the harness, one after the other; stops at the first that finds something. Everything is in the folder OUT.
-#   run.sh short   nine minutes, fixed seeds
+#   run.sh short   ten minutes, fixed seeds
 #   run.sh long    about 90 minutes, new seeds
 #   run.sh disasters  runs each disaster once, and the faults that need an S3 bucket or a memory limit
 #   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all

@@ -61,6 +61,11 @@ fn fill(node: &Node, series: usize) -> (String, Vec<u8>) {
     refused.expect("the disk fills up")
 }
 
+/// Leaves no room even for the writes of a rule. They are small, and still succeed after a large request has failed.
+fn fill_completely(node: &Node) {
+    [1000, 100, 10, 1].into_iter().for_each(|series| drop(fill(node, series)));
+}
+
 /// Returns a request of new series, each with a kilobyte of incompressible labels.
 pub fn large_request(number: usize, series: usize) -> Vec<u8> {
     let mut state = (number * 1024 + series) as u64;
@@ -100,8 +105,7 @@ fn an_alert_begins_to_fire_while_the_disk_is_full() {
     std::fs::write(&rules, "").unwrap();
     let config = "global: {evaluation_interval: 1s}\nrule_files: [my.rules]\n";
     let Some((_disk, _, node)) = start(folder.path(), config, &["--web.enable-lifecycle"]) else { return };
-    // Fill the disk to the last byte, because a rule's writes are small.
-    [1000, 100, 10, 1].into_iter().for_each(|series| drop(fill(&node, series)));
+    fill_completely(&node);
     let write = |_| node.write(&[(&[("__name__", "witness")], &[(now_ms(), 1.0)])]).0;
     assert!((0..REQUESTS_MAX).map(write).any(|status| status == 503));
 
@@ -122,7 +126,7 @@ fn no_alert_is_resolved_while_the_disk_is_full() {
     let Some((_disk, filler, node)) = start(folder.path(), config, &flags) else { return };
     let rule = || node.data("/api/v1/rules")["groups"][0]["rules"][0].take();
     eventually("the alert fires", || rule()["state"] == "firing");
-    fill(&node, 1000);
+    fill_completely(&node);
     eventually("the stall is noticed", || node.get("/metrics").1.contains("\npharos_rule_alerts_held 1\n"));
 
     // The expression returns nothing from now on, as when its samples have left the lookback.

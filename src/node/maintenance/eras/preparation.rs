@@ -79,7 +79,7 @@ impl Eras {
             return Ok(self.postpone(topology).await?);
         }
         // A chosen start may be past, so the fences wait until the era can follow them at once.
-        let is_replicated = are_new_partitions_replicated(topology);
+        let is_replicated = are_new_partitions_replicated(topology) && self.are_new_partitions_led(topology).await;
         let end = EraEnd { era: topology.eras.len() as u64, at_ms: from_ms };
         if *fenced != Some((end, restarts)) && (is_replicated || !next.is_exact) {
             self.set_fences(end).await?;
@@ -99,6 +99,12 @@ impl Eras {
         meta.change_eras(EraChange::Activate { number, from_ms }).await?;
         info!(era = number, from_ms, partitions = next.era.partitions, "the change of the partitions is scheduled");
         Ok(())
+    }
+
+    /// On a single node, a new partition has all its replicas in the placement before the node has created it.
+    async fn are_new_partitions_led(&self, topology: &Topology) -> bool {
+        let added = (topology.partitions_in_use()..topology.placement.len() as u16).map(PartitionId);
+        self.local.cluster.read_indexes(added, STEP_TIMEOUT).await.values().all(Result::is_ok)
     }
 
     /// Returns how long the preparation may still take. Half of the lead is kept for postponing the start.

@@ -7,9 +7,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::placement::replication_factor;
 use pharos_cluster::status::ClusterStatus;
-use pharos_model::{Era, TimestampMs};
+use pharos_model::Era;
 
 use super::super::client::Client;
+use super::super::table::time;
 use super::wait;
 use super::wait_state::{WaitState, count};
 
@@ -99,9 +100,4 @@ fn describe(era: &Era) -> String {
         text.push_str(&format!("\n  spread: tenant {tenant}, job {:?}, {instance}", target.job));
     }
     text
-}
-
-fn time(ms: TimestampMs) -> String {
-    let time = chrono::DateTime::from_timestamp_millis(ms);
-    time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
 }

@@ -95,8 +95,7 @@ impl Recovery {
         let saved = SavedState::read(&self.bucket).await.map_err(OpenError::from)?;
         let eras = saved.eras_of_lost_cluster(self.survivor.topology().next_era.as_ref());
         self.survivor.restore_eras(eras).map_err(RecoveryError::Layouts)?;
-        let layouts = SavedState::layouts(&self.bucket).await.map_err(OpenError::from)?;
-        self.survivor.restore_layouts(layouts).map_err(RecoveryError::Layouts)?;
+        self.survivor.restore_layouts(saved.tenant_layouts).map_err(RecoveryError::Layouts)?;
         let generation = self.survivor.next_generation(pointers.newest_term())?;
         for partition in self.survivor.partitions() {
             // Each partition gets its own stores, so that only one is in memory at a time.

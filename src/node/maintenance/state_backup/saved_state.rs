@@ -37,7 +37,7 @@ pub(crate) struct SavedState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenant_configs: Option<SavedTenants>,
     #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
-    pub(super) tenant_layouts: TenantLayouts,
+    pub tenant_layouts: TenantLayouts,
     #[serde(default, skip_serializing_if = "<[Era]>::is_empty")]
     pub eras: Arc<[Era]>,
     /// The next era, if nothing but this backup kept it from becoming active.
@@ -110,14 +110,9 @@ impl SavedState {
         Ok(Self::newest(&StateObjects::list(bucket).await?).await?.unwrap_or_default())
     }
 
-    /// Returns the tenant registry of the newest backup.
-    pub(crate) async fn layouts(bucket: &Bucket) -> Result<TenantLayouts, RestoreError> {
-        Ok(Self::read(bucket).await?.tenant_layouts)
-    }
-
     /// Restores the tenant registry. This must come before manifests are adopted or samples are replayed.
     pub(crate) async fn restore_layouts(bucket: &Bucket, meta: &MetaClient) -> Result<(), RestoreError> {
-        let layouts = Self::layouts(bucket).await?;
+        let layouts = Self::read(bucket).await?.tenant_layouts;
         if !layouts.is_off() {
             for change in LayoutChange::of_backup(layouts) {
                 meta.change_layouts(change).await?;

@@ -7,6 +7,7 @@
 //!
 //! Invariant: loading a checkpoint and applying the later commands gives the same results as applying all commands.
 
+mod capture;
 mod checkpoint;
 mod checkpoint_store;
 mod counts;
@@ -37,7 +38,7 @@ use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
-use crate::copy_budget::{CopyBudget, CopyCharge};
+use crate::copy_budget::CopyBudget;
 use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 use crate::record::{Command, encode_delete_answer, encode_malformed_answer, encode_reference_time, may_scan_head};
@@ -49,6 +50,7 @@ pub use metrics::Metrics;
 pub(crate) use quick_reading::QuickBudget;
 pub(crate) use recorder::{Recorder, RecordingBudget};
 
+use capture::{Capture, PendingCaptures};
 use checkpoint_store::{CheckpointName, CheckpointStore};
 use state::State;
 
@@ -107,12 +109,11 @@ pub enum CheckpointError {
 /// A point-in-time capture of a partition, to be saved as a checkpoint.
 #[derive(Debug)]
 pub struct CheckpointCapture {
-    bytes: Vec<u8>,
+    heads: Capture,
     segments: ChunkFileList,
     first_segment: u32,
     chunks_dir: PathBuf,
     name: CheckpointName,
-    _charge: CopyCharge,
 }
 
 /// Backpressure: full chunks cannot be written fast enough or the disk is full, so no new samples should be proposed.
@@ -177,6 +178,7 @@ pub struct Partition {
     removals: AtomicU64,
     growth: Mutex<Growth>,
     copies: CopyBudget,
+    captures: PendingCaptures,
 }
 
 impl Partition {
@@ -210,6 +212,7 @@ impl Partition {
             removals: AtomicU64::new(0),
             growth: Mutex::default(),
             copies: CopyBudget::default(),
+            captures: PendingCaptures::default(),
         };
         Ok(OpenedPartition { partition, raft_state: opened.raft_state, quarantined: opened.quarantined })
     }
@@ -243,6 +246,9 @@ impl Partition {
         let mut state = self.state.write();
         if !matches!(command, Command::Append(_) | Command::ReadReferenceTime { .. }) {
             self.removals.fetch_add(1, Ordering::Relaxed);
+        }
+        if may_scan_head(encoded) {
+            self.captures.complete(&state);
         }
         let tenant = command.tenant().clone();
         let head_bytes = state.head(&tenant).map(Head::charged_bytes);
@@ -391,23 +397,19 @@ impl Partition {
         }
         state.optimize();
         let state = RwLockWriteGuard::downgrade(state);
-        let mut charge = self.copies.charge(self.estimated_checkpoint_bytes());
-        let bytes = checkpoint::encode(&state, raft_state);
-        charge.resize(bytes.len());
         Ok(CheckpointCapture {
-            bytes,
+            heads: self.capture(&state, raft_state, Vec::new(), self.copies.charge(self.capture_bytes())),
             segments: state.files.list().clone(),
             first_segment: checkpoint_store::first_segment(&state),
             chunks_dir: state.files.dir().to_owned(),
             name,
-            _charge: charge,
         })
     }
 
-    /// Writes a capture to disk, which is the second phase of a checkpoint. Commands may be applied concurrently. After
+    /// Encodes a capture and writes it to disk, which is the second phase of a checkpoint. Commands may be applied concurrently. After
     /// it succeeds, the Raft log before the capture is no longer needed.
     pub fn save_checkpoint(&self, capture: CheckpointCapture) -> Result<(), CheckpointError> {
-        let result = self.write_checkpoint(&capture);
+        let result = self.write_checkpoint(capture);
         let counters = self.metrics.counters();
         if result.is_ok() {
             counters.checkpoints.inc()
@@ -417,27 +419,30 @@ impl Partition {
         result
     }
 
-    fn write_checkpoint(&self, capture: &CheckpointCapture) -> Result<(), CheckpointError> {
+    fn write_checkpoint(&self, capture: CheckpointCapture) -> Result<(), CheckpointError> {
+        let (bytes, _charge) = capture.heads.encode();
         let mut store = self.store.lock();
         if !store.is_current(capture.name) {
             return Err(CheckpointError::Replaced);
         }
         capture.segments.iter().try_for_each(|segment| segment.sync()).map_err(CheckpointError::Sync)?;
         self.files.sync_dir(&capture.chunks_dir).map_err(CheckpointError::Sync)?;
-        store.save(capture.name, &capture.bytes, capture.first_segment).map_err(CheckpointError::Write)
+        store.save(capture.name, &bytes, capture.first_segment).map_err(CheckpointError::Write)
     }
 
     /// Returns a Raft snapshot of the current state, to send to another node.
     pub fn export(&self) -> Export {
-        Export::new(&self.state.read(), self.copies.charge(self.estimated_checkpoint_bytes()))
+        Export::new(self, &self.state.read(), self.copies.charge(self.capture_bytes()))
     }
 
     /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the
     /// position of the first of them.
     pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
-        let charge = self.copies.charge_in_turn(self.estimated_checkpoint_bytes());
+        let charge = self.copies.charge_in_turn(self.capture_bytes());
         let state = self.state.read();
-        (Export::new(&state, charge), self.recorder.start(budget))
+        let (export, position) = (Export::new(self, &state, charge), self.recorder.start(budget));
+        drop(state);
+        (export.encoded(), position)
     }
 
     pub(crate) fn recorder(&self) -> &Recorder {
@@ -456,6 +461,7 @@ impl Partition {
         let mut store = self.store.lock();
         let state = store.install(import, raft_state).map_err(CheckpointError::Install)?;
         let mut current = self.state.write();
+        self.captures.complete(&current);
         *current = state;
         self.removals.fetch_add(1, Ordering::Relaxed);
         self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);

@@ -143,7 +143,8 @@ impl Command {
     }
 }
 
-/// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
+/// Returns whether applying a command may scan a whole head, and so take longer than its size suggests. Only these
+/// commands remove series.
 pub(crate) fn may_scan_head(command: &[u8]) -> bool {
     matches!(
         command.first(),

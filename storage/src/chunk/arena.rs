@@ -6,6 +6,7 @@
 //! Invariant: the last block of a chain points to the first, so one id locates both ends.
 
 use std::fmt;
+use std::sync::Arc;
 
 /// Number of stream bytes in one block.
 pub(super) const BLOCK_PAYLOAD_BYTES: usize = 28;
@@ -35,12 +36,27 @@ pub struct ChunkArena {
     used: u32,
     /// First block of the free list.
     free: u32,
+    /// Number of released blocks, including those of `retained`.
     free_len: u32,
+    /// The tails of the chains that were released while the arena was pinned.
+    retained: Vec<ArenaBlockId>,
+    pins: ArenaPin,
 }
+
+/// Keeps the released chains of an arena readable until it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct ArenaPin(Arc<()>);
 
 impl Default for ChunkArena {
     fn default() -> Self {
-        Self { pages: Vec::new(), used: 0, free: NO_BLOCK, free_len: 0 }
+        Self {
+            pages: Vec::new(),
+            used: 0,
+            free: NO_BLOCK,
+            free_len: 0,
+            retained: Vec::new(),
+            pins: ArenaPin::default(),
+        }
     }
 }
 
@@ -55,6 +71,18 @@ impl ChunkArena {
     pub fn bytes(&self) -> (usize, usize) {
         let live = (self.used - self.free_len) as usize * size_of::<ArenaBlock>();
         (live, self.pages.len() * PAGE_BLOCKS * size_of::<ArenaBlock>() - live)
+    }
+
+    pub(crate) fn pin(&self) -> ArenaPin {
+        ArenaPin(Arc::clone(&self.pins.0))
+    }
+
+    fn is_pinned(&self) -> bool {
+        Arc::strong_count(&self.pins.0) > 1
+    }
+
+    pub(crate) fn is_pinned_by(&self, pin: &ArenaPin) -> bool {
+        Arc::ptr_eq(&self.pins.0, &pin.0)
     }
 
     fn block(&self, id: u32) -> &ArenaBlock {
@@ -79,6 +107,9 @@ impl ChunkArena {
     }
 
     fn take(&mut self) -> u32 {
+        if !self.retained.is_empty() && !self.is_pinned() {
+            std::mem::take(&mut self.retained).into_iter().for_each(|tail| self.push_free(tail));
+        }
         if self.free != NO_BLOCK {
             let id = self.free;
             self.free = self.block(id).next;
@@ -92,15 +123,18 @@ impl ChunkArena {
         self.used - 1
     }
 
-    /// Moves a whole chain of `len` blocks to the free list.
+    /// Frees a whole chain of `len` blocks.
     pub(super) fn release(&mut self, tail: ArenaBlockId, len: usize) {
         if tail == ArenaBlockId::NONE {
             return;
         }
-        let free = self.free;
-        let first = std::mem::replace(&mut self.block_mut(tail.0).next, free);
-        self.free = first;
         self.free_len += len as u32;
+        if self.is_pinned() { self.retained.push(tail) } else { self.push_free(tail) }
+    }
+
+    fn push_free(&mut self, tail: ArenaBlockId) {
+        let free = self.free;
+        self.free = std::mem::replace(&mut self.block_mut(tail.0).next, free);
     }
 
     #[inline]
@@ -109,11 +143,25 @@ impl ChunkArena {
     }
 
     /// Appends the first `len` bytes of a chain to `out`.
-    pub(super) fn copy_chain(&self, tail: ArenaBlockId, mut len: usize, out: &mut Vec<u8>) {
-        if tail == ArenaBlockId::NONE {
+    pub(super) fn copy_chain(&self, tail: ArenaBlockId, len: usize, out: &mut Vec<u8>) {
+        if tail != ArenaBlockId::NONE {
+            self.copy_from(self.block(tail.0).next, len, out);
+        }
+    }
+
+    /// Appends the first `len` bytes of a chain that may have grown since they ended in the block `former_tail`.
+    pub(super) fn copy_grown_chain(&self, former_tail: ArenaBlockId, len: usize, out: &mut Vec<u8>) {
+        if former_tail == ArenaBlockId::NONE {
             return;
         }
-        let mut id = self.block(tail.0).next;
+        // The ring continues with the blocks that were added, and then with the first block.
+        let ring = || std::iter::successors(Some(former_tail.0), |id| Some(self.block(*id).next)).skip(1);
+        let blocks = 1 + ring().take_while(|id| *id != former_tail.0).count();
+        let first = ring().nth(blocks - len.div_ceil(BLOCK_PAYLOAD_BYTES)).expect("a ring has no end");
+        self.copy_from(first, len, out);
+    }
+
+    fn copy_from(&self, mut id: u32, mut len: usize, out: &mut Vec<u8>) {
         while len > 0 {
             let block = self.block(id);
             let part = len.min(BLOCK_PAYLOAD_BYTES);

@@ -196,6 +196,15 @@ impl OpenChunk {
         pool.copy_chain(self.tail, self.byte_len(), out);
     }
 
+    /// Appends the stream of a copy of a chunk, without the samples that the original has received since. The arena
+    /// must have been pinned ever since the copy was made.
+    pub(crate) fn copy_captured_to(&self, pool: &ChunkArena, out: &mut Vec<u8>) {
+        pool.copy_grown_chain(self.tail, self.byte_len(), out);
+        if let (bits @ 1.., Some(last)) = (self.bits % 8, out.last_mut()) {
+            *last &= u8::MAX << (8 - bits);
+        }
+    }
+
     /// Empties the chunk and frees its blocks. The newest timestamp and value are retained.
     pub fn clear(&mut self, pool: &mut ChunkArena) {
         pool.release(self.tail, usize::from(self.bits).div_ceil(usize::from(BLOCK_BITS)));

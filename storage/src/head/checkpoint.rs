@@ -3,6 +3,7 @@
 //! Series are written in reference order and label pairs in order of first use, so that decoding fills every table
 //! sequentially. Encoding and decoding a head is also how it reclaims the memory of removed series.
 
+mod capture;
 mod histograms;
 mod start_timestamps;
 
@@ -18,8 +19,15 @@ use crate::head::refs::SeriesRefTable;
 use crate::index::{LABELS_MAX, Slot};
 use crate::record::SeriesRef;
 
+pub(crate) use capture::HeadCapture;
+
 impl Head {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        self.capture().encode(self, usize::MAX, out);
+    }
+
+    /// Writes the fields that precede the label pairs.
+    fn encode_start(&self, out: &mut Vec<u8>) {
         put_prefixed(out, self.tenant.as_str().as_bytes());
         put_signed(out, self.sealed_until_ms);
         put_signed(out, self.dropped_until_ms);
@@ -27,60 +35,15 @@ impl Head {
         put_time(out, self.max_ts);
         put_varint(out, self.occupied.len() as u64);
         self.occupied.iter().for_each(|&cell| put_signed(out, cell));
-        let mut slots: Vec<Slot> = self.index.live_slots().iter().map(Slot).collect();
-        slots.sort_unstable_by_key(|&slot| self.series_at(slot));
-        let numbers = self.encode_pairs(&slots, out);
-        put_varint(out, slots.len() as u64);
-        let mut last_ref = 0;
-        for &slot in &slots {
-            let series = &self.series[slot.0 as usize];
-            put_varint(out, u64::from(series.series.0 - last_ref));
-            last_ref = series.series.0;
-            self.encode_series(slot, series, &numbers, out);
-        }
+    }
+
+    /// Writes the fields that follow the series.
+    fn encode_end(&self, out: &mut Vec<u8>) {
         self.encode_out_of_order(out);
         self.encode_tombstones(out);
         self.encode_exemplars(out);
         self.encode_histograms(out);
         self.encode_start_timestamps(out);
-    }
-
-    /// Writes the label pairs that the series use. Returns the number that each pair has in the checkpoint.
-    fn encode_pairs(&self, slots: &[Slot], out: &mut Vec<u8>) -> Vec<u32> {
-        const UNUSED: u32 = u32::MAX;
-        let mut numbers = vec![UNUSED; self.index.pair_limit()];
-        let mut used = Vec::new();
-        for &slot in slots {
-            for &pair in self.index.pair_numbers(slot) {
-                if numbers[pair as usize] == UNUSED {
-                    numbers[pair as usize] = used.len() as u32;
-                    used.push(pair);
-                }
-            }
-        }
-        put_varint(out, used.len() as u64);
-        for pair in used {
-            put_prefixed(out, self.index.piece(pair));
-        }
-        numbers
-    }
-
-    fn encode_series(&self, slot: Slot, series: &Series, numbers: &[u32], out: &mut Vec<u8>) {
-        let pairs = self.index.pair_numbers(slot);
-        put_varint(out, pairs.len() as u64);
-        for &pair in pairs {
-            put_varint(out, u64::from(numbers[pair as usize]));
-        }
-        put_varint(out, series.last_chunk.to_bits());
-        let state = series.chunk.state();
-        out.extend_from_slice(&state.newest_ts.to_le_bytes());
-        out.extend_from_slice(&state.newest_bits.to_le_bytes());
-        put_varint(out, u64::from(state.bits));
-        if state.bits > 0 {
-            put_varint(out, u64::from(state.step));
-            out.extend_from_slice(&[state.count, state.leading, state.significant]);
-            series.chunk.copy_to(&self.pool, out);
-        }
     }
 
     fn encode_out_of_order(&self, out: &mut Vec<u8>) {

@@ -1,15 +1,16 @@
 //! Encoding and decoding of checkpoints. Layout: `docs/format/head-snapshot.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use pharos_model::TenantId;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 use super::late_heads::LateHeads;
-use super::sections::{put_end, put_section, read_sections};
+use super::sections::{begin_section, end_section, put_end, put_section, read_sections};
 use super::state::State;
 use crate::chunk::files::Coverage;
+use crate::head::checkpoint::HeadCapture;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions};
 
@@ -44,12 +45,66 @@ pub(super) struct DecodedCheckpoint {
 }
 
 pub(super) fn encode(state: &State, raft_state: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    put(&mut out, state, raft_state);
-    out
+    let mut encoder = Encoder::new(state, raft_state, Vec::new());
+    encoder.advance(state, usize::MAX);
+    encoder.out
 }
 
-pub(super) fn put(out: &mut Vec<u8>, state: &State, raft_state: &[u8]) {
+/// Encodes a state as it was at one moment, in steps between which samples can be appended.
+#[derive(Debug)]
+pub(super) struct Encoder {
+    out: Vec<u8>,
+    /// The heads that are not completely encoded, with their numbers.
+    heads: VecDeque<(usize, HeadCapture)>,
+    /// The position of the section of the first of `heads`, once it has begun.
+    section_at: Option<usize>,
+    /// The sections that follow the heads.
+    end: Vec<u8>,
+}
+
+impl Encoder {
+    /// Starts a checkpoint at the end of `out`.
+    pub(super) fn new(state: &State, raft_state: &[u8], mut out: Vec<u8>) -> Self {
+        put_start(&mut out, state, raft_state);
+        let mut end = Vec::new();
+        // Releases without late heads cannot read this section.
+        if !state.late.is_empty() {
+            put_section(&mut end, SECTION_LATE_HEADS, |out| state.late.values().for_each(|heads| heads.encode(out)));
+        }
+        put_end(&mut end);
+        Self { out, heads: state.heads.iter().map(Head::capture).enumerate().collect(), section_at: None, end }
+    }
+
+    /// See [`HeadCapture::sort`].
+    pub(super) fn sort(&mut self) {
+        self.heads.iter_mut().for_each(|(_, head)| head.sort());
+    }
+
+    /// Encodes up to `series_max` more series. Returns whether the checkpoint is complete.
+    pub(super) fn advance(&mut self, state: &State, mut series_max: usize) -> bool {
+        while let Some((number, head)) = self.heads.front_mut() {
+            let section_at = *self.section_at.get_or_insert_with(|| begin_section(&mut self.out));
+            let series = head.remaining().min(series_max);
+            head.encode(&state.heads[*number], series, &mut self.out);
+            if head.remaining() > 0 {
+                return false;
+            }
+            series_max -= series;
+            end_section(&mut self.out, section_at, SECTION_HEAD);
+            self.section_at = None;
+            self.heads.pop_front();
+        }
+        self.out.append(&mut self.end);
+        true
+    }
+
+    /// Takes the output of a complete checkpoint.
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.out)
+    }
+}
+
+fn put_start(out: &mut Vec<u8>, state: &State, raft_state: &[u8]) {
     out.extend_from_slice(CHECKPOINT_MAGIC);
     put_section(out, SECTION_PARTITION, |out| {
         put_prefixed(out, raft_state);
@@ -67,14 +122,6 @@ pub(super) fn put(out: &mut Vec<u8>, state: &State, raft_state: &[u8]) {
         }
         state.refs.encode(out);
     });
-    for head in &state.heads {
-        put_section(out, SECTION_HEAD, |out| head.encode(out));
-    }
-    // Releases without late heads cannot read this section.
-    if !state.late.is_empty() {
-        put_section(out, SECTION_LATE_HEADS, |out| state.late.values().for_each(|heads| heads.encode(out)));
-    }
-    put_end(out);
 }
 
 pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckpoint, Malformed> {

@@ -11,9 +11,19 @@ const HEADER_BYTES: usize = 1 + 8 + 4;
 
 /// Appends one section whose payload `fill` writes.
 pub(super) fn put_section(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
-    let start = out.len();
-    out.extend_from_slice(&[0; HEADER_BYTES]);
+    let start = begin_section(out);
     fill(out);
+    end_section(out, start, kind);
+}
+
+/// Appends the space for the header of a section, and returns its position.
+pub(super) fn begin_section(out: &mut Vec<u8>) -> usize {
+    out.extend_from_slice(&[0; HEADER_BYTES]);
+    out.len() - HEADER_BYTES
+}
+
+/// Fills in the header at `start`, for a payload that extends to the end of `out`.
+pub(super) fn end_section(out: &mut [u8], start: usize, kind: u8) {
     let len = (out.len() - start - HEADER_BYTES) as u64;
     out[start] = kind;
     out[start + 1..start + 9].copy_from_slice(&len.to_le_bytes());

@@ -88,3 +88,15 @@ fn a_copy_tells_that_a_chunk_is_damaged() {
     let target = TempDir::new().unwrap();
     open(target.path()).partition.install_checkpoint(&copy, b"").unwrap();
 }
+
+#[test]
+fn a_snapshot_that_is_read_after_its_replica_was_replaced_has_the_earlier_samples() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [source, other, target] = [0, 1, 2].map(|at| open(dirs[at].path()).partition);
+    append_run(&source, 1, 0, 50);
+    append_run(&other, 2, 0, 70);
+    let (then, export) = (dump(&source), source.export());
+    source.install_checkpoint(&other.export_checkpoint(), b"").unwrap();
+    target.install_checkpoint(&pieces(&export).concat(), b"").unwrap();
+    assert_eq!(dump(&target), then);
+}

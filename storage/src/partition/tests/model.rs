@@ -412,4 +412,21 @@ proptest! {
         bench.reopen();
         bench.check();
     }
+
+    #[test]
+    fn commands_between_the_steps_of_a_checkpoint_do_not_change_it(
+        before in prop::collection::vec(ops(), 1..20),
+        during in prop::collection::vec((ops(), 0..3_usize), 1..10),
+    ) {
+        let mut bench = Bench::new();
+        before.into_iter().for_each(|op| bench.run(op));
+        let capture = bench.partition.begin_checkpoint(b"").unwrap().heads;
+        let expected = checkpoint::encode(&bench.partition.state.read(), b"");
+        for (op, series) in during {
+            bench.run(op);
+            capture.advance(series);
+        }
+        prop_assert_eq!(capture.encode().0, expected);
+        bench.check();
+    }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_fs::{File, FileSystem};
+use pharos_fs::{File, FileSystem, SYNC_BYTES_MAX};
 use tracing::{info, warn};
 
 use super::segment;
@@ -263,10 +263,14 @@ pub(super) fn write_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<()>
     write_over(file, from, to, &vec![0; FILL_CHUNK_BYTES.min(to.saturating_sub(from) as usize)])
 }
 
-/// Fills a range of a file by repeating `bytes`.
+/// Fills a range of a file by repeating `bytes`. The caller syncs the last part.
 fn write_over(file: &dyn File, from: u64, to: u64, bytes: &[u8]) -> io::Result<()> {
-    let mut at = from;
+    let (mut at, mut synced) = (from, from);
     while at < to {
+        if at - synced >= SYNC_BYTES_MAX as u64 {
+            file.sync_data()?;
+            synced = at;
+        }
         let len = bytes.len().min((to - at) as usize);
         file.write_all_at(&bytes[..len], at)?;
         at += len as u64;

@@ -26,6 +26,10 @@ pub use config_files::{ConfigFiles, FILE_BYTES_MAX, InMemory, problem, read_text
 pub use disk::Disk;
 pub use map::Map;
 
+/// A large file is synced whenever this much has been written. A disk finishes one sync before the next, so a larger one
+/// would delay the WAL, and with it every write.
+pub const SYNC_BYTES_MAX: usize = 4 << 20;
+
 /// A directory tree.
 pub trait FileSystem: Debug + Send + Sync + 'static {
     /// Creates an empty file and opens it for reading and writing. An existing file is truncated.
@@ -147,6 +151,25 @@ pub fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()>
 /// Writes `bytes` to a file and syncs it. The file's name is durable only once its directory is synced.
 pub fn write_synced(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = fs.create(path)?;
-    file.write_all_at(bytes, 0)?;
+    for (offset, piece) in (0..).step_by(SYNC_BYTES_MAX).zip(bytes.chunks(SYNC_BYTES_MAX)) {
+        if offset > 0 {
+            file.sync_data()?;
+        }
+        file.write_all_at(piece, offset)?;
+    }
     file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_synced_in_pieces_survives_a_power_loss() {
+        let (disk, path) = (sim::Sim::default(), Path::new("/dir/file"));
+        let bytes: Vec<u8> = (0..2 * SYNC_BYTES_MAX + 1).map(|at| (at % 251) as u8).collect();
+        disk.create_dir_all(Path::new("/dir")).and_then(|()| disk.sync_dir(Path::new("/"))).unwrap();
+        replace(&disk, path, &bytes).unwrap();
+        assert!(disk.reboot(1).read(path).unwrap() == bytes);
+    }
 }

@@ -185,6 +185,22 @@ impl Propose {
     }
 }
 
+/// Encodes several messages as one.
+pub(crate) fn encode_list(messages: &[Bytes]) -> Bytes {
+    let mut out = Vec::with_capacity(5 + messages.iter().map(|message| 4 + message.len()).sum::<usize>());
+    out.push(VERSION);
+    put_len32(&mut out, messages.len());
+    messages.iter().for_each(|message| put_prefixed32(&mut out, message));
+    Bytes::from(out)
+}
+
+/// The messages are zero-copy slices of `bytes`.
+pub(crate) fn decode_list(bytes: &Bytes) -> Result<Vec<Bytes>, Malformed> {
+    let mut reader = check_version(bytes)?;
+    let messages = reader.list32(4, |reader| Ok(bytes.slice_ref(reader.prefixed32("message")?)))?;
+    reader.end().map(|()| messages)
+}
+
 const ANSWER: u8 = 0;
 const OVERLOADED: u8 = 1;
 const TOO_LARGE: u8 = 2;
@@ -353,6 +369,8 @@ mod tests {
             command in any_bytes(),
             outcome in any_outcome(),
         ) {
+            let list = vec![command.clone(); values.len()];
+            prop_assert_eq!(decode_list(&encode_list(&list)), Ok(list));
             let groups: Vec<GroupId> = asked.iter().map(|(group, _)| *group).collect();
             let points: Vec<Result<u64, ReadError>> = asked.iter().map(|&(group, term)| match term % 3 {
                 0 => Ok(term),
@@ -382,7 +400,7 @@ mod tests {
             }
             let bytes = Bytes::from(bytes);
             let _ = (ConfirmLeadership::decode(&bytes), ReadIndexRequest::decode(&bytes), Propose::decode(&bytes), TimeoutNow::decode(&bytes));
-            let _ = (decode_bool(&bytes), decode_bools(&bytes), decode_proposed(&bytes));
+            let _ = (decode_bool(&bytes), decode_bools(&bytes), decode_proposed(&bytes), decode_list(&bytes));
             let _ = decode_read_indexes(&bytes, &[GroupId(1), GroupId(2)]);
         }
     }

@@ -23,6 +23,7 @@ use crate::groups::Groups;
 use crate::links::{SAMPLE_INTERVAL, SharedLinks};
 use crate::method;
 use crate::metrics::RaftMetrics;
+use crate::outbox::Outbox;
 use crate::proposer::ProposeError;
 use crate::quorum::{NoQuorum, QuorumWatch};
 
@@ -348,7 +349,7 @@ impl LeaderRouter {
         command: Bytes,
         sending: SendOptions,
     ) -> Result<Bytes, ProposeError> {
-        self.propose_in(group, self.generation(group), command, sending).await
+        self.propose_in(group, self.generation(group), command, sending, None).await
     }
 
     fn generation(&self, group: GroupId) -> Generation {
@@ -362,6 +363,7 @@ impl LeaderRouter {
         generation: Generation,
         command: Bytes,
         sending: SendOptions,
+        outbox: Option<&Outbox>,
     ) -> Result<Bytes, ProposeError> {
         let mut search = self.search(group, sending.timeout);
         let mut last = ProposeError::NotLeader { leader: None };
@@ -372,8 +374,9 @@ impl LeaderRouter {
                 last = ProposeError::Stopped { reason: format!("{group} was restarted meanwhile") };
                 break;
             }
-            let sending = SendOptions { timeout: search.remaining(), ..sending };
-            match self.propose_at(node, group, generation, &command, sending).await {
+            let (linger, timeout) = (sending.linger, search.remaining());
+            let proposal = Propose { group, generation, linger, timeout, command: command.clone() };
+            match self.propose_at(node, proposal, outbox).await {
                 Ok(answer) => {
                     search.found(node);
                     return Ok(answer);
@@ -403,25 +406,27 @@ impl LeaderRouter {
     async fn propose_at(
         &self,
         node: NodeId,
-        group: GroupId,
-        generation: Generation,
-        command: &Bytes,
-        sending: SendOptions,
+        proposal: Propose,
+        outbox: Option<&Outbox>,
     ) -> Result<Bytes, ProposeError> {
-        let SendOptions { linger, timeout, .. } = sending;
+        let Propose { group, generation, linger, timeout, .. } = proposal;
         if node == self.own {
             let Some(group) = self.groups.get(group) else { return Err(ProposeError::NotLeader { leader: None }) };
-            return self.propose_here(&group, generation, command.clone(), linger, timeout).await;
+            return self.propose_here(&group, generation, proposal.command, linger, timeout).await;
         }
-        let bytes = command.len();
+        let bytes = proposal.command.len();
         let permit = self.forwarding.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let _permit = permit.map_err(|_| {
             self.metrics.proposals_rejected.inc();
             ProposeError::ForwardLimit { max: FORWARD_BYTES_MAX }
         })?;
         self.metrics.proposals_forwarded.inc();
-        let request = Propose { group, generation, linger, timeout, command: command.clone() };
-        let call = self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN);
+        let call = async {
+            match outbox {
+                Some(outbox) => outbox.send(node, proposal.encode(), timeout + CALL_MARGIN).await,
+                None => self.call(node, method::PROPOSE, proposal.encode(), timeout + CALL_MARGIN).await,
+            }
+        };
         match self.unless_excluded(node, group, call).await {
             Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {

@@ -50,6 +50,7 @@ use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
 use crate::metrics::Metrics;
+use crate::outbox::{Outbox, PROPOSE_MANY_SINCE};
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::RaftTimes;
 use crate::read_error::ReadError;
@@ -312,7 +313,12 @@ impl RaftNode {
         command: Bytes,
         sending: SendOptions,
     ) -> Result<Bytes, ProposeError> {
-        self.router.propose_in(group_of(partition), generation, command, sending).await
+        self.router.propose_in(group_of(partition), generation, command, sending, None).await
+    }
+
+    /// Returns an outbox for the proposals of one write, or `None` while the cluster has nodes of an older release.
+    pub fn outbox(&self) -> Option<Outbox> {
+        (self.protocol() >= PROPOSE_MANY_SINCE).then(|| Outbox::new(Arc::clone(&self.router)))
     }
 
     /// Runs an application request on a partition's leader, whichever node that is. `ask` calls one node, possibly this

@@ -19,6 +19,7 @@ use crate::group_messages::{self, ConfirmLeadership, Propose, ReadIndexRequest, 
 use crate::leader_router::LeaderRouter;
 use crate::method;
 use crate::metrics::RaftMetrics;
+use crate::proposer::ProposeError;
 use crate::raft::{
     IncomingSnapshot, SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response,
     encode_vote_answer, received_snapshot,
@@ -78,6 +79,7 @@ impl Service for GroupService {
             method::CHECK_VOTES => serving.check_votes(from, &body),
             method::READ_INDEXES => serving.read_indexes(&body).await,
             method::PROPOSE => serving.propose(&body).await,
+            method::PROPOSE_MANY => serving.propose_many(&body).await,
             method::ELECT => serving.elect(from, &body).await,
             _ => Err(rejected("unknown group call method")),
         }
@@ -154,6 +156,16 @@ impl Serving {
         let Propose { group, generation, linger, timeout, command } = readable(Propose::decode(body))?;
         let outcome = self.router.propose_here(&*self.group(group)?, generation, command, linger, timeout).await;
         Ok(group_messages::encode_proposed(&outcome))
+    }
+
+    async fn propose_many(&self, body: &Bytes) -> Result<Bytes, CallError> {
+        let requests = readable(group_messages::decode_list(body))?;
+        let responses = requests.iter().map(|request| async {
+            // A rejected proposal had no effect, so the caller tries the next candidate for it.
+            let elsewhere = |_| group_messages::encode_proposed(&Err(ProposeError::NotLeader { leader: None }));
+            self.propose(request).await.unwrap_or_else(elsewhere)
+        });
+        Ok(group_messages::encode_list(&join_all(responses).await))
     }
 
     async fn elect(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {

@@ -135,7 +135,12 @@ async fn send(member: &Member, request: Request, partitions: u16, random: &mut f
     };
     match request {
         Request::WriteOne => drop(write(random.u16(..partitions)).await.unwrap()),
-        Request::WriteAll => assert!(join_all((0..partitions).map(write)).await.iter().all(Result::is_ok)),
+        Request::WriteAll => {
+            let outbox = node.outbox().expect("all nodes run this release");
+            let generation = |at| node.meta().topology().borrow().placement[usize::from(at)].generation;
+            let write = |at| outbox.propose_in(PartitionId(at), generation(at), command.clone(), sending);
+            assert!(join_all((0..partitions).map(write)).await.iter().all(Result::is_ok));
+        }
         Request::ReadOne => read(random.choice(led).into_iter().collect()).await,
         Request::ReadAll => read(led.into_iter().collect()).await,
     }

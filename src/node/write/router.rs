@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
+use pharos_cluster::outbox::Outbox;
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
@@ -225,9 +226,10 @@ impl WriteRouter {
         }
         let mut delayed = Vec::new();
         let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
+        let outbox = if partitions.len() > 1 { self.cluster.outbox() } else { None };
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
-        let send = |parts: PartitionParts| self.send(parts, route, linger);
+        let send = |parts: PartitionParts| self.send(parts, route, linger, outbox.as_ref());
         for answered in join_all(partitions.into_iter().map(send)).await {
             for PartResponse { partition, positions, answer } in answered? {
                 let from = outcome.rejected.len();
@@ -283,13 +285,19 @@ impl WriteRouter {
         PartitionParts { partition, parts }: PartitionParts,
         route: &Route,
         linger: Duration,
+        outbox: Option<&Outbox>,
     ) -> Result<Vec<PartResponse>, AppendError> {
+        // An outbox would not keep several parts in order.
+        let (id, outbox) = (PartitionId(partition as u16), outbox.filter(|_| parts.len() == 1));
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
             let (generation, command) =
                 (route.generations.get(partition), fence::routed(route.epoch, route.era, command));
-            let proposed = self.cluster.propose_in(PartitionId(partition as u16), generation, command, sending).await;
+            let proposed = match outbox {
+                Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
+                None => self.cluster.propose_in(id, generation, command, sending).await,
+            };
             let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             self.health.succeeded(partition);
             route.check(&answer)?;

@@ -1,7 +1,43 @@
 //! Tests of routing proposals to the leader.
 
 use super::*;
+use crate::generation::Generation;
 use crate::method;
+use crate::outbox::Outbox;
+
+/// Proposes to each partition its number, repeated as often as `sizes` says, through one outbox.
+async fn propose_together(town: &TestCluster, node: NodeId, sizes: &[usize]) -> Vec<Result<Bytes, ProposeError>> {
+    let outbox = Outbox::new(Arc::clone(&town.node(node).router));
+    let propose = |(partition, size): (u16, &usize)| {
+        let command = Bytes::from(partition.to_string().repeat(*size));
+        outbox.propose_in(PartitionId(partition), Generation::FIRST, command, patient(SOON))
+    };
+    futures::future::join_all((0..).zip(sizes).map(propose)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proposals_for_one_node_share_a_call_and_each_gets_its_own_outcome() {
+    let town = TestCluster::of(&[1, 2].map(NodeId), 3).await;
+    let sent = || [method::PROPOSE, method::PROPOSE_MANY].map(|method| town.web.sent(method));
+    let before = sent();
+    let outcomes = propose_together(&town, NodeId(2), &[1, 20_000, 1]).await;
+    assert!(matches!(outcomes[..], [Ok(_), Err(ProposeError::TooLarge { .. }), Ok(_)]), "{outcomes:?}");
+    assert_eq!(sent(), [before[0], before[1] + 1]);
+    assert_eq!([0, 1, 2].map(|partition| town.commands(NodeId(1), partition).concat()), [&b"0"[..], b"", b"2"]);
+    town.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_proposal_whose_leader_has_moved_is_sent_again() {
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 3).await;
+    town.join(NodeId(3)).await;
+    assert!(propose_together(&town, NodeId(3), &[1; 3]).await.iter().all(Result::is_ok));
+    town.group(NodeId(1), 1).transfer(NodeId(2)).await.unwrap();
+    assert!(propose_together(&town, NodeId(3), &[2; 3]).await.iter().all(Result::is_ok));
+    let commands = [(1, 0), (2, 1), (1, 2)].map(|(node, partition)| town.commands(NodeId(node), partition));
+    assert_eq!(commands, [["0", "00"], ["1", "11"], ["2", "22"]]);
+    town.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_answer_that_is_lost_is_an_unknown_outcome_unless_it_may_be_repeated() {

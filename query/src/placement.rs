@@ -47,9 +47,9 @@ pub struct NoReplica {
 
 /// A source of partition locations: [`FixedPlacement`], or a component that watches the replicas of a cluster.
 pub trait Placement: fmt::Debug + Send + Sync {
-    /// Returns the current assignment of partitions to workers, excluding the workers in `lost`. Returns `None` if the
-    /// local node holds all partitions, in which case its engine reads them directly.
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
+    /// Assigns `partitions`, which are in ascending order, to workers other than those in `lost`. Returns `None` if the
+    /// local node holds them all, in which case its engine reads them directly.
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
     /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
 
@@ -58,8 +58,13 @@ pub trait Placement: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Returns an assignment of all partitions to query nodes, or `None` if none of them is available.
-    fn on_query_nodes(&self, _tenant: &TenantId, _lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    /// Assigns `partitions` to query nodes, or returns `None` if none of them is available.
+    fn on_query_nodes(
+        &self,
+        _tenant: &TenantId,
+        _partitions: &[usize],
+        _lost: &[WorkerId],
+    ) -> Result<Option<PlacementSnapshot>, NoReplica> {
         Ok(None)
     }
 }
@@ -153,9 +158,9 @@ impl PlacementSnapshot {
 }
 
 impl Placement for FixedPlacement {
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let mut shares: Vec<(WorkerId, Vec<usize>)> = Vec::new();
-        for (partition, replicas) in self.replicas.iter().enumerate() {
+        for (partition, replicas) in self.replicas.iter().enumerate().filter(|(at, _)| partitions.contains(at)) {
             let worker = replicas.iter().find(|worker| !lost.contains(worker)).ok_or(NoReplica { partition })?;
             match shares.iter_mut().find(|(known, _)| known == worker) {
                 Some((_, partitions)) => partitions.push(partition),
@@ -209,13 +214,14 @@ mod tests {
         let [a, b] = ["a", "b"].map(worker);
         let replicas = vec![vec![a.clone(), b.clone()], vec![b.clone()], vec![a.clone()]];
         let placement = FixedPlacement { replicas, local_worker: None };
-        let whole = placement.snapshot(&[]).unwrap().unwrap();
+        let whole = placement.snapshot(&[0, 1, 2], &[]).unwrap().unwrap();
         assert_eq!(
             whole.shares(),
             [WorkerPartitions::new(a.clone(), vec![0, 2]), WorkerPartitions::new(b.clone(), vec![1])]
         );
-        assert_eq!(placement.snapshot(&[a]), Err(NoReplica { partition: 2 }));
-        assert_eq!(placement.snapshot(&[b]), Err(NoReplica { partition: 1 }));
+        assert_eq!(placement.snapshot(&[1], std::slice::from_ref(&a)).unwrap().unwrap().shares(), &whole.shares()[1..]);
+        assert_eq!(placement.snapshot(&[0, 1, 2], &[a]), Err(NoReplica { partition: 2 }));
+        assert_eq!(placement.snapshot(&[0, 1, 2], &[b]), Err(NoReplica { partition: 1 }));
     }
 
     #[test]
@@ -224,7 +230,7 @@ mod tests {
         let replicas = vec![vec![a.clone(), b.clone()], vec![a.clone(), b.clone()]];
         let of = |here: &WorkerId, lost: &[WorkerId]| {
             let local_worker = Some(here.clone());
-            FixedPlacement { replicas: replicas.clone(), local_worker }.snapshot(lost).unwrap()
+            FixedPlacement { replicas: replicas.clone(), local_worker }.snapshot(&[0, 1], lost).unwrap()
         };
         assert_eq!(of(&a, &[]), None);
         assert_eq!(of(&b, &[]), Some(PlacementSnapshot::new(vec![WorkerPartitions::new(a.clone(), vec![0, 1])])));

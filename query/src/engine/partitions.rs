@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pharos_model::TimestampMs;
+use pharos_model::{Matcher, TimestampMs};
 
 use super::QueryOrigin;
 use super::run::QueryRun;
@@ -11,7 +11,7 @@ use crate::error::QueryError;
 use crate::exec::{QueryContext, leaf_request, raw_request};
 use crate::functions::Grid;
 use crate::placement::is_history;
-use crate::plan::{Op, Plan, Query, Scan, Selector, SubqueryWindow};
+use crate::plan::{Op, Plan, Query, Scan, SubqueryWindow};
 use crate::source::{ScopedSource, partitions_since};
 
 impl QueryRun<'_> {
@@ -20,7 +20,7 @@ impl QueryRun<'_> {
         let from_ms = self.unless_one_era(|| self.start_of_query(query));
         match query {
             Query::Rows(plan) | Query::Subquery { inner: plan, .. } => self.partitions_since(plan, from_ms),
-            Query::Raw { selector, .. } => self.partitions_of_selector(selector, from_ms),
+            Query::Raw { selector, .. } => self.partitions_matching(&selector.matchers, from_ms),
             Query::Text(_) => Vec::new(),
         }
     }
@@ -38,7 +38,7 @@ impl QueryRun<'_> {
         let (mut partitions, mut left) = (BTreeSet::new(), vec![plan]);
         while let Some(plan) = left.pop() {
             if let Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } = &plan.op {
-                let own = self.partitions_of_selector(selector, from_ms);
+                let own = self.partitions_matching(&selector.matchers, from_ms);
                 if own.len() == self.engine.source.partitions() {
                     return own;
                 }
@@ -49,8 +49,8 @@ impl QueryRun<'_> {
         partitions.into_iter().collect()
     }
 
-    fn partitions_of_selector(&self, selector: &Selector, from_ms: TimestampMs) -> Vec<usize> {
-        let (source, matchers) = (&self.engine.source, &selector.matchers);
+    fn partitions_matching(&self, matchers: &[Matcher], from_ms: TimestampMs) -> Vec<usize> {
+        let source = &self.engine.source;
         match self.scope() {
             Some(scope) => partitions_since(&ScopedSource::new(source, scope.clone()), self.tenant, matchers, from_ms),
             None => partitions_since(&**source, self.tenant, matchers, from_ms),
@@ -92,20 +92,21 @@ impl QueryRun<'_> {
         lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, QueryError> {
         let Some(workers) = &self.engine.workers else { return Ok(None) };
+        let placement = &workers.placement;
+        // Workers are chosen for all partitions of the tenant, because the results cache tracks changes in all of them.
+        let of_tenant = || self.partitions_matching(&[], TimestampMs::MIN);
         // Rules stay on the replicas, so that they do not depend on nodes that come and go.
-        if workers.placement.has_query_nodes()
+        if placement.has_query_nodes()
             && matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }))
             && is_history(self.start_of_query(query), self.engine.clock.now_ms())
-            && let Some(snapshot) = workers.placement.on_query_nodes(self.tenant, lost)?
+            && let Some(snapshot) = placement.on_query_nodes(self.tenant, &of_tenant(), lost)?
         {
             return Ok(Some(snapshot));
         }
-        let is_local = |snapshot: &PlacementSnapshot| {
-            let own = workers.placement.local_worker();
-            let share = snapshot.shares().iter().find(|share| Some(&share.worker) == own.as_ref());
-            share.is_some_and(|share| partitions.iter().all(|partition| share.partitions.contains(partition)))
-        };
-        Ok(workers.placement.snapshot(lost)?.filter(|snapshot| !is_local(snapshot)))
+        if placement.snapshot(partitions, lost)?.is_none() {
+            return Ok(None);
+        }
+        Ok(placement.snapshot(&of_tenant(), lost)?)
     }
 
     /// Waits until the local partitions of a query have everything that was acknowledged before it.

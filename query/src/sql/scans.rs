@@ -10,6 +10,7 @@ use pharos_model::duration::format_ms;
 use super::host::SqlContext;
 use crate::distributed::{WorkerId, WorkerPartitions, scan_on_worker};
 use crate::error::{QueryError, fail};
+use crate::partition_set::partition_of;
 use crate::placement::is_history;
 use crate::source::{ReadError, partitions_of, plain_request};
 use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
@@ -91,12 +92,15 @@ impl Scans {
 fn assign(context: &SqlContext, scan: &TableScan, partitions: &[usize], lost: &[WorkerId]) -> Result<Vec<Share>> {
     let all_local = || Ok(vec![Share { worker: None, partitions: partitions.to_vec() }]);
     let Some(placement) = &context.placement else { return all_local() };
+    let mut placed: Vec<usize> = partitions.iter().copied().map(partition_of).collect();
+    placed.sort_unstable();
+    placed.dedup();
     let mut snapshot = None;
     if is_history(scan.range.start_ms, context.query.clock().now_ms()) {
-        snapshot = placement.on_query_nodes(&context.query.tenant, lost).map_err(fail)?;
+        snapshot = placement.on_query_nodes(&context.query.tenant, &placed, lost).map_err(fail)?;
     }
     if snapshot.is_none() {
-        snapshot = placement.snapshot(lost).map_err(fail)?;
+        snapshot = placement.snapshot(&placed, lost).map_err(fail)?;
     }
     let Some(snapshot) = snapshot else { return all_local() };
     let own = placement.local_worker();

@@ -118,14 +118,14 @@ fn worker_id(at: usize) -> WorkerId {
 
 impl Placement for Cluster {
     /// Returns the placement. A call without lost workers marks the start of a new query.
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         if let (Some(victims), []) = (&self.state.victims, lost) {
             let drawn = random(self.state.seed, victims.queries.fetch_add(1, Ordering::Relaxed));
             let worker = worker_id(drawn as usize % WORKERS);
             let batches = (drawn >> 32) % BATCHES_MAX;
             *victims.current.lock() = Some(Victim { worker, batches, is_dead: false });
         }
-        self.state.placement.snapshot(lost)
+        self.state.placement.snapshot(partitions, lost)
     }
 
     fn local_worker(&self) -> Option<WorkerId> {

@@ -1,5 +1,6 @@
 //! Routing for distributed queries: which node reads which partitions, and the channels to those nodes.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,12 +42,17 @@ pub(crate) struct PartitionLocator {
 }
 
 impl PartitionLocator {
-    /// Returns the partitions to request from each node. This node is chosen first, and then the preferred leader.
-    pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+    /// Returns which of `partitions` to request from each node. This node is chosen first, and then the preferred
+    /// leader.
+    pub(crate) fn shares(
+        &self,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        lost: &[NodeId],
+    ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
-        let alive = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
+        let alive = LazyCell::new(|| self.liveness.filter_alive(topology.current_members().map(|it| it.spec.id)));
         let has_fallen_silent = |node| self.peers().since_last_message(node) > Some(QUORUM_SILENCE_MAX);
-        shares(&topology, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
+        shares(&topology, partitions, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
     }
 
     /// Returns the replicas of a partition in the order in which to try them: this node, and then those that are alive.
@@ -68,13 +74,15 @@ impl PartitionLocator {
 
 fn shares(
     topology: &Topology,
+    partitions: impl IntoIterator<Item = PartitionId>,
     own: NodeId,
     lost: &[NodeId],
     is_alive: impl Fn(NodeId) -> bool,
     has_fallen_silent: impl Fn(NodeId) -> bool,
 ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
     let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
-    for (partition, placed) in topology.placement.iter().enumerate().take(topology.partitions_in_use().into()) {
+    for id in partitions {
+        let Some(placed) = topology.placement.get(usize::from(id.0)) else { continue };
         // A node that is leaving keeps its replica until the placement changes. A node that is receiving a replica is
         // not queried yet.
         let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));
@@ -86,8 +94,7 @@ fn shares(
             None => candidates().find(|node| is_alive(*node)).or_else(|| candidates().next()),
             local => local,
         };
-        let node = node.ok_or(NoReplica { partition })?;
-        let id = PartitionId(partition as u16);
+        let node = node.ok_or(NoReplica { partition: id.0.into() })?;
         match shares.iter_mut().find(|(known, _)| *known == node) {
             Some((_, partitions)) => partitions.push(id),
             None => shares.push((node, vec![id])),
@@ -97,9 +104,9 @@ fn shares(
 }
 
 impl Placement for PartitionLocator {
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
-        let shares = self.shares(&lost)?;
+        let shares = self.shares(ids(partitions), &lost)?;
         if shares.iter().all(|(node, _)| *node == self.own) {
             return Ok(None);
         }
@@ -114,7 +121,12 @@ impl Placement for PartitionLocator {
         self.topology.borrow().query_nodes().next().is_some()
     }
 
-    fn on_query_nodes(&self, tenant: &TenantId, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn on_query_nodes(
+        &self,
+        tenant: &TenantId,
+        partitions: &[usize],
+        lost: &[WorkerId],
+    ) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
         let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
         let alive = self.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
@@ -125,9 +137,14 @@ impl Placement for PartitionLocator {
         if usable.is_empty() || topology.query_nodes().any(|member| lost.contains(&member.spec.id)) {
             return Ok(None);
         }
-        let readers = spread_over(&usable, tenant, topology.partitions_in_use());
-        Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(self.shares(&lost)?))))
+        let readers = spread_over(&usable, tenant, partitions);
+        let replicas = self.shares(ids(partitions), &lost)?;
+        Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(replicas))))
     }
+}
+
+fn ids(partitions: &[usize]) -> impl Iterator<Item = PartitionId> {
+    partitions.iter().map(|partition| PartitionId(*partition as u16))
 }
 
 fn of_workers(shares: Vec<(NodeId, Vec<PartitionId>)>) -> Vec<WorkerPartitions> {
@@ -139,12 +156,12 @@ fn of_workers(shares: Vec<(NodeId, Vec<PartitionId>)>) -> Vec<WorkerPartitions> 
 
 /// Assigns partitions to query nodes by rendezvous hashing, so that their caches stay warm when other nodes come and
 /// go. The hash uses the address, because a query node gets a new id at each start.
-fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: u16) -> Vec<(NodeId, Vec<PartitionId>)> {
+fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[usize]) -> Vec<(NodeId, Vec<PartitionId>)> {
     let mut shares = BTreeMap::<NodeId, Vec<PartitionId>>::new();
-    for partition in 0..partitions {
-        let seed = XxHash64::oneshot(partition.into(), tenant.as_str().as_bytes());
+    for partition in ids(partitions) {
+        let seed = XxHash64::oneshot(partition.0.into(), tenant.as_str().as_bytes());
         if let Some(node) = nodes.iter().max_by_key(|node| XxHash64::oneshot(seed, node.peer.as_bytes())) {
-            shares.entry(node.id).or_default().push(PartitionId(partition));
+            shares.entry(node.id).or_default().push(partition);
         }
     }
     shares.into_iter().collect()
@@ -208,7 +225,8 @@ mod tests {
     }
 
     fn asked(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {
-        let shares = shares(&topology(replicas), NodeId(1), lost, |node| !dead.contains(&node), |_| false);
+        let all = (0..replicas.len() as u16).map(PartitionId);
+        let shares = shares(&topology(replicas), all, NodeId(1), lost, |node| !dead.contains(&node), |_| false);
         let plain = |shares: Vec<(NodeId, Vec<PartitionId>)>| {
             shares.into_iter().map(|(node, of)| (node, of.into_iter().map(|id| id.0).collect())).collect()
         };
@@ -237,10 +255,19 @@ mod tests {
     fn a_partition_without_a_quorum_is_not_requested_from_silent_nodes() {
         let placed = topology(&[&[2, 3, 4].map(NodeId), &[4, 5, 2].map(NodeId)]);
         let is_silent = |node: NodeId| [2, 3].contains(&node.0);
-        let chosen = |lost: &[NodeId]| shares(&placed, NodeId(1), lost, |node| !is_silent(node), is_silent);
+        let chosen =
+            |lost: &[NodeId]| shares(&placed, ids(&[0, 1]), NodeId(1), lost, |node| !is_silent(node), is_silent);
         assert_eq!(chosen(&[]), Ok(vec![(NodeId(1), vec![PartitionId(0)]), (NodeId(4), vec![PartitionId(1)])]));
         // The remaining replica may still be in contact with the others.
         assert_eq!(chosen(&[NodeId(1)]), Ok(vec![(NodeId(4), vec![PartitionId(0), PartitionId(1)])]));
+    }
+
+    #[test]
+    fn partitions_that_are_not_read_need_no_replica() {
+        let placed = topology(&[&[NodeId(2)], &[NodeId(3)]]);
+        let chosen = |partitions| shares(&placed, ids(partitions), NodeId(1), &[NodeId(2)], |_| true, |_| false);
+        assert_eq!(chosen(&[1]), Ok(vec![(NodeId(3), vec![PartitionId(1)])]));
+        assert_eq!(chosen(&[0, 1]), Err(NoReplica { partition: 0 }));
     }
 
     #[test]

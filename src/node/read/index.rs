@@ -178,17 +178,14 @@ impl Node {
 
     /// Returns the partitions to request from each node, without those that cannot match.
     fn shares(&self, asked: &IndexRequest, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
-        let mut shares = match &self.member {
-            Some(_) => self.locator.shares(lost)?,
-            None => vec![(self.id(), self.local.partitions().collect())],
+        let partitions: Vec<PartitionId> = match self.local.layouts(&asked.tenant) {
+            Some(layouts) => asked.partitions(&layouts).into_iter().collect(),
+            None => self.local.partitions().collect(),
         };
-        if let Some(only) = self.local.layouts(&asked.tenant).map(|layouts| asked.partitions(&layouts)) {
-            shares.retain_mut(|(_, partitions)| {
-                partitions.retain(|partition| only.contains(partition));
-                !partitions.is_empty()
-            });
+        match &self.member {
+            None if !partitions.is_empty() => Ok(vec![(self.id(), partitions)]),
+            _ => self.locator.shares(partitions, lost),
         }
-        Ok(shares)
     }
 
     async fn find_at(

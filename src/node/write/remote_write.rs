@@ -103,7 +103,7 @@ impl Source for LedPartitions {
             client::call(&**self.locator.peers(), node, method::SENT_BEFORE, &request).await.unwrap_or(false)
         };
         Box::pin(async move {
-            let Ok(shares) = self.locator.shares(&[]) else { return false };
+            let Ok(shares) = self.locator.shares(self.local.partitions(), &[]) else { return false };
             join_all(shares.into_iter().map(ask)).await.into_iter().all(|has_sent| has_sent)
         })
     }

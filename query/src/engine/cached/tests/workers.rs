@@ -40,7 +40,7 @@ impl Movable {
 }
 
 impl Placement for Movable {
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         // Each worker is the fallback for the other.
         let stand_ins = [worker("a"), worker("b")];
         let in_order = |first: &WorkerId| {
@@ -48,7 +48,7 @@ impl Placement for Movable {
             std::iter::once(first).chain(others).cloned().collect()
         };
         let replicas = self.owners.lock().iter().map(in_order).collect();
-        FixedPlacement { replicas, local_worker: None }.snapshot(lost)
+        FixedPlacement { replicas, local_worker: None }.snapshot(partitions, lost)
     }
 
     fn local_worker(&self) -> Option<WorkerId> {
@@ -173,8 +173,8 @@ struct AtHome {
 }
 
 impl Placement for AtHome {
-    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
-        let snapshot = self.movable.snapshot(lost)?;
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let snapshot = self.movable.snapshot(partitions, lost)?;
         let is_here = |snapshot: &PlacementSnapshot| snapshot.shares().iter().all(|share| share.worker == worker("a"));
         Ok(snapshot.filter(|snapshot| !is_here(snapshot)))
     }

@@ -217,6 +217,28 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
+        // A series that moves is stored era by era, or remote write could send its later samples first. A handle is
+        // valid in only one era, so such a series has fresh samples.
+        let times = batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts));
+        let eras = if batch.fresh.is_empty() { Vec::new() } else { route.homes.divide(times) };
+        if eras.is_empty() {
+            return self.propose_together(batch, route, selection, outcome).await;
+        }
+        let mut delayed = Vec::new();
+        for times in eras {
+            let selection = Selection { times: Some(times), ..selection.clone() };
+            delayed.extend(Box::pin(self.propose_together(batch, route, selection, outcome)).await?);
+        }
+        Ok(delayed)
+    }
+
+    async fn propose_together(
+        &self,
+        batch: &Arc<SampleBatch>,
+        route: &Route,
+        selection: Selection,
+        outcome: &mut AppendOutcome,
+    ) -> Result<Vec<usize>, AppendError> {
         let selection = Arc::new(selection);
         let partitions = self.split(batch, &selection, &route.homes).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.

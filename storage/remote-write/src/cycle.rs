@@ -5,8 +5,7 @@
 //! samples of all partitions are batched together and sent by several concurrent shards. Within a cycle a series always
 //! uses the same shard, and cycles do not overlap, so the samples of a series arrive in order.
 //!
-//! A series can move to another partition when an era starts. No partition sends past that time until all have sent up
-//! to it, because a destination would otherwise reject the older samples of the series.
+//! [`crate::eras`] keeps that order when a series moves to another partition.
 //!
 //! The backlog stays in the partitions. While a destination is down, only the batches that its shards hold are in
 //! memory.
@@ -25,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use crate::batch::Batch;
+use crate::eras::{EraStarts, Sent};
 use crate::fill::{Filler, Part, RoundSelection, parts};
 use crate::metrics::DropReason;
 use crate::pace::{Cycle, CycleSettings};
@@ -47,11 +47,8 @@ pub(crate) struct Runner {
     clock: Arc<dyn Clock>,
     recipient: Recipient,
     pace: CycleSettings,
-    /// For each partition, the number of the last round (time range of samples) that this node has sent completely. An
-    /// entry is removed when this node stops leading the partition.
-    sent: BTreeMap<PartitionId, u64>,
-    /// The newest start of an era up to which all partitions are known to have sent their samples.
-    passed_ms: TimestampMs,
+    /// For each partition, what this node has sent last. An entry is removed when this node stops leading the partition.
+    sent: BTreeMap<PartitionId, Sent>,
     filler: Option<Box<Filler>>,
 }
 
@@ -61,6 +58,8 @@ pub(crate) struct Runner {
 struct Round {
     partition: PartitionId,
     position: Position,
+    /// The start of an era, if `position` is only the part of the round before it.
+    before_ms: Option<TimestampMs>,
     /// Whether an earlier leader may already have sent some of these samples.
     is_repeated: bool,
 }
@@ -70,8 +69,7 @@ struct Round {
 struct Rounds {
     rounds: Vec<Round>,
     is_behind: bool,
-    /// Whether the sending progress of every partition could be read and updated. If not, a partition that is missing
-    /// from `rounds` may still have unsent samples.
+    /// Whether no partition that is missing from `rounds` has unsent samples.
     are_all_known: bool,
 }
 
@@ -79,16 +77,7 @@ impl Runner {
     pub(crate) fn new(source: Arc<dyn Source>, sender: Arc<Sender>, clock: Arc<dyn Clock>, tenant: TenantId) -> Self {
         let recipient = Recipient { tenant, destination: sender.destination.id.clone() };
         let pace = CycleSettings::new(&sender.destination.config.queue_config);
-        Self {
-            source,
-            sender,
-            clock,
-            recipient,
-            pace,
-            sent: BTreeMap::new(),
-            passed_ms: TimestampMs::MIN,
-            filler: None,
-        }
+        Self { source, sender, clock, recipient, pace, sent: BTreeMap::new(), filler: None }
     }
 
     /// Sends until `stop` is cancelled.
@@ -110,16 +99,20 @@ impl Runner {
             }
         }
         // Record in the Raft logs which time ranges were sent completely, so that the next leader does not resend them.
-        let told = join_all(self.sent.iter().map(|(partition, round)| self.commit_sent_round(*partition, *round)));
+        let told = join_all(self.sent.iter().map(|(partition, sent)| self.commit_sent_round(*partition, *sent)));
         let _ = tokio::time::timeout(FINISH_MAX, told).await;
     }
 
-    async fn commit_sent_round(&self, partition: PartitionId, sent_round: u64) {
+    async fn commit_sent_round(&self, partition: PartitionId, sent: Sent) {
+        let Sent { round: sent_round, before_ms } = sent;
         if let Ok(Some(position)) = self.source.position(partition, &self.recipient).await
             && position.round == sent_round
             && !position.is_empty()
         {
-            let change = Change::Next { sent_round, watermark_ms: position.watermark_ms };
+            let change = match before_ms {
+                Some(before_ms) => Change::Part { sent_round, before_ms },
+                None => Change::Next { sent_round, watermark_ms: position.watermark_ms },
+            };
             let _ = self.source.write(partition, Record { recipient: self.recipient.clone(), change }).await;
         }
     }
@@ -133,10 +126,10 @@ impl Runner {
         let begun = Instant::now();
         let led = self.source.led();
         self.sent.retain(|partition, _| led.contains(partition));
-        let barriers = if led.is_empty() { Vec::new() } else { self.barriers().await };
-        let Rounds { rounds, is_behind, are_all_known } = self.rounds(&led, &barriers).await;
+        let eras = EraStarts(self.source.era_starts());
+        let Rounds { rounds, is_behind, are_all_known } = self.rounds(&led, &eras).await;
         if rounds.is_empty() {
-            if are_all_known && barriers.first().is_none_or(|start_ms| *start_ms > self.clock.now_ms()) {
+            if are_all_known {
                 self.sender.metrics.set_all_sent();
             }
             return is_behind;
@@ -204,37 +197,36 @@ impl Runner {
         }
     }
 
-    /// Returns the starts of eras that sending must not pass yet, in ascending order.
-    async fn barriers(&mut self) -> Vec<TimestampMs> {
-        let mut starts = self.source.era_starts();
-        for &start_ms in starts.iter().rev() {
-            if (self.passed_ms + 1..=self.clock.now_ms()).contains(&start_ms)
-                && self.source.is_sent_before(start_ms, &self.recipient).await
-            {
-                self.passed_ms = start_ms;
-            }
-        }
-        starts.retain(|start_ms| *start_ms > self.passed_ms);
-        starts
+    /// Returns the starts of eras that hold back any of the rounds, which must have been committed.
+    async fn barriers(&self, rounds: impl Iterator<Item = &Round>, eras: &EraStarts) -> BTreeSet<TimestampMs> {
+        let awaited: BTreeSet<TimestampMs> = rounds.flat_map(|round| eras.awaited_by(&round.position)).collect();
+        let are_passed = join_all(awaited.iter().map(|ts| self.source.is_sent_before(*ts, &self.recipient))).await;
+        awaited.into_iter().zip(are_passed).filter(|(_, is_passed)| !is_passed).map(|(start_ms, _)| start_ms).collect()
     }
 
     /// Chooses the time range to send next from each partition in `led`. Returns the ranges after they have been
     /// committed to the partitions' Raft logs.
-    async fn rounds(&self, led: &BTreeSet<PartitionId>, barriers: &[TimestampMs]) -> Rounds {
+    async fn rounds(&self, led: &BTreeSet<PartitionId>, eras: &EraStarts) -> Rounds {
         self.show_highest();
         let mut rounds = Rounds { are_all_known: true, ..Rounds::default() };
-        let begin = |partition: PartitionId| async move { (partition, self.begin(partition, barriers).await) };
-        for (partition, begun) in join_all(led.iter().copied().map(begin)).await {
-            match begun {
-                Ok(Some((round, has_more))) => {
-                    rounds.is_behind |= has_more;
-                    rounds.rounds.push(round);
-                }
-                Ok(None) => {}
+        let begin = |partition: PartitionId| async move { (partition, self.begin(partition, eras).await) };
+        let mut begun = Vec::new();
+        for (partition, round) in join_all(led.iter().copied().map(begin)).await {
+            match round {
+                Ok(round) => begun.extend(round),
                 Err(error) => {
                     rounds.are_all_known = false;
                     debug!(%partition, %error, "cannot start a remote write round, skipping the partition for this cycle");
                 }
+            }
+        }
+        let barriers = self.barriers(begun.iter().map(|(round, _)| round), eras).await;
+        for (round, has_more) in begun {
+            if round.position.is_empty() || eras.awaited_by(&round.position).any(|ts| barriers.contains(&ts)) {
+                rounds.are_all_known = false;
+            } else {
+                rounds.is_behind |= has_more;
+                rounds.rounds.push(round);
             }
         }
         rounds
@@ -242,20 +234,19 @@ impl Runner {
 
     /// Returns the samples to send next from a partition, if any, and whether newer samples are ready to be sent
     /// immediately after them.
-    async fn begin(
-        &self,
-        partition: PartitionId,
-        barriers: &[TimestampMs],
-    ) -> Result<Option<(Round, bool)>, SourceError> {
+    async fn begin(&self, partition: PartitionId, eras: &EraStarts) -> Result<Option<(Round, bool)>, SourceError> {
         let newest_ms = self.source.newest_ms(partition, &self.recipient.tenant);
         let mut position = self.source.position(partition, &self.recipient).await?;
-        let barrier = position.as_ref().and_then(|it| barriers.iter().find(|start_ms| **start_ms > it.watermark_ms));
         let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
-        let settled_ms = barrier.map_or(settled_ms, |start_ms| settled_ms.min(start_ms - 1));
-        let sent_round = self.sent.get(&partition).copied();
+        let sent = self.sent.get(&partition).copied();
+        let sent_round = sent.and_then(Sent::whole_round);
         let seen = PartitionProgress { sent_round, newest_ms, settled_ms, step_ms: self.pace.step_ms };
         let mut is_repeated = true;
-        match next_step(position.as_ref(), seen) {
+        let step = match (next_step(position.as_ref(), seen), &position) {
+            (Step::Send, Some(position)) => eras.completion(position, sent).map_or(Step::Send, Step::Write),
+            (step, _) => step,
+        };
+        match step {
             Step::Wait => return Ok(None),
             Step::Send => {}
             Step::Write(change) => {
@@ -277,7 +268,9 @@ impl Runner {
         let Some(position) = position.filter(|position| !position.is_empty()) else { return Ok(None) };
         let has_more =
             newest_ms.is_some_and(|newest_ms| newest_ms > position.watermark_ms) && position.watermark_ms < settled_ms;
-        Ok(Some((Round { partition, position, is_repeated }, has_more)))
+        let before_ms = eras.end_of_part(&position);
+        let position = before_ms.map(|start_ms| position.before(start_ms)).unwrap_or(position);
+        Ok(Some((Round { partition, position, before_ms, is_repeated }, has_more)))
     }
 
     /// Reads the samples of `rounds` from storage and sends them to the destination. The result lists each partition
@@ -290,14 +283,14 @@ impl Runner {
         // will have been sent, which the metric for the highest sent timestamp reports.
         let until_ms = rounds.iter().map(|round| round.position.watermark_ms).min();
         for round in rounds {
-            let (partition, number) = (round.partition, round.position.round);
+            let (partition, done) = (round.partition, Sent { round: round.position.round, before_ms: round.before_ms });
             if round.position.resend.has_overflown() {
                 self.sender.metrics.repeated_ranges.inc();
             }
             let read;
             (filler, read) = self.read(round, filler, &mut shards).await;
             match read {
-                Ok(()) => drop(sent.insert(partition, number)),
+                Ok(()) => drop(sent.insert(partition, done)),
                 Err(error) => warn!(%partition, %error, "cannot read samples for remote write, will retry"),
             }
         }
@@ -400,10 +393,9 @@ async fn begin_new_partitions(source: Arc<dyn Source>, clock: Arc<dyn Clock>, re
     }
 }
 
-/// The result of sending one time range from each partition. `rounds` has the round number of each partition that was
-/// sent completely.
+/// The result of sending one time range from each partition. `rounds` has the partitions for which that succeeded.
 struct RoundOutcomes {
-    rounds: BTreeMap<PartitionId, u64>,
+    rounds: BTreeMap<PartitionId, Sent>,
     /// The number of series that had samples sent.
     series: usize,
     filler: Option<Box<Filler>>,

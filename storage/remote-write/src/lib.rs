@@ -15,6 +15,7 @@ pub mod position;
 pub mod source;
 
 mod cycle;
+mod eras;
 mod pace;
 mod round;
 

@@ -14,7 +14,7 @@ mod codec;
 use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, MutexGuard};
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 pub use behind::Behind;
 pub use codec::RECORD_KIND;
@@ -46,6 +46,9 @@ pub enum Change {
     /// Marks the round with the number `sent_round` as completely sent, and starts the next round, which sends the
     /// samples up to `watermark_ms`.
     Next { sent_round: u64, watermark_ms: TimestampMs },
+    /// Marks the samples before `before_ms` of the round `sent_round` as sent. The next round has its remaining samples,
+    /// and the late samples before that time.
+    Part { sent_round: u64, before_ms: TimestampMs },
     /// Stops tracking the destination and deletes its progress.
     End,
 }
@@ -70,8 +73,11 @@ impl Verdict {
 }
 
 /// Late samples hold back the start of an era only if they are this close to it. A backfill of older ones could
-/// otherwise keep all current samples from being sent for hours.
+/// otherwise keep all current samples from being sent for hours. Applying a record depends on this and the next value.
 const AWAITED_LATE_MS: i64 = 5 * 60_000;
+
+/// How far a sender that lags can be behind the start of an era. Earlier samples are those of a backfill.
+pub(crate) const SENDER_LAG_MAX_MS: i64 = 70 * 60_000;
 
 /// How far one tenant's samples in a partition have been sent to one destination. Samples are sent in numbered rounds,
 /// each of which covers the next time range.
@@ -101,14 +107,46 @@ impl Position {
         self.sent_ms >= self.watermark_ms && self.resend.is_empty()
     }
 
-    /// Returns whether no sample before `ts` is waiting, given the newest sample of the partition. A partition that has
-    /// begun to send later samples counts as done, because it began only after all partitions were.
+    /// Returns whether no sample before `ts` is waiting, given the newest sample of the partition.
     pub fn has_sent_before(&self, ts: TimestampMs, newest_ms: Option<TimestampMs>) -> bool {
-        let has_reached = self.watermark_ms == ts - 1 || newest_ms <= Some(self.watermark_ms);
-        let is_awaited = |late: &Behind| late.range().is_some_and(|range| range.end_ms >= ts - AWAITED_LATE_MS);
-        let is_waiting = self.sent_ms < self.watermark_ms || is_awaited(&self.resend) || is_awaited(&self.behind);
-        self.watermark_ms >= ts || (has_reached && !is_waiting)
+        let has_reached = self.watermark_ms >= ts - 1 || newest_ms <= Some(self.watermark_ms);
+        has_reached && !self.has_unsent_before(ts)
     }
+
+    /// Returns whether this round or the late samples include times shortly before `ts`.
+    pub(crate) fn has_unsent_before(&self, ts: TimestampMs) -> bool {
+        self.sent_ms < self.watermark_ms.min(ts - 1) || is_awaited(&self.resend, ts) || is_awaited(&self.behind, ts)
+    }
+
+    /// Returns the part of this round that precedes `ts`.
+    pub(crate) fn before(&self, ts: TimestampMs) -> Self {
+        Self {
+            round: self.round,
+            sent_ms: self.sent_ms.min(ts - 1),
+            watermark_ms: self.watermark_ms.min(ts - 1),
+            resend: self.resend.within(TimeRange::new(TimestampMs::MIN, ts - 1)),
+            behind: self.behind.clone(),
+        }
+    }
+
+    fn complete_part(&mut self, before_ms: TimestampMs) {
+        let earlier = TimeRange::new(TimestampMs::MIN, before_ms.saturating_sub(1));
+        let later = TimeRange::new(before_ms, TimestampMs::MAX);
+        self.round += 1;
+        self.sent_ms = self.sent_ms.max(self.watermark_ms.min(earlier.end_ms));
+        self.resend = self.resend.within(later);
+        // The samples of a backfill stay behind, or they could keep the rest of the round from being sent.
+        if is_awaited(&self.behind, before_ms) {
+            self.resend.add_within(&self.behind, earlier);
+            self.behind = self.behind.within(later);
+        }
+    }
+}
+
+/// Returns whether any late samples hold back the era that starts at `ts`.
+fn is_awaited(late: &Behind, ts: TimestampMs) -> bool {
+    let starts = ts.saturating_sub(SENDER_LAG_MAX_MS)..ts;
+    late.ranges().any(|range| starts.contains(&range.start_ms) && range.end_ms >= ts.saturating_sub(AWAITED_LATE_MS))
 }
 
 /// The sending progress of one partition, for every tenant and destination.
@@ -190,6 +228,9 @@ fn apply(positions: &mut BTreeMap<Recipient, Position>, record: Record) -> Verdi
             position.sent_ms = position.watermark_ms;
             position.watermark_ms = position.watermark_ms.max(watermark_ms);
             position.resend = std::mem::take(&mut position.behind);
+        }
+        (Change::Part { sent_round, before_ms }, Some(position)) if position.round == sent_round => {
+            position.complete_part(before_ms);
         }
         (Change::End, Some(_)) => {
             positions.remove(&recipient);

@@ -69,7 +69,11 @@ impl Memory {
     }
 
     pub(crate) fn all(&self) -> Samples {
-        self.partitions.iter().flat_map(|partition| partition.lock().samples.clone()).collect()
+        let mut all = Samples::new();
+        for (labels, samples) in self.partitions.iter().flat_map(|partition| partition.lock().samples.clone()) {
+            all.entry(labels).or_default().extend(samples);
+        }
+        all
     }
 }
 

@@ -49,8 +49,9 @@ impl WriteRouter {
             let mut admitted = self.apply_global_limits(guard, batch, &route.homes, &mut pending, outcome).await?;
             let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
             let ceilings = self.ceilings(&plan, batch);
-            let delayed =
-                self.propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings }, outcome).await?;
+            let delayed = self
+                .propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings, times: None }, outcome)
+                .await?;
             drop(admitted);
             record_refused(guard, &plan, batch, &refused, outcome);
             if delayed.is_empty() && waiting.is_empty() {

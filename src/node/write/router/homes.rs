@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimestampMs};
+use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimeRange, TimestampMs};
 
 /// A series that moves stays in the head of its former partition for at most about this long, which is the time after
 /// which even an idle head is sealed.
@@ -42,6 +42,22 @@ impl Homes {
 
     pub(super) fn of(&self, labels: &LabelSet, ts: TimestampMs) -> PartitionId {
         self.span_at(ts).layout.of_series(&self.tenant, labels)
+    }
+
+    /// Divides all time at the changes between the oldest and the newest of `times`. Returns nothing if there are none.
+    pub(super) fn divide(&self, times: impl Iterator<Item = TimestampMs>) -> Vec<TimeRange> {
+        if !self.has_changed() {
+            return Vec::new();
+        }
+        let (oldest, newest) = times.fold((TimestampMs::MAX, TimestampMs::MIN), |(a, b), ts| (a.min(ts), b.max(ts)));
+        let (mut ranges, mut start_ms) = (Vec::new(), TimestampMs::MIN);
+        for span in self.spans[1..].iter().filter(|span| oldest < span.from_ms && span.from_ms <= newest) {
+            ranges.push(TimeRange::new(std::mem::replace(&mut start_ms, span.from_ms), span.from_ms - 1));
+        }
+        if !ranges.is_empty() {
+            ranges.push(TimeRange::new(start_ms, TimestampMs::MAX));
+        }
+        ranges
     }
 
     /// Returns the layout that includes the partitions of all others.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
-use pharos_model::{LabelSet, PartitionId, TimestampMs};
+use pharos_model::{LabelSet, PartitionId, TimeRange, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
 use super::homes::Homes;
@@ -43,7 +43,7 @@ pub(super) struct RecordRules {
 
 /// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
 /// batch without ceilings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
     /// Whether each fresh sample is included.
     pub fresh: Option<Vec<bool>>,
@@ -51,6 +51,8 @@ pub(super) struct Selection {
     pub is_repeat: bool,
     /// Indexed by partition.
     pub ceilings: Vec<Option<Ceiling>>,
+    /// The timestamps that are included.
+    pub times: Option<TimeRange>,
 }
 
 impl Selection {
@@ -82,16 +84,22 @@ pub(super) fn split(
     let mut splitter = Splitter::new(batch, selection, terms, homes);
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
+    let times = selection.times.unwrap_or(TimeRange::ALL);
     let mut histograms = batch.histograms.known.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
     for (position, sample) in known.iter().enumerate() {
+        let histogram = histograms.next_if(|(at, _)| *at == position);
+        let start = start_timestamps.next_if(|(at, _)| *at == position);
+        if !times.contains(sample.ts) {
+            continue;
+        }
         let (partition, series) = open_handle(sample.series);
         let open = splitter.open(partition);
-        match histograms.next_if(|(at, _)| *at == position) {
+        match histogram {
             Some((_, histogram)) => open.record.push_known_histogram(series, sample.ts, histogram),
             None => open.record.push_known(series, sample.ts, sample.value),
         }
-        if let Some((_, start)) = start_timestamps.next_if(|(at, _)| *at == position) {
+        if let Some((_, start)) = start {
             open.record.start_known(*start);
         }
         open.positions.known.push(position);
@@ -101,7 +109,7 @@ pub(super) fn split(
     for (position, fresh) in batch.fresh.iter().enumerate() {
         let histogram = histograms.next_if(|(at, _)| *at == position);
         let start = start_timestamps.next_if(|(at, _)| *at == position);
-        if !selection.includes(position) {
+        if !selection.includes(position) || !times.contains(fresh.sample.ts) {
             continue;
         }
         let partition = splitter.partition_of(&fresh.labels, fresh.sample.ts);
@@ -117,7 +125,7 @@ pub(super) fn split(
         open.positions.fresh.push(position);
     }
     let is_included = selection.exemplar_filter(batch);
-    for exemplar in batch.exemplars.iter().filter(|exemplar| is_included(&exemplar.series)) {
+    for exemplar in batch.exemplars.iter().filter(|it| is_included(&it.series) && times.contains(it.exemplar.ts)) {
         let partition = splitter.partition_of(&exemplar.series, exemplar.exemplar.ts);
         splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
     }

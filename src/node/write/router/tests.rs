@@ -298,7 +298,7 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     let terms = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..TERMS };
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
         let ceilings = vec![Some(Ceiling::Bytes(7))];
-        let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings };
+        let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings, times: None };
         let part = split(&batch, &selection, terms, &fixed(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
         assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));
@@ -311,4 +311,22 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
 fn fixed(partitions: u16) -> Homes {
     let tenant = TenantId::anonymous();
     Homes::new(&tenant, &pharos_model::Schedule::fixed(partitions).of_wide_tenant(&tenant))
+}
+
+#[test]
+fn a_batch_that_spans_eras_is_divided_at_their_starts() {
+    let tenant = TenantId::anonymous();
+    let era = |(from_ms, partitions)| pharos_model::Era { from_ms, partitions, spread: Default::default() };
+    let schedule = pharos_model::Schedule::new(1, [(10, 2), (20, 3), (30, 4)].map(era).into());
+    let (homes, series) = (Homes::new(&tenant, &schedule.of_wide_tenant(&tenant)), LabelSet::from_pairs([("a", "b")]));
+    let positions = |times: &[i64]| {
+        let batch = SampleBatch { fresh: times.iter().map(|ts| sample(&series, *ts)).collect(), ..Default::default() };
+        let of_era = |times| {
+            let partitions = split(&batch, &Selection { times: Some(times), ..Selection::default() }, TERMS, &homes);
+            partitions.into_iter().flat_map(|it| it.parts).flat_map(|part| part.positions.fresh).collect::<Vec<_>>()
+        };
+        homes.divide(times.iter().copied()).into_iter().map(of_era).collect::<Vec<_>>()
+    };
+    assert_eq!(positions(&[9, 10, 19, 20]), [vec![0], vec![1, 2], vec![3]]);
+    assert_eq!(positions(&[10, 19]), Vec::<Vec<usize>>::new());
 }

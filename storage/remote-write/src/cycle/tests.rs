@@ -316,3 +316,58 @@ async fn a_stream_of_old_samples_does_not_hold_back_a_new_era() {
     }
     assert!(world.receiver.lock().samples.keys().any(|labels| labels.ends_with(b"current")));
 }
+
+#[tokio::test]
+async fn series_of_lagging_senders_arrive_in_order_when_they_move() {
+    const PARTITIONS: u64 = 3;
+    for seed in 0..6_u64 {
+        let world = World::new(PARTITIONS as u16).await;
+        let mut runners = [(); PARTITIONS as usize].map(|()| world.runner(""));
+        runners[0].cycle().await;
+        let starts = [100_000, 130_000, 400_000].map(|after_ms| START_MS + after_ms);
+        world.source.era_starts.lock().extend(starts);
+        let mut random = seed;
+        let mut draw = |below: u64| {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (random >> 33) % below
+        };
+        let mut newest_ms = [START_MS; 6];
+        for step in 0..160 {
+            world.pass(5);
+            // Each sender is rarely heard from, and then catches up at once. Its series moves in every era.
+            for (series, ts) in newest_ms.iter_mut().enumerate().filter(|_| step < 110) {
+                let until_ms = if draw(1 + 4 * series as u64) == 0 { world.clock.now_ms() } else { 0 };
+                while *ts + 5_000 <= until_ms {
+                    *ts += 5_000;
+                    let era = starts.partition_point(|start_ms| start_ms <= ts) as u64;
+                    let partition = (series as u64 + era * (series as u64 % 3)) % PARTITIONS;
+                    world.source.take(partition as u16, &format!("m{series}"), *ts, f64::from(step));
+                }
+            }
+            // Each partition has its own leader, and they run in any order.
+            for _ in 0..PARTITIONS {
+                let partition = draw(PARTITIONS);
+                *world.source.led.lock() = [PartitionId(partition as u16)].into();
+                runners[partition as usize].cycle().await;
+            }
+        }
+        world.assert_complete();
+        assert_eq!(world.receiver.lock().refused, 0, "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn a_backfill_does_not_hold_back_the_late_samples_of_its_series() {
+    let world = World::new(1).await;
+    let mut runner = world.runner("");
+    runner.cycle().await;
+    world.source.era_starts.lock().push(START_MS + 60_000);
+    world.source.take(0, "current", START_MS + 90_000, 1.0);
+    settle(&world, &mut runner).await;
+    world.source.take(0, "backfilled", START_MS + 61_000, 1.0);
+    for step in 0..10 {
+        world.source.take(0, "backfilled", START_MS - 3_000_000 + step, 1.0);
+        runner.cycle().await;
+    }
+    assert!(world.receiver.lock().samples.values().any(|samples| samples.contains_key(&(START_MS + 61_000))));
+}

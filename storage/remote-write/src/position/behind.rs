@@ -40,7 +40,7 @@ impl Behind {
 
     /// Returns the time range that covers all late samples.
     pub fn range(&self) -> Option<TimeRange> {
-        self.series.values().copied().chain(self.any).reduce(TimeRange::union)
+        self.ranges().reduce(TimeRange::union)
     }
 
     /// Returns the time range in which a series may have late samples.
@@ -64,6 +64,27 @@ impl Behind {
         Some(names.into_iter().map(str::to_owned).collect())
     }
 
+    pub(super) fn ranges(&self) -> impl Iterator<Item = TimeRange> {
+        self.series.values().copied().chain(self.any)
+    }
+
+    /// Returns the late samples in `range`.
+    pub(super) fn within(&self, range: TimeRange) -> Self {
+        let mut part = Self::default();
+        part.add_within(self, range);
+        part
+    }
+
+    /// Adds the late samples of `other` that are in `range`.
+    pub(super) fn add_within(&mut self, other: &Self, range: TimeRange) {
+        if let Some(any) = other.any.and_then(|any| common(any, range)) {
+            *self = Self { any: Some(self.range().map_or(any, |own| own.union(any))), ..Self::default() };
+        }
+        for (labels, own) in &other.series {
+            common(*own, range).into_iter().for_each(|part| self.add_range(labels, part));
+        }
+    }
+
     pub(crate) fn add(&mut self, labels: &[u8], ts: TimestampMs) {
         self.add_range(labels, TimeRange { start_ms: ts, end_ms: ts });
     }
@@ -82,4 +103,8 @@ impl Behind {
             self.series.insert(labels.into(), range);
         }
     }
+}
+
+fn common(a: TimeRange, b: TimeRange) -> Option<TimeRange> {
+    Some(TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))).filter(|both| !both.is_empty())
 }

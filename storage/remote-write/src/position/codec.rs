@@ -16,6 +16,7 @@ pub const RECORD_KIND: u8 = 129;
 const BEGIN: u8 = 0;
 const NEXT: u8 = 1;
 const END: u8 = 2;
+const PART: u8 = 3;
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
@@ -31,6 +32,11 @@ impl Record {
                 put_varint(&mut out, sent_round);
                 put_signed(&mut out, watermark_ms);
             }
+            Change::Part { sent_round, before_ms } => {
+                out.push(PART);
+                put_varint(&mut out, sent_round);
+                put_signed(&mut out, before_ms);
+            }
             Change::End => out.push(END),
         }
         out
@@ -45,6 +51,7 @@ impl Record {
         let change = match reader.u8("change of a record")? {
             BEGIN => Change::Begin { watermark_ms: reader.signed("watermark")? },
             NEXT => Change::Next { sent_round: reader.varint("round")?, watermark_ms: reader.signed("watermark")? },
+            PART => Change::Part { sent_round: reader.varint("round")?, before_ms: reader.signed("time")? },
             END => Change::End,
             _ => return Err(Malformed("change of a record")),
         };

@@ -12,9 +12,6 @@ use tracing::warn;
 
 use crate::node::owned_runtime::OwnedRuntime;
 
-/// The lowest priority that still gets a share of a saturated CPU.
-const BACKGROUND_NICE: i32 = 19;
-
 thread_local! {
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
 }
@@ -53,11 +50,20 @@ pub fn is_background() -> bool {
 fn lower_priority() {
     static WARNED: Once = Once::new();
     IS_BACKGROUND.set(true);
-    // On Linux, this affects only the calling thread.
-    if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
-        WARNED
-            .call_once(|| warn!(%error, "setpriority failed, so the queries of busy tenants keep their CPU priority"));
+    if let Err(error) = schedule_when_idle() {
+        WARNED.call_once(
+            || warn!(%error, "cannot set SCHED_IDLE, so the queries of busy tenants keep their CPU priority"),
+        );
     }
+}
+
+/// Lets any other thread interrupt the calling one at once. With only a high nice value, it would first finish its time
+/// slice, which delays every hop of another tenant's query. It still gets a small share of a saturated CPU.
+#[expect(unsafe_code, reason = "rustix has no binding for this system call")]
+fn schedule_when_idle() -> io::Result<()> {
+    // SAFETY: the parameters are plain integers, for which zero is valid. The call only reads them.
+    let status = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) };
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]
@@ -66,9 +72,14 @@ mod tests {
 
     #[tokio::test]
     async fn only_background_threads_have_a_low_priority() {
-        let priority = || (is_background(), rustix::process::getpriority_process(None).unwrap());
+        let priority = || {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            // The scheduling policy is the 39th field after the thread's name.
+            let policy = stat.rsplit(')').next().unwrap().split_whitespace().nth(38).unwrap();
+            (is_background(), policy.parse::<i32>().unwrap())
+        };
         let (before, threads) = (priority(), QueryThreads::start().unwrap());
-        assert_eq!(threads.background().spawn(async move { priority() }).await.unwrap(), (true, 19));
+        assert_eq!(threads.background().spawn(async move { priority() }).await.unwrap(), (true, libc::SCHED_IDLE));
         assert_eq!(threads.runtime().spawn(async move { priority() }).await.unwrap(), before);
     }
 }

@@ -144,8 +144,7 @@ impl Statement {
         let Self { engine, request, times, begun, .. } = &**self;
         let query =
             Arc::new(self.query_run(&request.text, *times, &request.options, Arc::clone(&memory)).context(None));
-        let background = engine.background_threads.clone().filter(|_| begun.is_background.load(Ordering::Relaxed));
-        let threads = background.or_else(|| engine.threads.clone()).unwrap_or_else(Handle::current);
+        let threads = engine.threads_of(begun).cloned().unwrap_or_else(Handle::current);
         let host =
             EngineHost { statement: Arc::clone(self), query: Arc::clone(&query), memory, threads: threads.clone() };
         SqlContext {

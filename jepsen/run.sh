@@ -78,6 +78,7 @@ links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-fu
 members=replace,resize
 # Changes take effect at the next block boundary, so blocks are short.
 growth=("--faults=grow,kill-leader,pause-leader,partition" --flag=--storage.seal-interval=6s --flag=--cluster.partitions=3)
+growth+=(--remote-write --pending-alerts)
 sick="lasting-full-disk,lasting-hung-disk"
 lasting=$sick,lasting-crawling-disk,lasting-starved-link,lasting-store-down,lasting-no-quorum
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate

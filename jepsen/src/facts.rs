@@ -18,6 +18,8 @@ pub struct Facts {
     pub bound: bool,
     #[serde(default)]
     pub time_bounds: TimeBounds,
+    #[serde(default)]
+    pub has_pending_alerts: bool,
     /// The name of the disaster, if the run had one instead of faults.
     #[serde(default)]
     pub disaster: Option<String>,

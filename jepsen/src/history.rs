@@ -65,6 +65,10 @@ pub enum Action {
     Claims(Vec<Claim>),
     /// S-scrape: a target was scraped by the event's node.
     Scrape(Scrape),
+    /// W-forward: the samples of one W-set writer that the remote write destination has at the end of the run.
+    Forwarded(Read),
+    /// A-pending: the event's node reports for the first time that an alert has been pending since this time.
+    Pending { alert: String, since: String },
     /// A-told: a source posts alerts to the nodes.
     Alerts(AlertOp),
     /// A-told: a receiver recorded a notification from the event's node. The kind is `info` if the node gets no
@@ -101,6 +105,8 @@ impl Action {
             Self::Claims(_) => "claims",
             Self::Scrape(_) => "scrape",
             Self::Ask(_) => "ask",
+            Self::Forwarded(_) => "forwarded",
+            Self::Pending { .. } => "pending",
             Self::Alerts(_) => "alerts",
             Self::Notice(_) => "notice",
             Self::ContactLost => "contact-lost",

@@ -24,6 +24,7 @@ pub mod workload;
 
 pub mod alert_scenarios;
 pub mod bugs;
+pub mod destination;
 pub mod disaster;
 pub mod receiver;
 pub mod report;

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::check::scrape::Bounds;
 use crate::check::{self, Verdict};
 use crate::client::{Client, WriteOutcome, encode};
+use crate::destination::Destination;
 use crate::disaster::Disaster;
 use crate::env::abilities::{Abilities, impossible};
 use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, isolation};
@@ -114,6 +115,12 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     if has(|action| matches!(action, Action::Alerts(_))) {
         verdicts.push(check::alerts::check(events));
     }
+    if has(|action| matches!(action, Action::Forwarded(_))) {
+        verdicts.push(check::forward::check(events));
+    }
+    if facts.has_pending_alerts {
+        verdicts.push(check::pending::check(events));
+    }
     if has(|action| matches!(action, Action::Farewell(_))) {
         verdicts.push(check::graceful_stop::check(events, facts.nodes > 1, facts.time_bounds));
     }
@@ -180,6 +187,7 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
         scrape_interval_seconds: options.scrape_interval,
         bound: options.paths == Paths::Bound,
         time_bounds: options.time_bounds,
+        has_pending_alerts: options.pending_alerts,
         disaster: options.disaster.map(Disaster::name),
         faults: named(&outcome.steps),
         coverage: named(environment.coverage.totals()),
@@ -249,7 +257,10 @@ struct Run<'a> {
 impl Run<'_> {
     async fn phases(&self, environment: &mut Environment, faults: Vec<Fault>, outcome: &mut Outcome) -> Result<()> {
         let (targets, _serving) = targets::serve(environment.host(), self.options.targets(), self.recorder).await?;
-        environment.configure(&self.config(&targets)?);
+        let start = || Destination::start(&self.options.pharos, &self.options.out, environment.host());
+        let destination = self.options.remote_write.then(start).transpose()?;
+        environment
+            .configure(&(self.config(&targets)? + &destination.as_ref().map(Destination::config).unwrap_or_default()));
         let (address, receiver, _listening) = receiver::serve(environment.host(), self.rng(5), self.recorder).await?;
         if self.options.alert_rate > 0.0 {
             environment.notify_by(self.alerting(address)?)?;
@@ -259,6 +270,9 @@ impl Run<'_> {
         }
         environment.wait_ready().await?;
         environment.settle().await.context("after the first start")?;
+        if let Some(destination) = &destination {
+            destination.wait_connected(&environment.nodes[0].address.api.to_string()).await?;
+        }
         self.mark(Mark::LoadBegins);
 
         let (stop, shared) = self.share(environment, self.sample_clock());
@@ -300,6 +314,9 @@ impl Run<'_> {
         served?;
         environment.observe().await;
         let complete = workload::read_everything(&writers, &shared).await;
+        if let Some(destination) = &destination {
+            destination.read_everything(&writers, &shared).await?;
+        }
         if complete { Ok(()) } else { bail!("not everything could be read back") }
     }
 
@@ -333,10 +350,16 @@ impl Run<'_> {
         if !targets.is_empty() {
             config += &targets::scrape_config(targets, self.options.scrape_interval);
         }
+        let mut rule_files = Vec::new();
         if self.options.alert_rate > 0.0 {
-            config += &format!("rule_files: ['{}']\n", self.rule_file()?.display());
+            rule_files.push(self.rule_file()?);
         }
-        Ok(config)
+        if self.options.pending_alerts {
+            let file = self.rule_file()?.with_file_name("pending-rules.yml");
+            fs::write(&file, workload::pending_rules())?;
+            rule_files.push(file);
+        }
+        Ok(config + &format!("rule_files: {}\n", serde_json::to_string(&rule_files)?))
     }
 
     fn rule_file(&self) -> Result<PathBuf> {
@@ -387,6 +410,9 @@ impl Run<'_> {
                 let source = Source { number, rate, by_rules, rng: self.rng(20 + u64::from(number)) };
                 workers.spawn(workload::fire_until_stopped(source, shared.clone()));
             }
+        }
+        if self.options.pending_alerts {
+            workers.spawn(workload::watch_pending_until_stopped(shared.clone()));
         }
         let reads = self.options.read_rate;
         if self.options.workloads().contains(&Family::Set) {

@@ -6,6 +6,7 @@ use crate::run::judge;
 fn facts() -> Facts {
     Facts {
         seed: 7,
+        has_pending_alerts: false,
         disaster: None,
         command: "jepsen run --flag='<x>'".into(),
         nodes: 1,

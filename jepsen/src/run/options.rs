@@ -84,6 +84,12 @@ pub struct RunOptions {
     /// New alerts per second, over all sources. With 0, nodes run without an Alertmanager.
     #[arg(long, default_value_t = 0.0)]
     pub alert_rate: f64,
+    /// Send all samples to a remote write destination, and check that they arrive.
+    #[arg(long, conflicts_with_all = ["disaster", "hours_of_samples"])]
+    pub remote_write: bool,
+    /// Keep an alert pending for each `append` series, and check that its timer never restarts.
+    #[arg(long, conflicts_with_all = ["disaster", "hours_of_samples"])]
+    pub pending_alerts: bool,
     /// Which nodes clients write to.
     #[arg(long, value_enum, default_value = "any")]
     pub paths: Paths,

@@ -6,15 +6,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use pharos_model::sample::STALE_NAN_BITS;
 use pharos_test_server::{TestServer, metrics};
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually, now_ms};
+use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually, eventually_some, now_ms};
 use crate::late_samples::metric;
 use crate::{import, remote_write};
 
 pub const MINUTE_MS: i64 = 60_000;
-pub const OUT_OF_ORDER: &str = "storage: {tsdb: {out_of_order_time_window: 30m}}\n";
+pub const OUT_OF_ORDER: &str = "storage: {tsdb: {out_of_order_time_window: 3h}}\n";
 const STEP_MS: i64 = 20_000;
 const QUERIES: [&str; 7] = [
     "fed_total",
@@ -135,8 +138,31 @@ pub fn partitions_with_files(objects: &std::path::Path) -> usize {
     files.filter_map(|file| file["partition"].as_u64()).collect::<std::collections::BTreeSet<_>>().len()
 }
 
+/// Draws four changes within the first 20 minutes, each with its minute. The first is a growth.
+fn histories() -> impl Strategy<Value = Vec<(i64, Vec<String>)>> {
+    prop::collection::vec((1..=3_i64, 0..3_u8, 1..=2_u16), 4).prop_map(|steps| {
+        let (mut minute, mut partitions, mut is_spread) = (6, 2, false);
+        let change = |(at, (minutes, kind, added)): (usize, (i64, u8, u16))| {
+            minute += minutes;
+            let command = if at == 0 || kind == 0 {
+                partitions += added;
+                format!("grow --partitions={partitions}")
+            } else {
+                is_spread = !is_spread;
+                let spread = if kind == 1 { "spread --job=big" } else { "spread --job=big --instance=i0" };
+                if is_spread { spread } else { "unspread --job=big" }.to_owned()
+            };
+            (minute, command.split(' ').map(str::to_owned).collect())
+        };
+        steps.into_iter().enumerate().map(change).collect()
+    })
+}
+
+/// Each run checks one random history. `PROPTEST_RNG_SEED` repeats it.
 #[test]
 fn queries_across_changes_are_the_same_in_heads_files_and_downsampled_files() {
+    let history = histories().new_tree(&mut TestRunner::default()).unwrap().current();
+    println!("changes by minute: {history:?}");
     // Prefer a memory file system, because compaction does not run on a disk that is 90% full.
     let store = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
     let url = format!("--object-store=file://{}", store.path().display());
@@ -150,28 +176,32 @@ fn queries_across_changes_are_the_same_in_heads_files_and_downsampled_files() {
     let (mut node, feed) = (Node::start(OUT_OF_ORDER, &flags), Feed::since(aligned_past_ms(3)));
     feed.write(&node, 0..5);
     feed.assert_same(&node, 20);
-    change_at(&node, feed.at(7), &["grow", "--partitions=5"]);
-    change_at(&node, feed.at(12), &["spread", "--job=big", "--instance=i0"]);
-    change_at(&node, feed.at(18), &["unspread", "--job=big"]);
-    feed.write(&node, 5..20);
-    for ts in [feed.at(7) - 1, feed.at(7) + 1, feed.at(12) - 1, feed.at(18) + 1] {
-        feed.write_at(&node, ts);
+    for (minute, command) in &history {
+        change_at(&node, feed.at(*minute), &Vec::from_iter(command.iter().map(String::as_str)));
     }
+    feed.write(&node, 5..20);
+    let write_around_starts = |node: &Node, distance_ms: i64| {
+        let starts = history.iter().map(|(minute, _)| feed.at(*minute));
+        starts.flat_map(|ts| [ts - distance_ms, ts + distance_ms]).for_each(|ts| feed.write_at(node, ts));
+    };
+    write_around_starts(&node, 1);
     feed.assert_same(&node, 20);
 
     node.kill();
     node.restart();
     feed.write(&node, 20..130);
     eventually("there are downsampled files", || {
-        partitions_with_files(store.path()) == 5
-            && metric(&node, r#"pharos_storage_downsampled_files{resolution="5m"}"#) >= 8.0
+        let partitions = partitions_with_files(store.path());
+        partitions > 2 && metric(&node, r#"pharos_storage_downsampled_files{resolution="5m"}"#) > partitions as f64
     });
     feed.assert_same(&node, 130);
     let (start, end) = (feed.at(10) / 1000, feed.at(30) / 1000);
     let path = format!("/api/v1/query_range?query=max_over_time(fed_total[10m])&start={start}&end={end}&step=10m");
-    let downsampled = node.data(&path);
-    assert_eq!(downsampled["resolution"], "5m");
+    let downsampled = eventually_some("they are read", || Some(node.data(&path)).filter(|it| it["resolution"] == "5m"));
     assert_eq!(downsampled["result"], feed.reference.data(&path)["result"]);
+    // These blocks are sealed by now, so the samples go to late heads.
+    write_around_starts(&node, 2);
+    feed.assert_same(&node, 130);
     feed.delete(&node, 6..14);
     feed.assert_same(&node, 130);
 }

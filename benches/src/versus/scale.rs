@@ -21,6 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 const DECAY: Duration = Duration::from_secs(20);
 const CHECKPOINTS: &str = "pharos_storage_checkpoints_total";
 const FILES_WRITTEN: &str = "prometheus_tsdb_compactions_total";
+const RULE_SECONDS: &str = "prometheus_rule_evaluation_duration_seconds";
 const HEAD_SERIES: &str = "prometheus_tsdb_head_series";
 
 /// Fills one node with `series`, and measures its costs, its restart, and the stalls that checkpoints cause.
@@ -28,11 +29,16 @@ pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     const ROUNDS: usize = 5;
     let (fleet, time_of) = (Fleet::new(series), |round: usize| now_ms - HOUR_MS + round as i64 * INTERVAL_MS);
     let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &[]).await?;
-    let mut costs = Vec::new();
-    for round in 0..ROUNDS {
-        let (cpu, _) = server.cpu_of(write_round(&server, &fleet, round, time_of(round))).await?;
-        costs.push(cpu * 1e6 / series as f64);
-    }
+    let fill = async {
+        let mut costs = Vec::new();
+        for round in 0..ROUNDS {
+            let (cpu, _) = server.cpu_of(write_round(&server, &fleet, round, time_of(round))).await?;
+            costs.push(cpu * 1e6 / series as f64);
+        }
+        Ok(costs)
+    };
+    let (peak, costs) = server.peak_bytes(fill).await?;
+    sleep(DECAY).await;
     let (memory, disk) = (server.anonymous_bytes()?, server.disk_bytes(&|_| true));
     drop(server);
 
@@ -50,6 +56,7 @@ pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     let figure = |name: &str, unit, value| Figure::of_pharos(&format!("{series} series: {name}"), unit, value);
     Ok(vec![
         figure("anonymous memory per series", "bytes", memory as f64 / series as f64),
+        figure("peak anonymous memory per series", "bytes", peak as f64 / series as f64),
         figure("local disk per series", "bytes", disk as f64 / series as f64),
         figure("new series", "CPU-us", costs[0]),
         figure("sample, median round", "CPU-us", median(&costs[2..])),
@@ -80,6 +87,7 @@ async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result
 
 /// Sends one target to six nodes, and compares their memory before and after the cluster has spread it by itself.
 pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
+    const STEADY_ROUNDS: usize = 7;
     let servers = start_with(root, 6, None, NO_SCRAPES, &["--storage.seal-interval=1m"]).await?;
     let fleet = Fleet::of_one_target(series);
     // Each node caches the handles of the series that it receives, so they take turns as behind a load balancer.
@@ -89,24 +97,10 @@ pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<
         }
         anyhow::Ok(())
     };
-    let figures =
-        |when: &str| {
-            let memory =
-                servers.iter().map(|server| Ok(server.anonymous_bytes()? as f64 / 1e6)).collect::<Result<Vec<_>>>()?;
-            let mean = memory.iter().sum::<f64>() / memory.len() as f64;
-            let (least, most) = memory.iter().fold((f64::MAX, 0.0), |(least, most), it| (it.min(least), it.max(most)));
-            let values = [
-                ("mean", "MB", mean),
-                ("emptiest / mean", "times", least / mean),
-                ("fullest / mean", "times", most / mean),
-            ];
-            anyhow::Ok(values.map(|(name, unit, value)| {
-                Figure::of_pharos(&format!("{when}: memory of a node, {name}"), unit, value)
-            }))
-        };
+    let memory = || servers.iter().map(|it| Ok(it.anonymous_bytes()? as f64 / 1e6)).collect::<Result<Vec<_>>>();
     // The first samples are hours old, so that the next ones let their partition seal them.
     write(0, now_ms - 4 * HOUR_MS).await?;
-    let before = figures("in one partition")?;
+    let before = evenness("in one partition", &memory()?);
     let start = async || anyhow::Ok(servers[0].get("/api/v1/status/cluster").await?["eras"][0]["from_ms"].as_i64());
     wait_until("the target is spread", async || Ok(start().await?.is_some())).await?;
     let from_ms = start().await?.context("the era is active")?;
@@ -115,11 +109,26 @@ pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<
         async || anyhow::Ok(try_join_all(servers.iter().map(|it| it.counter(HEAD_SERIES))).await?.iter().sum::<f64>());
     wait_until("the former partition has sealed the series", async || Ok(held().await? <= 3.0 * series as f64)).await?;
     sleep(DECAY).await;
-    let after = figures("spread")?;
+    // Checkpoints and shipping take memory for seconds at a time, so each node is measured after several rounds.
+    let mut samples = Vec::new();
+    for round in 2..2 + STEADY_ROUNDS {
+        write(round, from_ms + round as i64 * 1_000).await?;
+        samples.push(memory()?);
+    }
+    let of_node = |at: usize| median(&Vec::from_iter(samples.iter().map(|sample| sample[at])));
+    let after = evenness("spread", &Vec::from_iter((0..servers.len()).map(of_node)));
     let query = [("query", "count({instance=\"state:8080\"})".to_owned()), ("time", (from_ms / 1000).to_string())];
     let counted = servers[1].query("/api/v1/query", &query).await?;
     ensure!(counted[0]["value"][1].as_str() == Some(&series.to_string()), "the cluster returned {counted}");
     Ok(before.into_iter().chain(after).collect())
+}
+
+/// Describes how evenly the nodes use memory, given in MB for each.
+fn evenness(when: &str, memory: &[f64]) -> [Figure; 3] {
+    let mean = memory.iter().sum::<f64>() / memory.len() as f64;
+    let (least, most) = memory.iter().fold((f64::MAX, 0.0), |(least, most), it| (it.min(least), it.max(most)));
+    [("mean", "MB", mean), ("emptiest / mean", "times", least / mean), ("fullest / mean", "times", most / mean)]
+        .map(|(name, unit, value)| Figure::of_pharos(&format!("{when}: memory of a node, {name}"), unit, value))
 }
 
 /// Measures what a query over a year costs the replicas while they ingest and evaluate rules, with and without a query
@@ -146,7 +155,7 @@ pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     let join = format!("--cluster.join={}", status["nodes"][0]["peer"].as_str().context("a node has an address")?);
     let mut load =
         Load { servers: &servers, fleet: Fleet::new(20 * series), round: 0, now_ms, stored: series * ROUNDS };
-    load.measure("warm-up", None).await?;
+    load.measure(None).await?;
     let objects = async || anyhow::Ok(try_join_all(servers.iter().map(|it| it.counter(FILES_WRITTEN))).await?);
     wait_until("sealing and compaction have ended", async || {
         let before = objects().await?;
@@ -155,8 +164,7 @@ pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     })
     .await?;
 
-    let mut figures = load.measure("no query", None).await?;
-    figures.extend(load.measure("query on the replicas", Some(&servers[0])).await?);
+    let mut figures = load.compare(["no query", "query on the replicas"], &servers[0]).await?;
     let own = [
         format!("--object-store=file://{}", root.join("objects").display()),
         format!("--cluster.listen-address=127.0.0.1:{}", free_port()?),
@@ -164,8 +172,7 @@ pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     ];
     let all = own.iter().map(String::as_str).chain(["--cluster.name=versus", "--cluster.role=query"]).chain(flags);
     let query_node = Server::start(Kind::Pharos, &root.join("query"), &config, &all.collect::<Vec<_>>()).await?;
-    figures.extend(load.measure("idle query node", None).await?);
-    figures.extend(load.measure("query on a query node", Some(&query_node)).await?);
+    figures.extend(load.compare(["idle query node", "query on a query node"], &query_node).await?);
     Ok(figures)
 }
 
@@ -179,12 +186,53 @@ struct Load<'a> {
     stored: usize,
 }
 
+/// What the replicas did during one period of writing.
+struct Period {
+    cpu_seconds: f64,
+    write_ms: f64,
+    rule_ms: f64,
+    queries: f64,
+}
+
 impl Load<'_> {
-    /// Writes for 20 seconds, while `queried` runs the query over a year again and again.
-    async fn measure(&mut self, name: &str, queried: Option<&Server>) -> Result<Vec<Figure>> {
-        const ROUNDS: usize = 40;
-        let cpu = || self.servers.iter().map(Server::cpu_seconds).sum::<Result<f64>>();
-        let (before, mut latencies, mut queries) = (cpu()?, Vec::new(), 0.0);
+    /// Alternates between periods without and with queries, and returns the medians of each kind under its name.
+    async fn compare(&mut self, names: [&str; 2], queried: &Server) -> Result<Vec<Figure>> {
+        const TURNS: usize = 3;
+        let mut periods = [Vec::new(), Vec::new()];
+        for _ in 0..TURNS {
+            periods[0].push(self.measure(None).await?);
+            periods[1].push(self.measure(Some(queried)).await?);
+        }
+        let figures = names.into_iter().zip(periods).flat_map(|(name, periods)| {
+            let figure = |what: &str, unit, of: fn(&Period) -> f64| {
+                Figure::of_pharos(&format!("{name}: {what}"), unit, median(&Vec::from_iter(periods.iter().map(of))))
+            };
+            [
+                figure("CPU of the replicas", "s", |it| it.cpu_seconds),
+                figure("write, median", "ms", |it| it.write_ms),
+                figure("rule evaluation, mean", "ms", |it| it.rule_ms),
+                figure("queries", "", |it| it.queries),
+            ]
+        });
+        Ok(figures.collect())
+    }
+
+    /// Returns the seconds that all rule evaluations have taken, and their number.
+    async fn rule_totals(&self) -> Result<[f64; 2]> {
+        let mut totals = [0.0; 2];
+        for server in self.servers {
+            totals[0] += server.counter(&format!("{RULE_SECONDS}_sum")).await?;
+            totals[1] += server.counter(&format!("{RULE_SECONDS}_count")).await?;
+        }
+        Ok(totals)
+    }
+
+    /// Writes for 12 seconds, while `queried` runs the query over a year again and again.
+    async fn measure(&mut self, queried: Option<&Server>) -> Result<Period> {
+        const ROUNDS: usize = 24;
+        let rules_before = self.rule_totals().await?;
+        let meters = self.servers.iter().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
+        let (mut latencies, mut queries) = (Vec::new(), 0.0);
         let writes = async {
             let mut ticks = tokio::time::interval(POLL / 2);
             for round in self.round..self.round + ROUNDS {
@@ -215,10 +263,9 @@ impl Load<'_> {
             failed = reads => return failed,
         }
         self.round += ROUNDS;
-        Ok(vec![
-            Figure::of_pharos(&format!("{name}: CPU of the replicas"), "s", cpu()? - before),
-            Figure::of_pharos(&format!("{name}: write, median"), "ms", median(&latencies)),
-            Figure::of_pharos(&format!("{name}: queries"), "", queries),
-        ])
+        let cpu_seconds = self.servers.iter().zip(&meters).map(|(it, meter)| it.cpu_since(meter)).sum::<Result<_>>()?;
+        let rules = self.rule_totals().await?;
+        let rule_ms = (rules[0] - rules_before[0]) / (rules[1] - rules_before[1]) * 1e3;
+        Ok(Period { cpu_seconds, write_ms: median(&latencies), rule_ms, queries })
     }
 }

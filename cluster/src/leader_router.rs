@@ -4,6 +4,8 @@
 //! node, then the placement, until it reaches the leader, finds that no quorum is reachable, or the caller's timeout
 //! expires. It skips the nodes that may not lead because their network is slow or lossy.
 
+mod outbox;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +18,8 @@ use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+pub use self::outbox::Outbox;
+pub(crate) use self::outbox::PROPOSE_MANY_SINCE;
 use crate::generation::Generation;
 use crate::group::Group;
 use crate::group_messages::{self, Propose};
@@ -23,7 +27,6 @@ use crate::groups::Groups;
 use crate::links::{SAMPLE_INTERVAL, SharedLinks};
 use crate::method;
 use crate::metrics::RaftMetrics;
-use crate::outbox::Outbox;
 use crate::proposer::ProposeError;
 use crate::quorum::{NoQuorum, QuorumWatch};
 

@@ -15,7 +15,6 @@ pub mod group;
 pub mod leader_router;
 pub mod meta;
 pub mod node;
-pub mod outbox;
 pub mod proposer;
 
 mod disk_speed;

@@ -24,5 +24,5 @@ pub(crate) const TIME: Method = Method(10);
 pub(crate) const PROBE_LINK: Method = Method(13);
 /// Compares the receiver's votes with the caller's, and returns the read indexes of the groups that it leads.
 pub(crate) const CHECK_VOTES: Method = Method(14);
-/// Carries proposals for several groups; see [`crate::outbox`].
+/// Carries proposals for several groups; see [`crate::leader_router::Outbox`].
 pub(crate) const PROPOSE_MANY: Method = Method(15);

@@ -45,12 +45,11 @@ use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartM
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
 use crate::health::NodeHealth;
-use crate::leader_router::{LeaderRouter, Replicas, SendOptions};
+use crate::leader_router::{LeaderRouter, Outbox, PROPOSE_MANY_SINCE, Replicas, SendOptions};
 use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
 use crate::metrics::Metrics;
-use crate::outbox::{Outbox, PROPOSE_MANY_SINCE};
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::RaftTimes;
 use crate::read_error::ReadError;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::generation::Generation;
+use crate::leader_router::Outbox;
 use crate::method;
-use crate::outbox::Outbox;
 
 /// Proposes to each partition its number, repeated as often as `sizes` says, through one outbox.
 async fn propose_together(town: &TestCluster, node: NodeId, sizes: &[usize]) -> Vec<Result<Bytes, ProposeError>> {

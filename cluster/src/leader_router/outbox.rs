@@ -15,9 +15,9 @@ use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::group_of;
 
+use super::{LeaderRouter, SendOptions};
 use crate::generation::Generation;
 use crate::group_messages::{decode_list, encode_list};
-use crate::leader_router::{LeaderRouter, SendOptions};
 use crate::method;
 use crate::proposer::ProposeError;
 
@@ -57,7 +57,7 @@ impl Outbox {
     }
 
     /// Sends an encoded proposal together with the others for `node`. The call has the timeout of the first of them.
-    pub(crate) async fn send(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+    pub(super) async fn send(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let (call, at) = self.add(node, request, timeout);
         // The task adds its other proposals before it polls this one again.
         tokio::task::yield_now().await;

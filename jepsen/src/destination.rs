@@ -1,26 +1,24 @@
 //! A remote write destination that no fault affects. It is a separate Pharos, which like Prometheus rejects a sample that
 //! is older than the newest of its series.
 
-use std::fs::{self, File};
-use std::net::{IpAddr, TcpListener};
+use std::fs;
+use std::net::IpAddr;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, Reading, encode};
+use crate::env::standalone;
 use crate::history::{Action, EventDetails, Kind, Read, Sample};
-use crate::workload::{Family, Shared, count_query, read_query, wall_ms};
+use crate::workload::{AHEAD_MS, Family, Shared, count_query, in_order, read_query, wall_ms};
 
 const WAIT_MAX: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
 /// Enough series for every partition to get one.
 const PROBES: u32 = 500;
-/// An upper bound on how far timestamps run ahead of the clock.
-const AHEAD_MS: i64 = 5_000;
 
 /// The destination's process, which is killed when this value is dropped.
 #[derive(Debug)]
@@ -36,11 +34,8 @@ impl Destination {
         let folder = out.join("destination");
         fs::create_dir(&folder)?;
         fs::write(folder.join("prometheus.yml"), "global: {}\n")?;
-        let api = TcpListener::bind((host, 0))?.local_addr()?.to_string();
-        let mut command = Command::new(fs::canonicalize(pharos)?);
-        command.args(["server", "--cluster.partitions=1", &format!("--web.listen-address={api}")]).current_dir(&folder);
-        command.stdout(Stdio::null()).stderr(File::create(folder.join("log"))?).kill_on_drop(true);
-        Ok(Self { api, client: Client::new(WAIT_MAX), _process: command.spawn()? })
+        let (api, process) = standalone::spawn(pharos, &folder, host)?;
+        Ok(Self { api, client: Client::new(WAIT_MAX), _process: process })
     }
 
     /// Returns the section of the nodes' configuration that sends to the destination.
@@ -80,9 +75,8 @@ impl Destination {
         let (to_ms, process) = (wall_ms() + AHEAD_MS, shared.processes.next());
         for &(family, writer) in writers.iter().filter(|(family, _)| *family == Family::Set) {
             let response = self.client.query(&self.api, &read_query(family, writer, to_ms - from_ms), to_ms).await;
-            let (mut samples, flagged) = response.and_then(Reading::into_samples).map_err(|error| anyhow!(error))?;
-            samples.sort_unstable_by_key(|sample| (sample.ts_ms, sample.series));
-            let read = Read { writer, from_ms, to_ms, samples: samples.into_iter().collect(), flagged };
+            let (samples, flagged) = response.and_then(Reading::into_samples).map_err(|error| anyhow!(error))?;
+            let read = Read { writer, from_ms, to_ms, samples: in_order(family, samples), flagged };
             shared.recorder.record(process, Kind::Ok, Action::Forwarded(read), EventDetails::default());
         }
         Ok(())

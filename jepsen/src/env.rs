@@ -13,6 +13,7 @@ pub mod isolation;
 pub mod net;
 pub mod node;
 mod operator;
+pub mod standalone;
 pub mod status_command;
 mod throttle;
 

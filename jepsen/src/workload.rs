@@ -17,6 +17,7 @@ pub use contacts::note_lost_contacts;
 pub use health::read_status_until_stopped;
 pub use pending::{pending_rules, watch_pending_until_stopped};
 pub use query::{count_query, read_query};
+pub(crate) use readers::{AHEAD_MS, in_order};
 pub use readers::{count_balanced_until_stopped, count_until_stopped, read_everything, read_until_stopped};
 pub use registers::swap_until_stopped;
 pub use writers::{Writer, write_until_stopped};

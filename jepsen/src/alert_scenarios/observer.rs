@@ -2,19 +2,18 @@
 //! evaluates their alerts with minutes shortened to seconds.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::net::TcpListener;
-use std::process::Stdio;
+use std::fs;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde::Deserialize;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use super::TroubleOptions;
 use crate::client::Client;
-use crate::env::Endpoint;
+use crate::env::{Endpoint, standalone};
 
 /// The longest wait for the expected alert state. The state must then hold for `LASTS`.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -70,11 +69,8 @@ impl Observer {
              scrape_configs: [{{job_name: pharos, static_configs: [{{targets: {targets:?}}}]}}]\n"
         );
         fs::write(folder.join("prometheus.yml"), config)?;
-        let api = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
-        let mut command = Command::new(fs::canonicalize(&options.pharos)?);
-        command.args(["server", "--cluster.partitions=1", &format!("--web.listen-address={api}")]).current_dir(&folder);
-        command.stdout(Stdio::null()).stderr(File::create(folder.join("log"))?).kill_on_drop(true);
-        let observer = Self { api, client: Client::new(WAIT_MAX), _process: command.spawn()? };
+        let (api, process) = standalone::spawn(&options.pharos, &folder, Ipv4Addr::LOCALHOST.into())?;
+        let observer = Self { api, client: Client::new(WAIT_MAX), _process: process };
         let deadline = Instant::now() + WAIT_MAX;
         while observer.scraped().await != Some(nodes.len()) {
             ensure!(Instant::now() < deadline, "the observer does not scrape all nodes; see {}", folder.display());

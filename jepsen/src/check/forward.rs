@@ -3,11 +3,12 @@
 
 use super::Verdict;
 use super::elements::Elements;
+use super::set::samples_of;
 use crate::history::{Action, Event};
 
 pub fn check(events: &[Event]) -> Verdict {
     let mut verdict = Verdict::new("W-forward");
-    let elements = Elements::of(events, |action| if let Action::Add(samples) = action { Some(samples) } else { None });
+    let elements = Elements::of(events, samples_of);
     let mut has_arrived = vec![false; elements.all.len()];
     for event in events {
         let Action::Forwarded(read) = &event.action else { continue };

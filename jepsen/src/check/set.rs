@@ -35,7 +35,7 @@ pub fn check(events: &[Event]) -> Verdict {
     verdict
 }
 
-fn samples_of(action: &Action) -> Option<&Samples> {
+pub(super) fn samples_of(action: &Action) -> Option<&Samples> {
     if let Action::Add(samples) = action { Some(samples) } else { None }
 }
 

@@ -18,7 +18,7 @@ const RECENT: Duration = Duration::from_secs(20);
 /// The time range of each final read.
 const SLICE: Duration = Duration::from_secs(60);
 /// An upper bound on how far timestamps run ahead of the clock when samples are written in quick succession.
-const AHEAD_MS: i64 = 5_000;
+pub(crate) const AHEAD_MS: i64 = 5_000;
 /// The interval of the simulated load balancer's readiness checks. It is a fraction of the nodes' shutdown delay.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of attempts for each final read.
@@ -115,7 +115,7 @@ async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, s
 
 /// Converts samples to their form in a history. W-set samples are sorted into the order in which they were sent, so
 /// that they form runs again.
-fn in_order(family: Family, mut samples: Vec<Sample>) -> Samples {
+pub(crate) fn in_order(family: Family, mut samples: Vec<Sample>) -> Samples {
     if family == Family::Set {
         samples.sort_unstable_by_key(|sample| (sample.ts_ms, sample.series));
     }

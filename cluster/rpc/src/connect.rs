@@ -11,11 +11,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use pharos_model::causes::with_causes;
-use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::Shared;
+use super::executor::{Executor, RunOn};
 use super::peer_record::{ConnectionMeter, CutOnDrop, MeteredIo};
 
 /// Maximum size of an HTTP/2 frame, which bounds how long one stream can delay another.
@@ -29,18 +29,22 @@ pub(super) struct OpenConnection {
     pub(super) channel: Channel,
     pub(super) driver: Pin<Box<dyn Future<Output = String> + Send>>,
     pub(super) wire: Arc<ConnectionMeter>,
+    pub(super) executor: Executor,
     /// Aborts the connection on drop. HTTP/2 runs a task per connection until all of its requests have finished, which
     /// never happens if the network has gone silent.
     _cut: CutOnDrop,
 }
 
-pub(super) async fn open(shared: &Shared, address: &str) -> Result<OpenConnection, String> {
+/// Opens a connection. With [`RunOn::ConnectionTask`], it and its first requests run only while `driver` is polled.
+pub(super) async fn open(shared: &Shared, address: &str, place: RunOn) -> Result<OpenConnection, String> {
     shared.guard.check_address(address).map_err(|error| error.to_string())?;
     let io = shared.transport.connect(address).await.map_err(|error| format!("connect to {address}: {error}"))?;
     let io = shared.guard.secure_outgoing(io, address).await.map_err(|error| format!("TLS with {address}: {error}"))?;
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let options = &shared.options;
-    let (send, connection) = Builder::new(Tasks(shared.tasks.clone()))
+    let (executor, streams) = Executor::new(shared.tasks.clone());
+    executor.run_next_on(place);
+    let (send, connection) = Builder::new(executor.clone())
         .timer(TokioTimer::new())
         .initial_stream_window_size(options.stream_window_bytes)
         .initial_connection_window_size(options.connection_window_bytes())
@@ -54,13 +58,18 @@ pub(super) async fn open(shared: &Shared, address: &str) -> Result<OpenConnectio
         .await
         .map_err(|error| format!("HTTP/2 with {address}: {error}"))?;
     let driver = async move {
-        match connection.await {
+        let ended = tokio::select! {
+            biased;
+            ended = connection => ended,
+            never = streams => match never {},
+        };
+        match ended {
             Ok(()) => "the connection was closed".to_owned(),
             Err(error) => format!("the connection broke: {}", with_causes(&error)),
         }
     };
     let cut = CutOnDrop(Arc::clone(&wire));
-    Ok(OpenConnection { channel: Channel(send), driver: Box::pin(driver), wire, _cut: cut })
+    Ok(OpenConnection { channel: Channel(send), driver: Box::pin(driver), wire, executor, _cut: cut })
 }
 
 /// Sends requests on one connection.
@@ -85,19 +94,5 @@ impl Service<http::Request<Body>> for Channel {
             Err(error) => unreachable!("a method's path is a path: {error}"),
         }
         Box::pin(self.0.send_request(request))
-    }
-}
-
-/// An executor that tracks HTTP/2's tasks, so that closing the network waits for them.
-#[derive(Clone, Debug)]
-pub(super) struct Tasks(pub(super) TaskTracker);
-
-impl<F> hyper::rt::Executor<F> for Tasks
-where
-    F: Future + Send + 'static,
-    F::Output: Send + 'static,
-{
-    fn execute(&self, future: F) {
-        self.0.spawn(future);
     }
 }

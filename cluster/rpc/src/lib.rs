@@ -13,11 +13,13 @@ pub mod metrics;
 pub mod options;
 pub mod peers;
 pub mod protocol;
+pub mod self_wake;
 pub mod tls;
 pub mod transport;
 
 mod certificates;
 mod connect;
+mod executor;
 mod peer_connection;
 mod probe;
 mod server;

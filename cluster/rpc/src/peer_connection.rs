@@ -3,7 +3,7 @@
 mod calls;
 mod transfers;
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use tracing::{debug, info};
 
 use super::Shared;
 use super::connect::{Channel, OpenConnection, open};
+use super::executor::RunOn;
 use super::identity::PeerMembership;
 use super::metrics::GaugeGuard;
 use super::peer_record::{ConnectionMeter, PeerRecord};
@@ -27,6 +28,7 @@ use super::status::status_text;
 use super::wire::peer_client::PeerClient;
 use super::wire::{Frame, Kind, put_caller};
 use crate::peers::{CallError, Method};
+use crate::self_wake::repolling;
 use calls::{Answer, CallQueue};
 
 /// A client of the other node's service.
@@ -134,7 +136,7 @@ impl PeerConnection {
         let _open = GaugeGuard::new(&metrics.connections_out);
         info!(node = %self.node, address, "connected to node");
         let began = self.shared.clock.monotonic();
-        let reason = self.read_frames(opened, frames, address).await;
+        let reason = repolling(pin!(self.read_frames(opened, frames, address))).await;
         info!(node = %self.node, address, reason, "connection to node ended");
         if self.shared.clock.monotonic().saturating_sub(began) >= self.shared.options.retry_max {
             *failures = 0;
@@ -145,7 +147,7 @@ impl PeerConnection {
     /// Connects, opens the exchange stream and waits for the peer to accept it.
     async fn handshake(self: &Arc<Self>, address: &str) -> Result<(OpenConnection, Streaming<Frame>), String> {
         let caller = self.shared.identity.caller(self.node).ok_or("this node is in no cluster yet")?;
-        let mut opened = open(&self.shared, address).await?;
+        let mut opened = open(&self.shared, address, RunOn::ConnectionTask).await?;
         let mut client = self.client(opened.channel.clone());
         let mut request = Request::new(self.next_sender());
         put_caller(&caller, request.metadata_mut());
@@ -154,6 +156,7 @@ impl PeerConnection {
             reason = &mut opened.driver => return Err(reason),
             response = client.exchange(request) => response.map_err(|status| status_text(&status))?.into_inner(),
         };
+        opened.executor.run_next_on(RunOn::OwnTask);
         opened.wire.belongs_to(Arc::clone(&self.record));
         self.enter_up(client);
         Ok((opened, frames))

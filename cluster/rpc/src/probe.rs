@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 
 use super::Network;
 use super::connect::{Channel, open};
+use super::executor::RunOn;
 use super::introduction::Introduction;
 use super::status::status_text;
 use super::wire::Application;
@@ -57,7 +58,7 @@ impl Network {
     ) -> Result<A, ProbeError> {
         let silent = |reason: String| ProbeError::Unreachable { address: address.to_owned(), reason };
         let conversation = async {
-            let opened = open(&self.shared, address).await.map_err(silent)?;
+            let opened = open(&self.shared, address, RunOn::OwnTask).await.map_err(silent)?;
             let answer = question(DoorClient::new(opened.channel));
             tokio::select! {
                 biased;

@@ -1,6 +1,7 @@
 //! Serves one incoming connection.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 
 use http::{Request, Response};
@@ -19,10 +20,12 @@ use super::join_server::JoinServer;
 use super::transfers::PeerHandler;
 use super::{JOIN_REQUEST_BYTES_MAX, ServerState};
 use crate::Shared;
-use crate::connect::{FRAME_BYTES_MAX, HEADERS_BYTES_MAX, Tasks};
+use crate::connect::{FRAME_BYTES_MAX, HEADERS_BYTES_MAX};
+use crate::executor::{Executor, RunOn};
 use crate::identity::AuthError;
 use crate::metrics::GaugeGuard;
 use crate::peer_record::{ConnectionMeter, MeteredIo};
+use crate::self_wake::repolling;
 use crate::status::{permission_denied, resource_exhausted};
 use crate::transport::Io;
 use crate::wire::door_server::DoorServer;
@@ -51,8 +54,8 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let io = MeteredIo::new(io, Arc::clone(&wire));
     let connection_peer = Arc::new(ConnectionPeer::new(Arc::clone(shared), certificate, wire));
-    let talk = talk(&state, io, Arc::clone(&connection_peer));
-    tokio::pin!(talk);
+    let talk = pin!(talk(&state, io, Arc::clone(&connection_peer)));
+    let mut talk = pin!(repolling(talk));
     tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
@@ -93,7 +96,11 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
     let join_handler =
         DoorServer::new(JoinServer { state: Arc::clone(state), connection_peer: Arc::clone(&connection_peer) })
             .max_decoding_message_size(JOIN_REQUEST_BYTES_MAX);
+    let (executor, streams) = Executor::new(state.shared.tasks.clone());
     let service = service_fn(|request: Request<Incoming>| {
+        // Hyper passes the future of this request to the executor before it accepts another.
+        let is_exchange = request.uri().path().ends_with("/Exchange");
+        executor.run_next_on(if is_exchange { RunOn::ConnectionTask } else { RunOn::OwnTask });
         let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());
         async move {
@@ -110,7 +117,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
             answer(&connection_peer, &mut peer, request).await
         }
     });
-    let served = Builder::new(Tasks(state.shared.tasks.clone()))
+    let connection = Builder::new(executor.clone())
         .timer(TokioTimer::new())
         .initial_stream_window_size(options.stream_window_bytes)
         .initial_connection_window_size(options.connection_window_bytes())
@@ -123,8 +130,12 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         .keep_alive_interval(options.silence_max)
         .keep_alive_timeout(options.silence_max)
         .auto_date_header(false)
-        .serve_connection(TokioIo::new(io), service)
-        .await;
+        .serve_connection(TokioIo::new(io), service);
+    let served = tokio::select! {
+        biased;
+        served = connection => served,
+        never = streams => match never {},
+    };
     if let Err(error) = served {
         debug!(%error, "the connection of another node broke");
     }

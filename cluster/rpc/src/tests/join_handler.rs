@@ -1,6 +1,7 @@
 //! Tests of probing and joining, which happen before a node is in a cluster.
 
 use super::super::connect::open;
+use super::super::executor::RunOn;
 use super::super::probe::ProbeError;
 use super::super::wire;
 use super::super::wire::door_client::DoorClient;
@@ -67,7 +68,7 @@ async fn nobody_there_is_silence_and_not_a_refusal() {
 async fn questions_of_strangers_are_small_and_in_a_known_version() {
     let (outsider, two) = outsider(&AddressBook::default()).await;
     let ask = async |question: wire::Introduction| {
-        let opened = open(&outsider.shared, &two.address).await.expect("a connection");
+        let opened = open(&outsider.shared, &two.address, RunOn::OwnTask).await.expect("a connection");
         let mut join_handler = DoorClient::new(opened.channel);
         tokio::select! {
             answer = join_handler.probe(question) => answer.map(drop),

@@ -5,6 +5,7 @@ use tokio::net::TcpStream;
 use tonic::{Code, Request, Status};
 
 use super::super::connect::open;
+use super::super::executor::RunOn;
 use super::super::wire::peer_client::PeerClient;
 use super::super::wire::{Caller, DownloadQuestion, put_caller};
 use super::*;
@@ -80,7 +81,7 @@ async fn a_node_outside_any_cluster_neither_calls_nor_serves() {
 
 /// Requests a download with the given caller metadata, bypassing the regular client, and returns the error status.
 async fn ask(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
-    let opened = open(&from.network.shared, to).await.expect("a connection");
+    let opened = open(&from.network.shared, to, RunOn::OwnTask).await.expect("a connection");
     let mut request = Request::new(DownloadQuestion { method: SOURCE.0.into(), header: Bytes::from(vec![9; 8]) });
     if let Some(caller) = caller {
         put_caller(&caller, request.metadata_mut());

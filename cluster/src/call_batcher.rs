@@ -10,6 +10,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
+use pharos_rpc::self_wake::yield_to_joined;
 
 type Answers<Q, A, E> = Result<Arc<BTreeMap<Q, A>>, E>;
 /// A call shared by all callers in its batch. It makes progress as long as one of them is waiting.
@@ -78,8 +79,8 @@ where
             waiting.questions.extend(questions);
             waiting.round.clone()
         };
-        // Yield, so that callers arriving at the same time as the first join this batch.
-        tokio::task::yield_now().await;
+        // A query asks for the metadata and for its partitions side by side, and both belong into one batch.
+        yield_to_joined().await;
         round.await
     }
 }

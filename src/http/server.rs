@@ -13,6 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use pharos_rpc::self_wake::repolling;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -155,7 +156,7 @@ async fn serve_one(
     let service = TowerToHyperService::new(IdleTracker { guarded, peer, last_request: last_request.clone() });
     let mut connection = pin!(builder.serve_connection(TokioIo::new(Escaping::new(stream)), service));
     tokio::select! {
-        ended = connection.as_mut() => return ended,
+        ended = repolling(connection.as_mut()) => return ended,
         () = idle(&last_request, read_timeout) => {}
         () = stop.cancelled() => {}
     }

@@ -13,6 +13,7 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::peers::CallError;
+use pharos_rpc::self_wake::yield_to_joined;
 use pharos_wal::entry::group_of;
 
 use super::{LeaderRouter, SendOptions};
@@ -60,7 +61,7 @@ impl Outbox {
     pub(super) async fn send(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let (call, at) = self.add(node, request, timeout);
         // The task adds its other proposals before it polls this one again.
-        tokio::task::yield_now().await;
+        yield_to_joined().await;
         let response = call.responses.await?.get(at).cloned();
         response.ok_or_else(|| CallError::NoAnswer { node, reason: "its response is incomplete".to_owned() })
     }

@@ -38,7 +38,7 @@ use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
     AppliedState, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers,
-    StateMachineDriver, TypeConfig, send_notice,
+    StateMachineDriver, TickGrid, TypeConfig, send_notice,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
@@ -87,6 +87,7 @@ pub(crate) struct GroupContext {
     pub node_id: NodeId,
     pub peers: Arc<dyn Peers>,
     pub times: RaftTimes,
+    pub ticks: TickGrid,
     /// Limits the number of Raft snapshots that are sent concurrently.
     pub snapshots: Arc<Semaphore>,
     /// Limits the appends that are in flight to each node.

@@ -12,6 +12,7 @@ mod codec;
 mod commit_notice;
 mod config;
 mod network;
+mod runtime;
 mod send_window;
 mod snapshot;
 mod snapshot_retention;
@@ -24,12 +25,9 @@ mod wire;
 mod tests;
 
 use openraft::BasicNode;
-#[cfg(not(test))]
-use openraft::TokioRuntime as Runtime;
 use pharos_model::NodeId;
 
-#[cfg(test)]
-use crate::simulation::random::Runtime;
+use runtime::Runtime;
 use snapshot::SnapshotData;
 
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
@@ -40,6 +38,7 @@ pub(crate) use commit_notice::CommitNotices;
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};
 pub(crate) use network::GroupNetworkFactory;
+pub(crate) use runtime::TickGrid;
 pub(crate) use send_window::SendWindows;
 pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};

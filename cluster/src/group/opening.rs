@@ -57,9 +57,12 @@ impl Group {
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
         };
-        let raft =
-            Raft::new(context.node_id, config, network, store, RaftStateMachineAdapter(Arc::clone(&machine))).await;
-        let raft = raft.map_err(|error| GroupError::Core { group: id, reason: error.to_string() })?;
+        let raft = Raft::new(context.node_id, config, network, store, RaftStateMachineAdapter(Arc::clone(&machine)));
+        let raft = context
+            .ticks
+            .apply_to(raft)
+            .await
+            .map_err(|error| GroupError::Core { group: id, reason: error.to_string() })?;
 
         let waited = context.leader_wait_max;
         let opened = RunningCore {

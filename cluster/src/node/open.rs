@@ -26,7 +26,7 @@ use crate::groups::Groups;
 use crate::leader_router::{LeaderRouter, Routes};
 use crate::links::Links;
 use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
-use crate::raft::SendWindows;
+use crate::raft::{SendWindows, TickGrid};
 use crate::read_index::ReadIndexer;
 
 /// Maximum number of Raft snapshots that are sent at the same time, because they are held in memory.
@@ -157,6 +157,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         node_id,
         peers: Arc::clone(&options.cluster.peers),
         times: options.cluster.times,
+        ticks: TickGrid::new(tokio::time::Instant::now(), options.cluster.times),
         snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
         // A window is as large as the largest entry.
         windows: Arc::new(SendWindows::new(

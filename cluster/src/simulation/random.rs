@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use pharos_wal::thread_scheduler::set_simulated;
 use rand::RngCore;
 
@@ -35,67 +34,8 @@ pub(crate) fn is_running() -> bool {
     RANDOM.with_borrow(Option::is_some)
 }
 
-/// The runtime for openraft: tokio, except for the random numbers.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Runtime;
-
-impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
-    type Instant = <TokioRuntime as AsyncRuntime>::Instant;
-    type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Draws;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
-    type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
-
-    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
-    where
-        T: Future + OptionalSend + 'static,
-        T::Output: OptionalSend + 'static,
-    {
-        TokioRuntime::spawn(future)
-    }
-
-    fn sleep(duration: std::time::Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
-    }
-
-    fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
-    }
-
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: std::time::Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
-    }
-
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
-    }
-
-    fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
-    }
-
-    fn thread_rng() -> Draws {
-        Draws
-    }
-
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        TokioRuntime::oneshot()
-    }
-}
-
 /// Draws from the simulation's generator, or from the thread's outside of a simulation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Draws;
 
 impl RngCore for Draws {

@@ -94,7 +94,11 @@ impl ReadIndexer {
 
     /// Returns the read index of one group.
     pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
-        self.read_indexes(vec![group], timeout).await.remove(&group).expect("each group has a result")
+        if let Some(index) = self.pairs.index_of_sole_voter(group) {
+            return Ok(index);
+        }
+        // The future is large, and every query of a single node would otherwise copy it.
+        Box::pin(self.read_indexes(vec![group], timeout)).await.remove(&group).expect("each group has a result")
     }
 
     /// Responds to a node that needs this node's half of a confirmation.

@@ -68,6 +68,17 @@ impl PairReader {
         pairs
     }
 
+    /// Returns the read index if this node is a quorum by itself and need not wait.
+    pub(super) fn index_of_sole_voter(&self, group: GroupId) -> Option<u64> {
+        let (own, group) = (self.router.own, self.router.groups.get(group)?);
+        let status = group.status();
+        let index = leader_index(&group, &status)
+            .filter(|_| status.is_sole_voter(own) && group.has_voted_for(own, status.term))?;
+        self.router.metrics.read_indexes.inc();
+        group.announce_read_index(index);
+        Some(index)
+    }
+
     fn own_vote(&self, group: &Group, preferred: Option<NodeId>) -> Option<(NodeId, OwnVote)> {
         let (own, status) = (self.router.own, group.status());
         let check = VoteCheck { group: group.id(), leader: status.leader?, term: status.term };

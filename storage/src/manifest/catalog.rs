@@ -203,8 +203,12 @@ impl Catalog {
         );
         let partitions: Vec<_> = catalogs.iter().map(|catalog| catalog.partition).collect();
         let pointers = first.pointers.get(tenant, &partitions).await?;
-        try_join_all(catalogs.iter().zip(&pointers).map(|(catalog, pointer)| catalog.at(tenant, pointer.as_ref())))
-            .await
+        let wanted = || catalogs.iter().zip(pointers.iter().map(Option::as_ref));
+        // Nearly every query finds all manifests in memory, and then needs no future for each.
+        match wanted().map(|(catalog, pointer)| catalog.in_memory(tenant, pointer)).collect() {
+            Some(manifests) => Ok(manifests),
+            None => Box::pin(try_join_all(wanted().map(|(catalog, pointer)| catalog.at(tenant, pointer)))).await,
+        }
     }
 
     pub(super) async fn pointer(&self, tenant: &TenantId) -> Result<Option<ManifestPointer>, PointerError> {
@@ -213,11 +217,10 @@ impl Catalog {
 
     /// Returns the manifest that `pointer` refers to, or the empty manifest if there is no pointer.
     async fn at(&self, tenant: &TenantId, pointer: Option<&ManifestPointer>) -> Result<Arc<Manifest>, CommitError> {
-        let Some(pointer) = pointer else { return Ok(Arc::new(Manifest::empty(tenant, self.partition))) };
-        let known = self.cached.lock().get(tenant).filter(|known| known.version == pointer.version).cloned();
-        if let Some(known) = known {
+        if let Some(known) = self.in_memory(tenant, pointer) {
             return Ok(known);
         }
+        let pointer = pointer.expect("the empty manifest is always in memory");
         let manifest = match self.read(pointer).await {
             Err(CommitError::Object(error)) => Box::pin(self.read_without_store(tenant, pointer)).await.ok_or(error)?,
             read => read?,
@@ -225,6 +228,14 @@ impl Catalog {
         let manifest = Arc::new(manifest);
         self.cache_manifest(tenant, &manifest);
         Ok(manifest)
+    }
+
+    /// Returns what [`Self::at`] would return without reading anything.
+    fn in_memory(&self, tenant: &TenantId, pointer: Option<&ManifestPointer>) -> Option<Arc<Manifest>> {
+        match pointer {
+            Some(pointer) => self.known(tenant).filter(|known| known.version == pointer.version),
+            None => Some(Arc::new(Manifest::empty(tenant, self.partition))),
+        }
     }
 
     async fn read_without_store(&self, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Manifest> {

@@ -62,8 +62,10 @@ pub fn router(state: HttpState) -> Router {
         .route("/push", post(write::remote_write))
         .route("/otlp/v1/metrics", post(otlp::export))
         .route("/read", post(remote_read::read))
-        .route_layer(middleware::from_fn(trace::request))
-        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
+        .route_layer((
+            middleware::from_fn_with_state(state.clone(), metrics::count),
+            middleware::from_fn(trace::request),
+        ));
     let mimir = mimir::routes(&state, api.clone());
     let root = Router::new().nest("/api/v1", api.clone()).nest("/prometheus/api/v1", api).merge(
         pages::routes()
@@ -104,10 +106,13 @@ pub fn router(state: HttpState) -> Router {
         // A gRPC client cannot add a prefix.
         .route("/arrow.flight.protocol.FlightService/{call}", post(api::sql::flight))
         .fallback(not_found)
-        .layer(middleware::from_fn_with_state(state.clone(), authorization::authorize))
-        .layer(CompressionLayer::new().quality(GZIP_LEVEL))
-        .layer(middleware::from_fn_with_state(state.clone(), cors))
-        .layer(CatchPanicLayer::new())
+        // The first is the outermost. Each further call of `layer` would cost every request allocations.
+        .layer((
+            CatchPanicLayer::new(),
+            middleware::from_fn_with_state(state.clone(), cors),
+            CompressionLayer::new().quality(GZIP_LEVEL),
+            middleware::from_fn_with_state(state.clone(), authorization::authorize),
+        ))
         .with_state(state)
 }
 

@@ -2,6 +2,7 @@
 
 mod active;
 mod cached;
+mod demotion;
 mod explain;
 mod gate;
 mod inputs;
@@ -397,8 +398,14 @@ impl Engine {
     /// Waits for a concurrency slot and evaluates the query.
     async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
         let begun = run.begun;
-        let turn = self.turn(begun, run.tenant, run.options).await?;
-        let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
+        let (turn, evaluated) = loop {
+            let turn = self.turn(begun, run.tenant, run.options).await?;
+            tokio::select! {
+                biased;
+                evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()) => break (turn, evaluated),
+                () = run.demoted() => {}
+            }
+        };
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {
             // Release the shared scans, so that the query holds no memory while it waits for more.
@@ -446,8 +453,8 @@ impl Engine {
     ) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
         let class = Class::of(options.origin.as_deref());
-        let loads = Some(&self.loads).filter(|_| class == Class::Request && self.background_threads.is_some());
-        let is_busy = |now| loads.is_some_and(|loads| loads.is_busy(tenant, now));
+        let (loads, is_demoted) = (self.loads_for(options), begun.is_background.load(Ordering::Relaxed));
+        let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let entered = self.gate.enter(tenant, if is_busy(asked) { Class::Background } else { class });
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(asked);
@@ -474,7 +481,7 @@ struct RegisteredQuery {
     listed: Listed,
     /// Ensures that metric usage is recorded once, however often the query is retried.
     usage: Once,
-    /// Whether its tenant was busy when it got its permit.
+    /// Whether its tenant was busy when it got its permit, or soon afterwards.
     is_background: AtomicBool,
     _counted: RunningQuery,
 }

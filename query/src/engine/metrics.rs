@@ -22,6 +22,7 @@ pub struct Metrics {
     samples: IntCounter,
     retries: IntCounter,
     pub(super) background: IntCounter,
+    pub(super) demotions: IntCounter,
     pub(super) inline_plans: IntCounter,
     pub(super) usage_evictions: IntCounter,
     durations: SummaryVec,
@@ -85,7 +86,16 @@ impl Metrics {
                 "Queries that were run again because a worker was lost.",
             )
             .expect(VALID),
-background: IntCounter::new("pharos_query_background_total", "Queries that ran at a low priority, because their tenant kept the node busy.").expect(VALID),
+            background: IntCounter::new(
+                "pharos_query_background_total",
+                "Queries that ran at a low priority, because their tenant kept the node busy.",
+            )
+            .expect(VALID),
+            demotions: IntCounter::new(
+                "pharos_query_demotions_total",
+                "Running queries that were started again at a low priority, because their tenant had become busy.",
+            )
+            .expect(VALID),
             inline_plans: IntCounter::new(
                 "pharos_query_inline_plans_total",
                 "Query plans that were small enough to finish without moving to the query threads.",
@@ -136,7 +146,7 @@ background: IntCounter::new("pharos_query_background_total", "Queries that ran a
         self.retries.inc();
     }
 
-    fn parts(&self) -> [&dyn Collector; 12] {
+    fn parts(&self) -> [&dyn Collector; 13] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -145,6 +155,7 @@ background: IntCounter::new("pharos_query_background_total", "Queries that ran a
             &self.samples,
             &self.retries,
             &self.background,
+            &self.demotions,
             &self.inline_plans,
             &self.usage_evictions,
             &self.durations,

@@ -7,14 +7,11 @@ use parking_lot::Mutex;
 use pharos_model::{Clock, TenantId};
 
 /// The time constant of the moving average.
-const AVERAGED_OVER: Duration = Duration::from_secs(10);
+const AVERAGED_OVER: Duration = Duration::from_secs(2);
 /// A busy tenant runs at least this many queries on average.
 const BUSY_QUERIES_MIN: f64 = 0.75;
 /// It also has at least this share of all queries. A tenant whose few queries are only slow because of others has less.
 const BUSY_SHARE_MIN: f64 = 0.125;
-/// A tenant that runs this many queries right now is busy too. Before the average had risen, a burst of heavy queries
-/// would otherwise have taken all permits at the normal priority.
-const BURST_QUERIES_MIN: f64 = 4.0;
 /// A tenant is forgotten after it has been idle for between one and two of these periods.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
@@ -48,10 +45,12 @@ impl TenantLoads {
     pub(super) fn is_busy(&self, tenant: &TenantId, now: Duration) -> bool {
         let State { tenants, total, .. } = &*self.0.lock();
         let is_high = |load: &Load| load.at(now) >= BUSY_QUERIES_MIN.max(BUSY_SHARE_MIN * total.at(now));
-        let is_bursting =
-            |load: &Load| f64::from(load.running) >= BURST_QUERIES_MIN.max(BUSY_SHARE_MIN * f64::from(total.running));
-        let is_shared = tenants.len() > 1;
-        is_shared && tenants.get(tenant).is_some_and(|load| is_high(load) || is_bursting(load))
+        tenants.len() > 1 && tenants.get(tenant).is_some_and(is_high)
+    }
+
+    /// Returns whether any tenant can be busy.
+    pub(super) fn is_shared(&self) -> bool {
+        self.0.lock().tenants.len() > 1
     }
 
     pub(super) fn count<'a>(&'a self, tenant: &'a TenantId, clock: &'a dyn Clock) -> Counted<'a> {
@@ -103,12 +102,11 @@ mod tests {
         assert_eq!([busy(1), busy(60)], [[true, false]; 2]);
         add(&quiet, -1, 60);
         add(&noisy, -20, 60);
-        assert_eq!([busy(70), busy(100)], [[true, false], [false, false]]);
+        assert_eq!([busy(62), busy(70)], [[true, false], [false, false]]);
         add(&noisy, 20, 700);
         assert_eq!(busy(710), [false, false], "it is alone again");
-        add(&quiet, 3, 710);
-        assert_eq!(busy(710), [true, false]);
-        add(&quiet, 1, 710);
-        assert_eq!(busy(710), [true, true], "a burst counts at once");
+        add(&quiet, 10, 710);
+        assert_eq!(busy(710), [true, false], "the panels of a dashboard may start together");
+        assert_eq!(busy(711), [true, true]);
     }
 }

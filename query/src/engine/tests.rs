@@ -1,3 +1,4 @@
+mod demotion;
 mod inline;
 mod lanes;
 mod leaving;

@@ -1,0 +1,44 @@
+//! Moves the running queries of a tenant that has become busy to the background threads.
+//!
+//! A flood takes all permits before its tenant counts as busy, and operators do not yield their threads. Such queries
+//! are therefore canceled and evaluated again, which is safe because no part of a result has been sent.
+
+use std::future::pending;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::run::QueryRun;
+use super::tenant_load::TenantLoads;
+use super::{Class, Engine, QueryOptions};
+
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// A query that has run for longer than these checks take keeps its priority, so that little work is lost.
+const CHECKS_MAX: usize = 10;
+
+impl Engine {
+    /// Returns the loads of the tenants, unless the query is exempt from demotion.
+    pub(super) fn loads_for(&self, options: &QueryOptions) -> Option<&TenantLoads> {
+        let is_request = Class::of(options.origin.as_deref()) == Class::Request;
+        Some(&self.loads).filter(|_| is_request && self.background_threads.is_some())
+    }
+}
+
+impl QueryRun<'_> {
+    /// Returns when the query should start again in the background. It stays there, so this happens at most once.
+    pub(super) async fn demoted(&self) {
+        let is_background = &self.begun.is_background;
+        if let Some(loads) = self.engine.loads_for(self.options)
+            && !is_background.load(Ordering::Relaxed)
+            && loads.is_shared()
+        {
+            for _ in 0..CHECKS_MAX {
+                tokio::time::sleep(CHECK_EVERY).await;
+                if loads.is_busy(self.tenant, self.engine.clock.monotonic()) {
+                    self.engine.metrics.demotions.inc();
+                    return is_background.store(true, Ordering::Relaxed);
+                }
+            }
+        }
+        pending().await
+    }
+}

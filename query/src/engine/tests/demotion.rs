@@ -1,0 +1,41 @@
+//! Tests that running queries move to the background threads when their tenant becomes busy.
+
+use futures::future::join_all;
+
+use super::*;
+
+/// Runs a flood whose tenant becomes busy after `busy_after`. Returns the numbers of demotions and background queries.
+async fn flood(has_neighbour: bool, busy_after: Duration) -> (u64, u64) {
+    let source = Waiting { inner: MemorySource::new(1), go: Arc::default(), selecting: Arc::default() };
+    source.inner.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 7.0 }]);
+    let (go, selecting, clock) = (source.go.clone(), source.selecting.clone(), Arc::new(ManualClock::default()));
+    let engine = Engine::new(Arc::new(source), EngineOptions::default(), clock.clone()).unwrap();
+    let engine = engine.with_background_runtime(Some(Handle::current()));
+    let (noisy, quiet) = (TenantId::anonymous(), TenantId::new("quiet").unwrap());
+    if has_neighbour {
+        engine.instant(&quiet, "1", 0, QueryOptions::default()).await.unwrap();
+    }
+    let queries = join_all((0..8).map(|_| engine.instant(&noisy, "scalar(m)", 0, QueryOptions::default())));
+    let passing = async {
+        tokio::time::sleep(busy_after).await;
+        clock.advance(Duration::from_secs(1));
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(selecting.load(Ordering::SeqCst), 8, "a demoted query has stopped its first read");
+        go.notify_waiters();
+    };
+    for outcome in tokio::join!(queries, passing).0 {
+        assert_eq!(outcome.unwrap().value, Value::Scalar(Sample { ts: 0, value: 7.0 }));
+    }
+    (engine.metrics.demotions.get(), engine.metrics.background.get())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_starts_again_in_the_background_once() {
+    assert_eq!(flood(true, Duration::from_millis(250)).await, (8, 8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_query_is_repeated_after_much_work_or_without_another_tenant() {
+    assert_eq!(flood(true, Duration::from_secs(2)).await, (0, 0));
+    assert_eq!(flood(false, Duration::from_millis(250)).await, (0, 0));
+}

@@ -60,8 +60,9 @@ def quiet_result(node: Server, query: str) -> Any:
 
 
 def make_noise(nodes: list[Server], requests: list[bytes], end_ms: int, options: argparse.Namespace) -> None:
-    # The noisy clients would run on other machines, so they must not take the CPU from the nodes.
-    os.nice(19)
+    # The noisy clients would run on other machines, so they must not take the CPU from the nodes. With only a high nice
+    # value, they would finish their time slices first.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     until, turns = time.monotonic() + options.seconds + 4, itertools.count()
 
     def client(number: int) -> Counter[str]:

@@ -82,7 +82,7 @@ fn shares(
 ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
     let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
     for id in partitions {
-        let Some(placed) = topology.placement.get(usize::from(id.0)) else { continue };
+        let placed = topology.placement.get(usize::from(id.0)).ok_or(NoReplica { partition: id.0.into() })?;
         // A node that is leaving keeps its replica until the placement changes. A node that is receiving a replica is
         // not queried yet.
         let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));

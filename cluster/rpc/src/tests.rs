@@ -104,6 +104,7 @@ impl Service for Script {
         match method {
             ECHO => Ok(body),
             NUMBERED => {
+                tokio::task::consume_budget().await;
                 self.numbers.lock().push(number(&body));
                 tokio::task::yield_now().await;
                 Ok(body)

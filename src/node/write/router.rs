@@ -324,7 +324,8 @@ impl WriteRouter {
             route.check(&answer)?;
             Ok(PartResponse { partition, positions, answer })
         };
-        stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect().await
+        // A part that stopped for tokio's budget before it was queued could be passed by the next.
+        tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, CatchUnwind};
 use futures::{FutureExt, Stream};
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, unconstrained};
 use tonic::{Status, Streaming};
 use tracing::error;
 
@@ -90,7 +90,8 @@ impl Exchange {
         let (node, body) = (self.from.node, frame.body);
         let work: BoxFuture<'static, _> = Box::pin(async move { service.call(node, method, body).await });
         let mut work: Work = AssertUnwindSafe(work).catch_unwind();
-        if let Poll::Ready(outcome) = work.poll_unpin(cx) {
+        // If the task had used up tokio's budget, the call would stop at its first await, and a later one could pass it.
+        if let Poll::Ready(outcome) = unconstrained(&mut work).poll_unpin(cx) {
             return Some(answer(id, outcome, options.body_bytes_max));
         }
         let (answers, bytes_max) = (self.answer.clone(), options.body_bytes_max);

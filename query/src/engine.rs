@@ -379,12 +379,21 @@ impl Engine {
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
         let (begun, options) = self.begin(tenant, expression.text, times, options);
-        let waits = MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
+        let waits = || MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
         let run =
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
         // Each attempt acquires its own concurrency slot, so that a query that is waiting for memory does not block the
         // queue.
-        let outcome = begun.listed.unless_canceled(waits.attempts(|memory| self.attempt(run(memory)))).await;
+        let attempts = async {
+            loop {
+                tokio::select! {
+                    biased;
+                    outcome = waits().attempts(|memory| self.attempt(run(memory))) => return outcome,
+                    () = self.demote_if_busy(&begun, tenant, &options) => {}
+                }
+            }
+        };
+        let outcome = begun.listed.unless_canceled(attempts).await;
         begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.total_queryable_samples));
         let log = self.log.read().clone();
         if let Some(log) = log {
@@ -398,14 +407,8 @@ impl Engine {
     /// Waits for a concurrency slot and evaluates the query.
     async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
         let begun = run.begun;
-        let (turn, evaluated) = loop {
-            let turn = self.turn(begun, run.tenant, run.options).await?;
-            tokio::select! {
-                biased;
-                evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()) => break (turn, evaluated),
-                () = run.demoted() => {}
-            }
-        };
+        let turn = self.turn(begun, run.tenant, run.options).await?;
+        let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {
             // Release the shared scans, so that the query holds no memory while it waits for more.
@@ -439,6 +442,7 @@ impl Engine {
             listed,
             usage: Once::new(),
             is_background: AtomicBool::new(false),
+            is_demoted: AtomicBool::new(false),
             _counted: self.metrics.begin(),
         };
         (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
@@ -453,9 +457,14 @@ impl Engine {
     ) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
         let class = Class::of(options.origin.as_deref());
-        let (loads, is_demoted) = (self.loads_for(options), begun.is_background.load(Ordering::Relaxed));
+        let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
-        let entered = self.gate.enter(tenant, if is_busy(asked) { Class::Background } else { class });
+        let class = match (is_demoted, is_busy(asked)) {
+            (true, _) => Class::Demoted,
+            (false, true) => Class::Background,
+            (false, false) => class,
+        };
+        let entered = self.gate.enter(tenant, class);
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(asked);
         self.metrics.took(QueryPhase::QueueTime, queued);
@@ -481,8 +490,10 @@ struct RegisteredQuery {
     listed: Listed,
     /// Ensures that metric usage is recorded once, however often the query is retried.
     usage: Once,
-    /// Whether its tenant was busy when it got its permit, or soon afterwards.
+    /// Whether its tenant was busy when it got its permit.
     is_background: AtomicBool,
+    /// Whether it was started again because its tenant became busy.
+    is_demoted: AtomicBool,
     _counted: RunningQuery,
 }
 

@@ -176,6 +176,10 @@ impl Listed {
         self.entry.runs.store(runs, Ordering::Relaxed);
     }
 
+    pub(super) fn runs(&self) -> bool {
+        self.entry.runs.load(Ordering::Relaxed)
+    }
+
     /// Sets the context from which the query's sample count is read.
     pub(super) fn set_context(&self, context: &Arc<QueryContext>) {
         *self.entry.context.lock() = Arc::downgrade(context);
@@ -188,7 +192,7 @@ impl Listed {
     ) -> Result<T, QueryError> {
         let canceled = async {
             self.entry.end.notified().await;
-            if self.entry.runs.load(Ordering::Relaxed) { PHASE_EVALUATION } else { PHASE_QUEUE }
+            if self.runs() { PHASE_EVALUATION } else { PHASE_QUEUE }
         };
         tokio::select! {
             biased;

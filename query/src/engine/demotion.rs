@@ -7,12 +7,13 @@ use std::future::pending;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::run::QueryRun;
+use pharos_model::TenantId;
+
 use super::tenant_load::TenantLoads;
-use super::{Class, Engine, QueryOptions};
+use super::{Class, Engine, QueryOptions, RegisteredQuery};
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// A query that has run for longer than these checks take keeps its priority, so that little work is lost.
+/// A query that is older than these checks take keeps its priority, so that little work is lost.
 const CHECKS_MAX: usize = 10;
 
 impl Engine {
@@ -21,21 +22,16 @@ impl Engine {
         let is_request = Class::of(options.origin.as_deref()) == Class::Request;
         Some(&self.loads).filter(|_| is_request && self.background_threads.is_some())
     }
-}
 
-impl QueryRun<'_> {
     /// Returns when the query should start again in the background. It stays there, so this happens at most once.
-    pub(super) async fn demoted(&self) {
-        let is_background = &self.begun.is_background;
-        if let Some(loads) = self.engine.loads_for(self.options)
-            && !is_background.load(Ordering::Relaxed)
-            && loads.is_shared()
-        {
+    pub(super) async fn demote_if_busy(&self, query: &RegisteredQuery, tenant: &TenantId, options: &QueryOptions) {
+        if let Some(loads) = self.loads_for(options).filter(|loads| loads.is_shared()) {
             for _ in 0..CHECKS_MAX {
                 tokio::time::sleep(CHECK_EVERY).await;
-                if loads.is_busy(self.tenant, self.engine.clock.monotonic()) {
-                    self.engine.metrics.demotions.inc();
-                    return is_background.store(true, Ordering::Relaxed);
+                let has_normal_priority = query.listed.runs() && !query.is_background.load(Ordering::Relaxed);
+                if has_normal_priority && loads.is_busy(tenant, self.clock.monotonic()) {
+                    self.metrics.demotions.inc();
+                    return query.is_demoted.store(true, Ordering::Relaxed);
                 }
             }
         }

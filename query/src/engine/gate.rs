@@ -27,6 +27,8 @@ pub(super) enum Class {
     Request,
     /// A request of a tenant that keeps the node busy.
     Background,
+    /// Such a request that had a permit before. It waits in the same queue, but a full queue does not refuse it.
+    Demoted,
 }
 
 impl Class {
@@ -99,7 +101,7 @@ impl State {
         match class {
             Class::Rule => &mut self.rules,
             Class::Request => &mut self.requests,
-            Class::Background => &mut self.background,
+            Class::Background | Class::Demoted => &mut self.background,
         }
     }
 

@@ -81,6 +81,7 @@ fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
     let _permits = present.each_mut().map(|query| query.now_or_never());
     assert!(matches!(gate.enter(&a, Class::Request).now_or_never(), Some(Err(QueryError::QueueFull { limit: 1 }))));
     assert!(gate.enter(&a, Class::Rule).now_or_never().is_none());
+    assert!(!matches!(gate.enter(&a, Class::Demoted).now_or_never(), Some(Err(_))));
     assert!(gate.enter(&b, Class::Request).now_or_never().is_none());
     assert_eq!(gate.refused.get(), 1);
 }

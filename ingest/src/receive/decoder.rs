@@ -54,6 +54,7 @@ pub struct Scratch {
     pub(super) memory: RequestMemory,
     /// The limits of that request's tenant.
     pub(super) label_limits: TenantLabelLimits,
+    pub(super) out_of_order_window_ms: Option<i64>,
 }
 
 /// The position of a series, as recorded by the first pass.
@@ -321,8 +322,8 @@ impl Decoder {
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-            rejections
-                .add_from_store(*rejection, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
+            let (sample, window_ms) = (scratch.samples[origin.sample as usize], scratch.out_of_order_window_ms);
+            rejections.add_from_store(*rejection, sample, window_ms, || scratch.label_fields(origin))?;
         }
         self.send_again(sent, outcome, rejections, scratch)
     }

@@ -204,6 +204,7 @@ impl Receiver {
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
         let mut scratch = self.scratches.lock().pop().unwrap_or_default();
         (scratch.memory, scratch.label_limits) = (memory, permit.rules.labels);
+        scratch.out_of_order_window_ms = permit.rules.out_of_order_window_ms;
         let (receiver, tenant, is_long) = (self.clone(), permit.tenant.clone(), request.is_long());
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);

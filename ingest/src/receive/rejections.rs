@@ -68,13 +68,19 @@ impl Rejections {
         &mut self,
         rejection: RejectReason,
         sample: Sample,
+        tenant_window_ms: Option<i64>,
         label_fields: impl FnOnce() -> Result<Vec<u8>, WireError>,
     ) -> Result<(), WireError> {
         let names_window =
             self.first.is_none() && matches!(rejection, RejectReason::TooOld | RejectReason::OutOfBounds);
         self.add_one(rejection, sample, label_fields)?;
         if let Some(text) = self.first.as_mut().filter(|_| names_window) {
-            text.push_str(", outside storage.tsdb.out_of_order_time_window");
+            match tenant_window_ms.map(pharos_model::duration::format_ms) {
+                Some(window) => {
+                    *text += &format!(", outside out_of_order_time_window of limits.yml, which is {window}")
+                }
+                None => text.push_str(", outside storage.tsdb.out_of_order_time_window"),
+            }
         }
         Ok(())
     }

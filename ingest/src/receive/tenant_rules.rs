@@ -13,6 +13,8 @@ pub struct TenantRules {
     pub labels: TenantLabelLimits,
     /// `None` unless the tenant's HA pairs are deduplicated.
     pub ha: Option<Arc<HaRules>>,
+    /// The tenant's own out-of-order window, which errors name. The store enforces it.
+    pub out_of_order_window_ms: Option<i64>,
 }
 
 #[derive(Debug)]

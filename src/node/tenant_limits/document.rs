@@ -37,7 +37,7 @@ pub struct Keys {
     pub max_global_series_per_user: Option<u64>,
     pub max_global_series_per_metric: Option<u64>,
     /// Here 0 means that no sample may be out of order.
-    out_of_order_time_window: Option<PromDuration>,
+    pub out_of_order_time_window: Option<PromDuration>,
     ingestion_rate: Option<f64>,
     ingestion_burst_size: Option<f64>,
     /// Number of partitions that a new tenant gets.

@@ -17,6 +17,7 @@ impl App {
             value_bytes_max: keys.max_label_value_length.unwrap_or(0),
         };
         let ha = || Arc::new(HaRules { settings: keys.ha_settings(), tracker: Arc::clone(&self.ha_tracker) });
-        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha) }
+        let out_of_order_window_ms = keys.out_of_order_time_window.map(|window| window.0);
+        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha), out_of_order_window_ms }
     }
 }

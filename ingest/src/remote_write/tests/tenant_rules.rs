@@ -90,7 +90,7 @@ async fn a_lowered_label_limit_also_refuses_cached_series() {
     ];
     let exact = TenantLabelLimits { labels_max: 2, name_bytes_max: 9, value_bytes_max: 5 };
     for labels in [TenantLabelLimits::default(), exact, exact] {
-        bench.send_under(&TenantRules { labels, ha: None }, both.clone()).await.unwrap();
+        bench.send_under(&TenantRules { labels, ..TenantRules::default() }, both.clone()).await.unwrap();
     }
     assert_eq!(bench.appends(), [(0, 2), (0, 2), (2, 0)]);
     for (labels, expected) in [
@@ -104,7 +104,20 @@ async fn a_lowered_label_limit_also_refuses_cached_series() {
             "value_length of limits.yml allows 4, and the label long_name has 5",
         ),
     ] {
-        let error = bench.send_under(&TenantRules { labels, ha: None }, both.clone()).await.unwrap_err().to_string();
+        let error = bench
+            .send_under(&TenantRules { labels, ..TenantRules::default() }, both.clone())
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected) && error.contains("1 of 2 samples refused"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn the_error_for_a_late_sample_names_the_window_of_the_tenant() {
+    let (bench, late) = (Bench::new(), vec![series(&[("__name__", "a")], &[(10, 7.0)])]);
+    bench.store.0.lock().refuse = Some((7.0, RejectReason::TooOld));
+    let rules = TenantRules { out_of_order_window_ms: Some(3_600_000), ..TenantRules::default() };
+    let error = bench.send_under(&rules, late).await.unwrap_err().to_string();
+    assert!(error.contains("outside out_of_order_time_window of limits.yml, which is 1h"), "{error}");
 }

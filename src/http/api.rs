@@ -69,7 +69,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/rules/backtest", post(backtest::run))
         .route("/rules/backfills", get(backfills::list).post(backfills::create))
         .route("/rules/backfills/{id}", get(backfills::show).delete(backfills::cancel))
-        .route("/alerts", get(rules::alerts))
+        .route("/alerts", get(rules::alerts).fallback(rules::alerts_are_read_only))
         .route("/alertmanagers", get(rules::alertmanagers))
         .route("/status/notifications", get(notifications::notifications))
         .route("/status/config", get(status::config))

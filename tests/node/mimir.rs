@@ -99,6 +99,12 @@ fn the_api_is_off_by_default() {
 }
 
 #[test]
+fn an_upload_without_the_prefix_is_told_of_it() {
+    let node = Node::start(NO_SCRAPES, &[MIMIR_API]);
+    assert_error(node.post("/api/v1/alerts", &[], b"alertmanager_config: ''"), 405, "/mimir/api/v1/alerts");
+}
+
+#[test]
 fn grafana_finds_the_editors_only_below_the_prefix() {
     let node = start("");
     assert_eq!(node.data("/mimir/prometheus/api/v1/status/buildinfo")["features"]["ruler_config_api"], "true");

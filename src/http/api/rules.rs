@@ -35,6 +35,13 @@ pub async fn rules(
     Ok(until_sent(page, memory))
 }
 
+/// Responds to `mimirtool` if its address lacks the prefix.
+pub async fn alerts_are_read_only() -> (http::StatusCode, &'static str) {
+    let text =
+        "this route only lists alerts; the configuration of a tenant's Alertmanager is at /mimir/api/v1/alerts\n";
+    (http::StatusCode::METHOD_NOT_ALLOWED, text)
+}
+
 pub async fn alerts(
     State(app): State<Arc<App>>,
     AlertingTenants(scope): AlertingTenants,

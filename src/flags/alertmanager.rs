@@ -55,6 +55,7 @@ impl AlertmanagerFlags {
             alerts: store::Limits {
                 per_alertname: read.limit(ALERTS_PER_NAME)?,
                 total_bytes: read.bytes(ALERTS_TOTAL_SIZE)? as usize,
+                count: 0,
             },
             alerts_gc_interval: read.duration(ALERTS_GC_INTERVAL)?,
             silences: SilenceLimits {

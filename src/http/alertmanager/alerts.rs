@@ -133,10 +133,15 @@ pub async fn post(
     }
     // The Alertmanager acknowledges alerts that it drops for their name. Any other dropped alert must be sent again.
     for reached in &posted.limited {
-        let LimitReached::Total { limit } = reached else { continue };
-        let of_tenant =
-            |_| format!("the posted alerts have reached {limit} bytes (alertmanager_max_alerts_size_bytes)");
-        return Err(ApiError::temporary(tenant.0.map_or_else(|| reached.to_string(), of_tenant)).into());
+        let text = match reached {
+            LimitReached::PerName { .. } => continue,
+            LimitReached::Total { .. } if tenant.0.is_none() => reached.to_string(),
+            LimitReached::Total { limit } => {
+                format!("the posted alerts have reached {limit} bytes (alertmanager_max_alerts_size_bytes)")
+            }
+            LimitReached::Count { .. } => format!("{reached} (alertmanager_max_alerts_count)"),
+        };
+        return Err(ApiError::temporary(text).into());
     }
     if let Some(error) = posted.unsaved {
         let text = format!("the alerts will be notified, but no node could write them to its disk: {error}");

@@ -95,6 +95,7 @@ impl From<WriteError> for Rejection {
                 Self::Text { status: StatusCode::NOT_FOUND, text, retry_after: None }
             }
             WriteError::Refused(error) => Self::bad_request(error),
+            WriteError::TenantLimit(_) => Self::bad_request(error),
             WriteError::Meta(error) => ApiError::from(error).into(),
             WriteError::Contended => ApiError::temporary(error.to_string()).into(),
             WriteError::Id(error) => {

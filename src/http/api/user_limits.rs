@@ -44,6 +44,7 @@ pub async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
         "ruler_max_rule_groups_per_tenant": keys.ruler_max_rule_groups_per_tenant.unwrap_or(0),
         "alertmanager_max_config_size_bytes": keys.alertmanager_max_config_size_bytes.unwrap_or(0),
         "alertmanager_max_silences_count": keys.alertmanager_max_silences_count.unwrap_or(0),
+        "alertmanager_max_alerts_count": keys.alertmanager_max_alerts_count.unwrap_or(0),
         "alertmanager_max_alerts_size_bytes": keys.alerts_bytes_max(),
         "ruler_min_rule_evaluation_interval": keys.rule_interval_min().to_string(),
     });

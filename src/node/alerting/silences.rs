@@ -32,6 +32,8 @@ const CONCURRENT_PATTERN_BYTES_MAX: usize = 128 << 10;
 pub enum WriteError {
     #[error(transparent)]
     Refused(#[from] SilenceError),
+    #[error("{0}, set by alertmanager_max_silences_count")]
+    TenantLimit(SilenceError),
     #[error(transparent)]
     Meta(#[from] MetaError),
     #[error("the silences changed {ATTEMPTS_MAX} times while this change was being applied")]
@@ -151,13 +153,16 @@ impl ClusterSilences {
         for _ in 0..ATTEMPTS_MAX {
             self.meta.read_silences().await?;
             let (outcome, writes, changed) = self.judge(|silences, texts| {
-                let (outcome, changed) = decide(silences, self.clock.now_ms())?;
+                let (outcome, changed) = decide(silences, self.clock.now_ms()).map_err(|error| match error {
+                    SilenceError::TooMany { .. } if self.tenant.is_some() => WriteError::TenantLimit(error),
+                    other => other.into(),
+                })?;
                 let write = |silence: &Silence| {
                     let expected = texts.get(&silence.id).map_or(0, |text| text.version);
                     let keep_until_ms = silence.ends_at.saturating_add(self.limits.retention_ms);
                     (silence.id.clone(), SilenceWrite { expected, keep_until_ms, content: silence.to_stored() })
                 };
-                Ok::<_, SilenceError>((outcome, changed.iter().map(write).collect::<BTreeMap<_, _>>(), changed))
+                Ok::<_, WriteError>((outcome, changed.iter().map(write).collect::<BTreeMap<_, _>>(), changed))
             })?;
             if writes.is_empty() {
                 return Ok(outcome);

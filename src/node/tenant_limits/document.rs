@@ -64,6 +64,7 @@ pub struct Keys {
     ruler_min_rule_evaluation_interval: Option<PromDuration>,
     pub alertmanager_max_config_size_bytes: Option<usize>,
     pub alertmanager_max_silences_count: Option<usize>,
+    pub alertmanager_max_alerts_count: Option<usize>,
     alertmanager_max_alerts_size_bytes: Option<usize>,
     alertmanager_receivers_firewall_block_private_addresses: Option<bool>,
     alertmanager_receivers_firewall_block_cidr_networks: Option<Networks>,
@@ -175,6 +176,7 @@ impl Keys {
             alertmanager_max_silences_count: self
                 .alertmanager_max_silences_count
                 .or(default.alertmanager_max_silences_count),
+            alertmanager_max_alerts_count: self.alertmanager_max_alerts_count.or(default.alertmanager_max_alerts_count),
             alertmanager_max_alerts_size_bytes: self
                 .alertmanager_max_alerts_size_bytes
                 .or(default.alertmanager_max_alerts_size_bytes),

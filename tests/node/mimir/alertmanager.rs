@@ -55,18 +55,30 @@ fn a_private_receiver_is_blocked_until_the_limits_allow_it() {
 }
 
 #[test]
+fn a_blocked_network_stays_blocked_where_private_addresses_are_allowed() {
+    let node = start("  alertmanager_receivers_firewall_block_cidr_networks: 127.0.0.0/8\n");
+    let (a, webhook) = (Tenant(&node, "a"), Webhook::start());
+    assert_eq!((a.set_alertmanager(&webhook_config(&webhook.address)).0, a.post_alert("Down").0), (201, 200));
+    eventually("the attempt fails", || a.get("/prometheus/api/v1/status/notifications").contains("firewall"));
+    assert_eq!(webhook.count("firing Down"), 0);
+}
+
+#[test]
 fn configurations_silences_and_alerts_are_limited() {
     let node = start(
         "tenants: {a: {alertmanager_max_config_size_bytes: 200, alertmanager_max_silences_count: 1, \
-         alertmanager_max_alerts_size_bytes: 1000}}",
+         alertmanager_max_alerts_size_bytes: 1000}, b: {alertmanager_max_alerts_count: 1}}",
     );
     let a = Tenant(&node, "a");
     assert_error(a.set_alertmanager(&"#".repeat(200)), 400, "alertmanager_max_config_size_bytes");
     assert_error(a.set_alertmanager("global: {slack_api_url_file: url}"), 400, "cannot read files");
     assert_eq!([a.set_alertmanager(ALERTMANAGER).0, a.silence("One").0, a.post_alert("One").0], [201, 200, 200]);
-    assert_error(a.silence("Two"), 400, "(limit: 1)");
+    assert_error(a.silence("Two"), 400, "(limit: 1), set by alertmanager_max_silences_count");
     let mut imported = a.json(SILENCES);
     imported[0]["id"] = "0".repeat(32).into();
     assert_error(a.send("POST", &format!("{SILENCES}/import"), &imported.to_string()), 400, "(limit: 1)");
     assert_error(a.post_alert("Two"), 503, "alertmanager_max_alerts_size_bytes");
+    let b = Tenant(&node, "b");
+    assert_eq!([b.set_alertmanager(ALERTMANAGER).0, b.post_alert("One").0, b.post_alert("One").0], [201, 200, 200]);
+    assert_error(b.post_alert("Two"), 503, "alertmanager_max_alerts_count");
 }

@@ -14,11 +14,13 @@ pub struct Limits {
     pub per_alertname: usize,
     /// Maximum size of all posted alerts in bytes, or 0 for no limit (`--alerts.max-total-size`).
     pub total_bytes: usize,
+    /// Maximum number of posted alerts, including recently resolved ones, or 0 for no limit.
+    pub count: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { per_alertname: 0, total_bytes: 128 << 20 }
+        Self { per_alertname: 0, total_bytes: 128 << 20, count: 0 }
     }
 }
 
@@ -29,6 +31,8 @@ pub enum LimitReached {
     PerName { name: String, limit: usize },
     #[error("the posted alerts have reached their limit of {limit} bytes (--alerts.max-total-size)")]
     Total { limit: usize },
+    #[error("the limit of {limit} posted alerts has been reached")]
+    Count { limit: usize },
 }
 
 /// Returns the size with which an alert counts towards [`Limits::total_bytes`].
@@ -66,6 +70,7 @@ impl FiringCounts {
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     pub(super) bytes: usize,
+    pub(super) count: usize,
     pub(super) firing: FiringCounts,
 }
 
@@ -73,6 +78,7 @@ impl Usage {
     /// Records that a stored alert was added, replaced or removed.
     pub(super) fn replace(&mut self, old: Option<&Alert>, new: Option<&Alert>) {
         self.bytes = self.bytes + new.map_or(0, bytes_of) - old.map_or(0, bytes_of);
+        self.count = self.count + usize::from(new.is_some()) - usize::from(old.is_some());
         if let Some(alert) = old.or(new) {
             self.firing.replace(alert.labels.get_or_empty("alertname"), old, new);
         }

@@ -321,6 +321,9 @@ impl Store {
         if limit > 0 && self.usage.firing.get(name, as_of, firing) >= limit {
             return Err(LimitReached::PerName { name: name.to_owned(), limit });
         }
+        if (1..=self.usage.count).contains(&self.limits.count) {
+            return Err(LimitReached::Count { limit: self.limits.count });
+        }
         if !self.usage.has_room(bytes_of(alert), self.limits) {
             return Err(LimitReached::Total { limit: self.limits.total_bytes });
         }

@@ -195,6 +195,18 @@ fn an_oversized_alert_is_invalid() {
 }
 
 #[test]
+fn at_the_total_count_a_new_alert_is_refused_until_another_is_removed() {
+    let mut store = Store::new(Limits { count: 1, ..Limits::default() });
+    let post =
+        |store: &mut Store, job, now| store.post(with_note(job, 1).accept(accept_options(now)).unwrap(), at(now));
+    let first = post(&mut store, "a", 10).unwrap();
+    assert_eq!(post(&mut store, "b", 11).unwrap_err().to_string(), "the limit of 1 posted alerts has been reached");
+    post(&mut store, "a", 12).unwrap();
+    store.remove_posted(&first.alert.labels);
+    post(&mut store, "b", 13).unwrap();
+}
+
+#[test]
 fn at_the_total_size_new_alerts_are_refused_and_known_ones_are_renewed() {
     let mut store = Store::new(Limits { total_bytes: 25_000, ..Limits::default() });
     let post = |store: &mut Store, job, bytes, now| {

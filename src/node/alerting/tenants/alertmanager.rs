@@ -145,7 +145,8 @@ impl TenantAlertmanager {
                 .open(ActiveConfig::new(config, revision), senders)
                 .map_err(|error| format!("cannot open the notification log: {error}"))?,
         };
-        alertmanager.set_alert_limits(Limits { per_alertname: 0, total_bytes: limits.alerts_bytes_max() });
+        let count = limits.alertmanager_max_alerts_count.unwrap_or(0);
+        alertmanager.set_alert_limits(Limits { per_alertname: 0, total_bytes: limits.alerts_bytes_max(), count });
         let limits = SilenceLimits { silences: limits.alertmanager_max_silences_count.unwrap_or(0), ..flags.silences };
         let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), limits);
         let silences = Arc::new(silences.of_tenant(self.tenant.clone()).with_history(self.history()));

@@ -70,9 +70,10 @@ fn one_request_does_not_get_the_memory_of_all() {
 }
 
 #[test]
-fn a_query_stops_when_its_client_leaves() {
+fn a_query_stops_when_its_client_leaves_and_a_full_queue_refuses_more() {
     // The query is minutes of work in batches of a few series, so it cannot finish within the test's timeout.
-    let node = with_series(5000, &["--query.timeout=1h"]);
+    let node =
+        with_series(5000, &["--query.timeout=1h", "--query.max-concurrency=1", "--query.max-queued-per-tenant=1"]);
     let running = |count: u32| {
         let (_, metrics) = node.get("/metrics");
         metrics.lines().any(|line| line == format!("prometheus_engine_queries {count}"))
@@ -84,14 +85,19 @@ fn a_query_stops_when_its_client_leaves() {
         .append_pair("end", &now.to_string())
         .append_pair("step", "1")
         .finish();
-    let mut client = std::net::TcpStream::connect(&node.address).unwrap();
     let head = format!(
         "POST /api/v1/query_range HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-www-form-urlencoded\r\ncontent-length: {}\r\n\r\n",
         form.len()
     );
-    client.write_all(format!("{head}{form}").as_bytes()).unwrap();
-    eventually("the query runs", || running(1));
-    drop(client);
+    let clients = [1, 2].map(|count| {
+        let mut client = std::net::TcpStream::connect(&node.address).unwrap();
+        client.write_all(format!("{head}{form}").as_bytes()).unwrap();
+        eventually("the query runs or waits", || running(count));
+        client
+    });
+    let (status, body) = node.get("/api/v1/query?query=1");
+    assert!(status == 429 && body.contains("--query.max-queued-per-tenant"), "{status} {body}");
+    drop(clients);
     eventually("the query is stopped", || running(0));
 }
 

@@ -67,7 +67,14 @@ fn auth_document() -> (String, String) {
 pub(crate) fn assert_refused(node: &Node) {
     let limits = LIMITS.map(|key| push(node, "limits.yml", &format!("default: {{{key}}}")));
     let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node), grow(node)];
-    for (at, (status, body)) in limits.into_iter().chain(others).enumerate() {
+    let of_tenants = [
+        ("POST /mimir/api/v1/alerts", "team-b", "alertmanager_config: '{route: {receiver: r}, receivers: [name: r]}'"),
+        ("POST /compactor/delete_tenant", "team-b", ""),
+        ("GET /api/v1/query?query=up", "team-a|team-b", ""),
+        ("GET /api/v1/cardinality/label_names", "team-b", ""),
+    ];
+    let of_tenants = of_tenants.map(|(line, tenant, body)| request(node, line, ("x-scope-orgid", tenant), body));
+    for (at, (status, body)) in limits.into_iter().chain(others).chain(of_tenants).enumerate() {
         assert!(matches!(status, 400 | 503) && body.contains("all nodes"), "request {at}: {status} {body}");
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the rules and the Alertmanager of a tenant in a cluster.
 
 use super::Cluster;
-use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some};
+use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, now_ms};
 use crate::mimir::{MIMIR_API, RULES, Tenant, alerting_group, set_limits, webhook_config};
 use crate::restore::Store;
 use crate::webhook::Webhook;
@@ -51,6 +51,28 @@ fn a_tenant_is_notified_once_and_keeps_its_alerts_when_a_node_dies() {
     cluster.nodes.iter_mut().for_each(Node::relaunch);
     cluster.nodes.iter().for_each(|node| cluster.wait_ready(node));
     eventually("the silence survives a restart of all nodes", || cluster.nodes.iter().all(has_silence));
+}
+
+#[test]
+fn the_for_timer_of_a_tenant_keeps_running_when_the_evaluating_node_dies() {
+    let mut cluster = Cluster::with(tempfile::tempdir().unwrap(), 3, NO_SCRAPES, |_| vec![MIMIR_API.to_owned()]);
+    set_limits(&cluster.nodes, "");
+    let pending = alerting_group("Down", "vector(1)") + "      for: 1h\n";
+    assert_eq!(Tenant(&cluster.nodes[0], "a").set_group("n", &pending).0, 202);
+    let since = active_since(&cluster.nodes[0]);
+    let evaluates = |node: &Node| node.get("/metrics").1.contains("rule_group=\"tenant:a/n;Down\"");
+    let leader = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
+    cluster.nodes[leader].kill();
+
+    let killed_at = now_ms();
+    let alert = eventually_some("another node evaluates the group", || {
+        let rules = Tenant(&cluster.nodes[(leader + 1) % 3], "a").json("/prometheus/api/v1/rules");
+        let group = &rules["data"]["groups"][0];
+        let evaluated_at = chrono::DateTime::parse_from_rfc3339(group["lastEvaluation"].as_str()?).unwrap();
+        (evaluated_at.timestamp_millis() > killed_at && group["rules"][0]["health"] == "ok")
+            .then(|| group["rules"][0]["alerts"][0].clone())
+    });
+    assert_eq!([&alert["state"], &alert["activeAt"]], ["pending", &since]);
 }
 
 #[test]

@@ -28,7 +28,7 @@ const WRITERS: usize = 4;
 const CLIENTS: usize = 16;
 const THROUGHPUT_TIME: Duration = Duration::from_secs(1);
 /// The systems take turns with each query, so that a change in the machine's speed affects all of them.
-const TURNS: usize = 2;
+const TURNS: usize = 6;
 const TURN_TIME: Duration = Duration::from_millis(100);
 const TURN_REQUESTS_MIN: usize = 3;
 /// Samples of this age are moved to data files once newer ones arrive.

@@ -18,9 +18,10 @@ Every node exposes its metrics at `/metrics`. [Monitor Pharos](monitoring.md) de
 ";
 
 /// A crate that has its own log level, a feature of Mimir's API, and keys of `limits.yml`.
-const NOT_METRICS: [&str; 5] = [
+const NOT_METRICS: [&str; 6] = [
     "pharos_http_client",
     "alertmanager_config_api",
+    "alertmanager_max_alerts_count",
     "alertmanager_max_alerts_size_bytes",
     "alertmanager_max_config_size_bytes",
     "alertmanager_max_silences_count",

@@ -10,6 +10,10 @@ use pharos_model::{Clock, TenantId};
 const AVERAGED_OVER: Duration = Duration::from_secs(2);
 /// A busy tenant runs at least this many queries on average.
 const BUSY_QUERIES_MIN: f64 = 0.75;
+/// It must run more if no other tenant has had a query for [`ACTIVE_FOR`]. Its queries would otherwise starve on a
+/// saturated node, for the sake of nobody.
+const FLOOD_QUERIES_MIN: f64 = 3.0;
+const ACTIVE_FOR: Duration = Duration::from_secs(10);
 /// It also has at least this share of all queries. A tenant whose few queries are only slow because of others has less.
 const BUSY_SHARE_MIN: f64 = 0.125;
 /// A tenant is forgotten after it has been idle for between one and two of these periods.
@@ -22,6 +26,8 @@ pub(super) struct TenantLoads(Mutex<State>);
 struct State {
     tenants: HashMap<TenantId, Load>,
     total: Load,
+    /// The tenant whose query started or ended last, and when that last happened for another tenant.
+    latest: Option<(TenantId, Duration)>,
     cleaned_at: Duration,
 }
 
@@ -43,9 +49,12 @@ pub(super) struct Counted<'a> {
 impl TenantLoads {
     /// The only tenant that sends queries is never busy, because there is nobody to give way to.
     pub(super) fn is_busy(&self, tenant: &TenantId, now: Duration) -> bool {
-        let State { tenants, total, .. } = &*self.0.lock();
-        let is_high = |load: &Load| load.at(now) >= BUSY_QUERIES_MIN.max(BUSY_SHARE_MIN * total.at(now));
-        tenants.len() > 1 && tenants.get(tenant).is_some_and(is_high)
+        let State { tenants, total, latest, .. } = &*self.0.lock();
+        let Some(load) = tenants.get(tenant).filter(|_| tenants.len() > 1) else { return false };
+        let others_at = latest.as_ref().filter(|(it, _)| it == tenant).map_or(total.changed_at, |(_, at)| *at);
+        let are_others_active = total.running > load.running || now < others_at + ACTIVE_FOR;
+        let queries_min = if are_others_active { BUSY_QUERIES_MIN } else { FLOOD_QUERIES_MIN };
+        load.at(now) >= queries_min.max(BUSY_SHARE_MIN * total.at(now))
     }
 
     /// Returns whether any tenant can be busy.
@@ -59,7 +68,10 @@ impl TenantLoads {
     }
 
     fn add(&self, tenant: &TenantId, queries: i32, now: Duration) {
-        let State { tenants, total, cleaned_at } = &mut *self.0.lock();
+        let State { tenants, total, latest, cleaned_at } = &mut *self.0.lock();
+        if latest.as_ref().is_none_or(|(it, _)| it != tenant) {
+            *latest = Some((tenant.clone(), total.changed_at));
+        }
         total.add(queries, now);
         tenants.entry(tenant.clone()).or_default().add(queries, now);
         if now >= *cleaned_at + FORGET_AFTER {
@@ -108,5 +120,19 @@ mod tests {
         add(&quiet, 10, 710);
         assert_eq!(busy(710), [true, false], "the panels of a dashboard may start together");
         assert_eq!(busy(711), [true, true]);
+    }
+
+    #[test]
+    fn only_a_flood_is_busy_while_the_other_tenants_are_idle() {
+        let [own, other] = ["own", "other"].map(|name| TenantId::new(name).unwrap());
+        let loads = TenantLoads::default();
+        let add = |tenant, queries, second| loads.add(tenant, queries, Duration::from_secs(second));
+        let busy = |second| loads.is_busy(&own, Duration::from_secs(second));
+        add(&other, 1, 0);
+        add(&other, -1, 1);
+        add(&own, 2, 2);
+        assert_eq!([busy(5), busy(11)], [true, false]);
+        add(&own, 2, 20);
+        assert!(busy(25));
     }
 }

@@ -22,6 +22,7 @@ mod parse;
 mod plan_size;
 mod planner;
 mod promql;
+mod provider;
 mod push_down;
 mod rows;
 mod scans;

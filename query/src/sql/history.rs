@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch, TimestampMillisecondArray};
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
-use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_plan::ExecutionPlan;
 use futures::{StreamExt, stream};
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use pharos_promql::Span;
 
 use super::columns::{Content, batch_of, texts};
 use super::host::SqlContext;
+use super::provider::{Planning, Table, TableRead};
 use super::stream_plan::stream_plan;
 use super::table::range_of;
 use crate::alert_history::events::{Notification, SilenceVersion};
@@ -98,35 +96,28 @@ impl HistoryTable {
     }
 }
 
-#[async_trait]
-impl TableProvider for HistoryTable {
+impl Table for HistoryTable {
+    const TYPE: TableType = TableType::View;
+
     fn schema(&self) -> SchemaRef {
         self.kind.schema()
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::View
+    fn push_down(&self, _: &Expr) -> TableProviderFilterPushDown {
+        TableProviderFilterPushDown::Inexact
     }
 
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
-    }
-
-    async fn scan(
-        &self,
-        _: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        _: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-        let batches = self.batches(range_of(&self.context, self.kind.table(), filters)?).await?;
-        let batches = batches.iter().map(|batch| batch.project(&kept)).collect::<Result<Vec<_>, _>>()?;
-        self.context.query.hold_for_answer(batches.iter().map(RecordBatch::get_array_memory_size).sum())?;
-        let schema = Arc::new(self.schema().project(&kept)?);
-        Ok(stream_plan(self.kind.table().to_owned(), schema, 1, move |_, _| {
-            stream::iter(batches.clone()).map(Ok).boxed()
-        }))
+    fn scan<'a>(&'a self, TableRead { projection, filters, .. }: TableRead<'a>) -> Planning<'a> {
+        Box::pin(async move {
+            let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
+            let batches = self.batches(range_of(&self.context, self.kind.table(), filters)?).await?;
+            let batches = batches.iter().map(|batch| batch.project(&kept)).collect::<Result<Vec<_>, _>>()?;
+            self.context.query.hold_for_answer(batches.iter().map(RecordBatch::get_array_memory_size).sum())?;
+            let schema = Arc::new(self.schema().project(&kept)?);
+            Ok(stream_plan(self.kind.table().to_owned(), schema, 1, move |_, _| {
+                stream::iter(batches.clone()).map(Ok).boxed()
+            }))
+        })
     }
 }
 

@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{Fields, SchemaRef};
-use async_trait::async_trait;
-use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_plan::ExecutionPlan;
 use futures::{StreamExt, stream};
 
 use super::columns::{Columns, batch_of, texts};
 use super::filters::Condition;
 use super::history::Kind;
 use super::host::SqlContext;
+use super::provider::{Planning, Table, TableRead};
 use super::stream_plan::stream_plan;
 use super::table::{labels_of, matchers_of};
 use crate::error::fail;
@@ -75,8 +73,9 @@ impl ListingTable {
     }
 }
 
-#[async_trait]
-impl TableProvider for ListingTable {
+impl Table for ListingTable {
+    const TYPE: TableType = TableType::View;
+
     fn schema(&self) -> SchemaRef {
         match self.listing {
             Listing::Schemata => schemata().schema(),
@@ -85,39 +84,30 @@ impl TableProvider for ListingTable {
         }
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::View
-    }
-
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        let support = |filter: &&Expr| match Condition::of(filter) {
+    fn push_down(&self, filter: &Expr) -> TableProviderFilterPushDown {
+        match Condition::of(filter) {
             Some(condition) if condition.column == TABLE_NAME => TableProviderFilterPushDown::Inexact,
             _ => TableProviderFilterPushDown::Unsupported,
-        };
-        Ok(filters.iter().map(support).collect())
+        }
     }
 
-    async fn scan(
-        &self,
-        _: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        _: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-        let schema = Arc::new(self.schema().project(&kept)?);
-        let shared = Arc::new((self.clone(), self.names(filters).await?, kept));
-        Ok(stream_plan("InformationSchema".to_owned(), schema, 1, move |_, _| {
-            let shared = Arc::clone(&shared);
-            let batches = stream::iter(0..shared.1.len()).then(move |at| {
+    fn scan<'a>(&'a self, TableRead { projection, filters, .. }: TableRead<'a>) -> Planning<'a> {
+        Box::pin(async move {
+            let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
+            let schema = Arc::new(self.schema().project(&kept)?);
+            let shared = Arc::new((self.clone(), self.names(filters).await?, kept));
+            Ok(stream_plan("InformationSchema".to_owned(), schema, 1, move |_, _| {
                 let shared = Arc::clone(&shared);
-                async move {
-                    let (table, names, kept) = &*shared;
-                    table.batch(&names[at]).await?.project(kept).map_err(DataFusionError::from)
-                }
-            });
-            batches.boxed()
-        }))
+                let batches = stream::iter(0..shared.1.len()).then(move |at| {
+                    let shared = Arc::clone(&shared);
+                    async move {
+                        let (table, names, kept) = &*shared;
+                        table.batch(&names[at]).await?.project(kept).map_err(DataFusionError::from)
+                    }
+                });
+                batches.boxed()
+            }))
+        })
     }
 }
 

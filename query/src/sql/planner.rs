@@ -27,6 +27,7 @@ use super::information_schema::{CATALOG, Listing, ListingTable, SCHEMA};
 use super::parse::parse;
 use super::plan_size::PlanSize;
 use super::promql::{PromqlTable, call_of};
+use super::provider::Provider;
 use super::table::{MetricTable, labels_of};
 use crate::error::fail;
 
@@ -43,7 +44,7 @@ pub(super) async fn plan(text: &str, state: &SessionState, context: &Arc<SqlCont
             }
             Some(Missing::Promql(call)) => {
                 let table = PromqlTable::evaluate(context, &call).await?;
-                known.results.insert(call, Arc::new(table));
+                known.results.insert(call, Arc::new(Provider(table)));
             }
         }
     }
@@ -82,12 +83,12 @@ impl Tables<'_> {
 
     fn table(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
         if let Some(kind) = Kind::of(name) {
-            return Ok(Arc::new(HistoryTable { context: Arc::clone(self.context), kind }));
+            return Ok(Arc::new(Provider(HistoryTable { context: Arc::clone(self.context), kind })));
         }
         let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
         let Some(labels) = stored else { return plan_err!("table '{name}' not found") };
         let (context, columns) = (Arc::clone(self.context), Columns::of_labels(labels));
-        Ok(Arc::new(MetricTable { context, metric: name.to_owned(), columns, buckets: None }))
+        Ok(Arc::new(Provider(MetricTable { context, metric: name.to_owned(), columns, buckets: None })))
     }
 
     fn listing(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
@@ -97,7 +98,7 @@ impl Tables<'_> {
             "columns" => Listing::Columns,
             _ => return plan_err!("table 'information_schema.{name}' not found"),
         };
-        Ok(Arc::new(ListingTable { context: Arc::clone(self.context), listing }))
+        Ok(Arc::new(Provider(ListingTable { context: Arc::clone(self.context), listing })))
     }
 }
 

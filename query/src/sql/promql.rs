@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
-use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{Result, ScalarValue, plan_datafusion_err, plan_err};
-use datafusion::logical_expr::{Expr, TableType};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use futures::StreamExt;
 use pharos_model::{LabelSet, TimestampMs, duration};
 use pharos_promql::Span;
@@ -16,6 +13,7 @@ use tokio::runtime::Handle;
 
 use super::columns::{Columns, Content};
 use super::host::{PromqlCall, SqlContext};
+use super::provider::{Planning, Table, TableRead};
 use super::push_down::interval_ms;
 use super::stream_plan::stream_plan;
 use crate::error::{QueryError, fail};
@@ -98,29 +96,26 @@ impl PromqlTable {
     }
 }
 
-#[async_trait]
-impl TableProvider for PromqlTable {
+impl Table for PromqlTable {
+    const TYPE: TableType = TableType::Temporary;
+
     fn schema(&self) -> SchemaRef {
         self.columns.schema()
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
+    fn push_down(&self, _: &Expr) -> TableProviderFilterPushDown {
+        TableProviderFilterPushDown::Unsupported
     }
 
-    async fn scan(
-        &self,
-        _: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        _: &[Expr],
-        _: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (columns, outcome) = (self.columns.project(projection), Arc::clone(&self.outcome));
-        Ok(stream_plan(format!("PromQL: {}", self.text), columns.schema(), 1, move |_, _| {
-            let (columns, schema) = (columns.clone(), columns.schema());
-            let chunks = produce(&Handle::current(), |out| write(Arc::clone(&outcome), out));
-            chunks.map(move |chunk| columns.batch(&schema, &chunk?)).boxed()
-        }))
+    fn scan<'a>(&'a self, TableRead { projection, .. }: TableRead<'a>) -> Planning<'a> {
+        Box::pin(async move {
+            let (columns, outcome) = (self.columns.project(projection), Arc::clone(&self.outcome));
+            Ok(stream_plan(format!("PromQL: {}", self.text), columns.schema(), 1, move |_, _| {
+                let (columns, schema) = (columns.clone(), columns.schema());
+                let chunks = produce(&Handle::current(), |out| write(Arc::clone(&outcome), out));
+                chunks.map(move |chunk| columns.batch(&schema, &chunk?)).boxed()
+            }))
+        })
     }
 }
 

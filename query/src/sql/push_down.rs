@@ -15,6 +15,7 @@ use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder,
 use super::aggregates::{Parts, call_of, column};
 use super::columns::{Columns, Content, Partial, TS, UTC, VALUE};
 use super::filters::{name, text};
+use super::provider::Provider;
 use super::table::MetricTable;
 use crate::table_scan::Buckets;
 
@@ -26,7 +27,7 @@ pub(super) fn over_summaries(old: &Aggregate) -> Result<Option<LogicalPlan>> {
     let mut filters = Vec::new();
     let Some(scan) = scan_below(&old.input, &mut filters) else { return Ok(None) };
     let provider = source_as_provider(&scan.source)?;
-    let Some(table) = provider.downcast_ref::<MetricTable>() else { return Ok(None) };
+    let Some(Provider(table)) = provider.downcast_ref::<Provider<MetricTable>>() else { return Ok(None) };
     let Some(buckets) = buckets_of(old.group_expr.iter().chain(&filters), &table.columns)? else { return Ok(None) };
     let mut parts = Parts::default();
     let results: Option<Vec<Expr>> = old.aggr_expr.iter().map(|function| merge(function, &mut parts)).collect();
@@ -39,7 +40,7 @@ pub(super) fn over_summaries(old: &Aggregate) -> Result<Option<LogicalPlan>> {
     let exprs = old.group_expr.iter().chain(&filters).chain(parts.functions());
     let used: Vec<&String> = exprs.flat_map(Expr::column_refs).map(|column| &column.name).collect();
     let projection = (0..table.columns.0.len()).filter(|at| used.contains(&&table.columns.0[*at].0)).collect();
-    let source = provider_as_source(Arc::new(table));
+    let source = provider_as_source(Arc::new(Provider(table)));
     let mut input =
         LogicalPlanBuilder::scan_with_filters(scan.table_name.clone(), source, Some(projection), scan.filters.clone())?;
     for filter in &filters {

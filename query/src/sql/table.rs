@@ -3,11 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
-use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{Result, plan_datafusion_err};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_plan::ExecutionPlan;
 use futures::StreamExt;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::{self, REQUEST_BYTES_MAX};
@@ -16,6 +13,7 @@ use pharos_model::{Matcher, TimeRange};
 use super::columns::Columns;
 use super::filters::{Condition, time_range};
 use super::host::SqlContext;
+use super::provider::{Planning, Table, TableRead};
 use super::scans::Scans;
 use super::stream_plan::stream_plan;
 use crate::error::{QueryError, fail};
@@ -59,48 +57,40 @@ pub(super) fn range_of(context: &SqlContext, table: &str, filters: &[Expr]) -> R
     Ok(range)
 }
 
-#[async_trait]
-impl TableProvider for MetricTable {
+impl Table for MetricTable {
+    const TYPE: TableType = TableType::Base;
+
     fn schema(&self) -> SchemaRef {
         self.columns.schema()
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::Base
-    }
-
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        let support = |filter: &&Expr| match (time_range(filter), Condition::of(filter)) {
+    fn push_down(&self, filter: &Expr) -> TableProviderFilterPushDown {
+        match (time_range(filter), Condition::of(filter)) {
             (Some(_), _) => TableProviderFilterPushDown::Exact,
             (_, Some(it)) if self.columns.label(it.column).is_some() => TableProviderFilterPushDown::Inexact,
             _ => TableProviderFilterPushDown::Unsupported,
-        };
-        Ok(filters.iter().map(support).collect())
+        }
     }
 
-    async fn scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        _limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let columns = Arc::new(self.columns.project(projection));
-        let mut matchers = vec![Matcher::equal(METRIC_NAME, self.metric.as_str())];
-        matchers.extend(matchers_of(filters, &self.columns, &self.context.query)?);
-        let scan = TableScan {
-            matchers,
-            range: range_of(&self.context, &self.metric, filters)?,
-            labels: columns.labels(),
-            buckets: self.buckets,
-        };
-        let scans = Scans::plan(Arc::clone(&self.context), scan, state.config().target_partitions())?;
-        Ok(stream_plan(scans.to_string(), columns.schema(), scans.count(), move |at, task| {
-            let (columns, schema) = (Arc::clone(&columns), columns.schema());
-            scans
-                .open(at, QueryContext::reserve(task, "scan"))
-                .map(move |chunk| columns.batch(&schema, &chunk?))
-                .boxed()
-        }))
+    fn scan<'a>(&'a self, TableRead { projection, filters, threads }: TableRead<'a>) -> Planning<'a> {
+        Box::pin(async move {
+            let columns = Arc::new(self.columns.project(projection));
+            let mut matchers = vec![Matcher::equal(METRIC_NAME, self.metric.as_str())];
+            matchers.extend(matchers_of(filters, &self.columns, &self.context.query)?);
+            let scan = TableScan {
+                matchers,
+                range: range_of(&self.context, &self.metric, filters)?,
+                labels: columns.labels(),
+                buckets: self.buckets,
+            };
+            let scans = Scans::plan(Arc::clone(&self.context), scan, threads)?;
+            Ok(stream_plan(scans.to_string(), columns.schema(), scans.count(), move |at, task| {
+                let (columns, schema) = (Arc::clone(&columns), columns.schema());
+                scans
+                    .open(at, QueryContext::reserve(task, "scan"))
+                    .map(move |chunk| columns.batch(&schema, &chunk?))
+                    .boxed()
+            }))
+        })
     }
 }

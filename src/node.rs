@@ -42,6 +42,7 @@ mod tenant_ids;
 mod tenant_limits;
 mod tenant_usage;
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +83,7 @@ use parking_lot::RwLock;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_ingest::otlp::Settings as OtlpSettings;
 use pharos_ingest::receive::Receiver;
-use pharos_model::{LabelSet, TimestampMs};
+use pharos_model::{LabelSet, Opaque, TimestampMs};
 use pharos_promql::ParserOptions;
 use pharos_query::Engine;
 use pharos_remote_write::manager::RemoteWrite;
@@ -275,7 +276,11 @@ pub fn random_bytes<const N: usize>() -> Result<[u8; N], OpenError> {
 
 /// All state that a request may need. It is created once the node is open and lives as long as the process.
 #[derive(Debug)]
-pub struct App {
+pub struct App(Opaque<Services>);
+
+/// The fields of an [`App`], which dereferences to them.
+#[derive(Debug)]
+pub struct Services {
     pub flags: ServerFlags,
     pub clock: Arc<dyn Clock>,
     pub registry: Registry,
@@ -316,7 +321,19 @@ pub struct App {
     retention_rules: AppliedVersion,
 }
 
+impl Deref for App {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.0
+    }
+}
+
 impl App {
+    fn new(services: Services) -> Arc<Self> {
+        Arc::new(Self(Opaque::new(services)))
+    }
+
     /// Returns the configuration in effect.
     pub fn config(&self) -> Arc<Config> {
         self.config.read().clone()

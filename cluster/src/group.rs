@@ -24,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::Raft;
 use parking_lot::Mutex;
-use pharos_model::{Clock, NodeId};
+use pharos_model::{Clock, NodeId, Opaque};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
 use pharos_wal::{GroupLog, Log};
@@ -109,7 +109,7 @@ pub struct Group {
     id: GroupId,
     node_id: NodeId,
     peers: Arc<dyn Peers>,
-    raft: Raft<TypeConfig>,
+    raft: Opaque<Raft<TypeConfig>>,
     machine: Arc<StateMachineDriver>,
     log: GroupLog,
     proposer: Proposer,

@@ -21,7 +21,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Raft;
 use openraft::error::ClientWriteError;
-use pharos_model::{Clock, NodeId};
+use pharos_model::{Clock, NodeId, Opaque};
 use pharos_wal::payload::commands_record_len;
 use pharos_wal::{LogSpace, SpaceError};
 use tokio::sync::oneshot;
@@ -136,7 +136,7 @@ impl From<SpaceError> for ProposeError {
 
 /// The Raft group that a proposer writes to.
 pub(crate) struct RaftHandle {
-    pub raft: Raft<TypeConfig>,
+    pub raft: Opaque<Raft<TypeConfig>>,
     pub machine: Arc<StateMachineDriver>,
 }
 

@@ -16,6 +16,7 @@ use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
+use pharos_model::Opaque;
 
 use crate::distributed::Channels;
 use crate::distributed::boundary::reads_series;
@@ -25,7 +26,7 @@ use stages::Stages;
 
 /// Plans and runs queries.
 pub(crate) struct Session {
-    state: SessionState,
+    state: Opaque<SessionState>,
     planner: RowsPlanner,
     /// The session for queries that have a placement snapshot and so run on workers.
     stages: Option<Stages>,
@@ -49,7 +50,7 @@ impl Session {
             .with_optimizer_rules(Vec::new())
             .with_physical_optimizer_rules(Vec::new())
             .build();
-        Ok(Self { state, planner: RowsPlanner { scan_partitions }, stages: None })
+        Ok(Self { state: Opaque::new(state), planner: RowsPlanner { scan_partitions }, stages: None })
     }
 
     /// Enables running queries on workers.

@@ -46,7 +46,7 @@ use crate::node::write::scrape_threads::ScrapeThreads;
 use crate::node::write::scraping::{Scraping, ScrapingContext};
 use crate::node::write::{otlp, scraping};
 use crate::node::{
-    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, cluster_move, config,
+    App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Retention, Services, cluster_move, config,
     parser_options, process_metrics, tenant_limits,
 };
 
@@ -226,7 +226,7 @@ pub async fn open(
     deletions.start(begun.stop.clone(), &registry)?;
     config_metrics.show(&config);
     config::publish(&config, &node);
-    let app = Arc::new(App {
+    let app = App::new(Services {
         backtests: BacktestGate::register(&registry)?,
         parser_options: parser_options(|name| flags.feature(name)),
         auth: Arc::new(Authenticator::new(

@@ -7,8 +7,8 @@ use std::sync::atomic::AtomicUsize;
 use openraft::storage::StorageHelper;
 use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
-use pharos_model::NodeId;
 use pharos_model::supervisor::catch_panic;
+use pharos_model::{NodeId, Opaque};
 use pharos_wal::GroupLog;
 use pharos_wal::entry::{GroupId, LogId};
 use tracing::error;
@@ -83,7 +83,7 @@ impl Group {
         }
         context.metrics.groups.inc();
         let (proposer, work) = Proposer::new(
-            RaftHandle { raft: raft.clone(), machine: Arc::clone(&machine) },
+            RaftHandle { raft: Opaque::new(raft.clone()), machine: Arc::clone(&machine) },
             Arc::clone(context.log.space()),
             context.proposer,
             context.metrics.clone(),
@@ -102,7 +102,7 @@ impl Group {
             id,
             node_id: context.node_id,
             peers: Arc::clone(&context.peers),
-            raft,
+            raft: Opaque::new(raft),
             machine,
             log,
             proposer,

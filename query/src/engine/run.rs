@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use pharos_model::{ReadScope, TenantId};
 use pharos_promql::{Expr, Span};
 
@@ -181,26 +182,39 @@ impl QueryRun<'_> {
         is_matrix: bool,
         context: &Arc<QueryContext>,
     ) -> Result<PlannedQuery, QueryError> {
-        let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
         let form = if is_matrix { ResultForm::Matrix } else { ResultForm::of_instant(&plan) };
         let plan = if context.snapshot.is_some() { inline_shared(plan) } else { plan };
-        let logical = logical::bind(&plan, grid, context.limits.samples_max).map_err(own)?;
-        let logical = self.resolve_scalars(logical, context).await.map_err(own)?;
-        let physical = self.engine.session.physical(&logical, context).await.map_err(own)?;
+        let physical = self.physical(&plan, grid, context.limits.samples_max, context).await?;
         Ok(PlannedQuery::Rows(Rows { physical, grid, form }))
+    }
+
+    /// Binds a plan to its steps and returns the physical plan. The future is boxed to keep DataFusion's logical plan
+    /// out of its callers' futures, for the reason given at [`pharos_model::Opaque`].
+    fn physical<'a>(
+        &'a self,
+        plan: &'a Plan,
+        grid: Grid,
+        samples_max: u64,
+        context: &'a Arc<QueryContext>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, QueryError>> {
+        Box::pin(async move {
+            let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
+            let logical = logical::bind(plan, grid, samples_max).map_err(own)?;
+            let logical = self.resolve_scalars(logical, context).await.map_err(own)?;
+            self.engine.session.physical(&logical, context).await.map_err(own)
+        })
     }
 
     /// Runs a planned query and returns its result and the time spent sorting it.
     pub(super) async fn value(&self, prepared: &PlannedQuery, context: &Arc<QueryContext>) -> Evaluated {
-        let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
         let at = self.times.start_ms;
         match prepared {
             PlannedQuery::Text(text) => Ok((Value::String { ts: at, text: text.clone() }, Duration::ZERO)),
             PlannedQuery::Nothing => Ok((Value::Matrix(Vec::new()), Duration::ZERO)),
             PlannedQuery::Raw { selector, range, span } => {
                 let op = Op::Raw { selector: selector.clone(), range: *range };
-                let bound = logical::bind(&Plan::vector(op, Vec::new(), *span), Grid::instant(at), u64::MAX);
-                let physical = self.engine.session.physical(&bound.map_err(own)?, context).await.map_err(own)?;
+                let plan = Plan::vector(op, Vec::new(), *span);
+                let physical = self.physical(&plan, Grid::instant(at), u64::MAX, context).await?;
                 self.answered(&physical, context, |rows, query| result::sorted(unpack_raw(rows, query)?, query)).await
             }
             PlannedQuery::Rows(Rows { physical, grid, form }) => {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::execution::SessionStateBuilder;
@@ -13,6 +12,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion_distributed::{DistributedExt, RouteTasksEvent, RouteTasksEventResponse, SessionStateBuilderExt};
+use futures::future::{BoxFuture, ready};
+use pharos_model::Opaque;
 
 use super::planner::RowsPlanner;
 use crate::distributed::boundary::shares_below;
@@ -22,19 +23,28 @@ use crate::exec::context::QueryContext;
 /// The planner for distributed queries.
 #[derive(Clone, Debug)]
 pub(super) struct Stages {
-    state: SessionState,
+    state: Opaque<SessionState>,
 }
 
 /// An adapter that lets the distributed planner wrap this crate's planner.
 #[derive(Debug)]
 struct Inner(RowsPlanner);
 
-#[async_trait]
 impl QueryPlanner for Inner {
-    async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
+    // With `async_trait` the future would hold the plan, and the compiler takes seconds to prove that this is `Send`.
+    fn create_physical_plan<'planner, 'plan, 'session, 'future>(
+        &'planner self,
+        plan: &'plan LogicalPlan,
+        session: &'session dyn Session,
+    ) -> BoxFuture<'future, Result<Arc<dyn ExecutionPlan>>>
+    where
+        'planner: 'future,
+        'plan: 'future,
+        'session: 'future,
+    {
         let query =
             session.config().get_extension::<QueryContext>().expect("each query adds its context to the session");
-        self.0.plan(plan, &query)
+        Box::pin(ready(self.0.plan(plan, &query)))
     }
 }
 
@@ -49,7 +59,7 @@ impl Stages {
             // With metrics collection, every query would wait for the operator metrics at its end.
             .with_distributed_metrics_collection(false)?
             .build();
-        Ok(Self { state })
+        Ok(Self { state: Opaque::new(state) })
     }
 
     /// Returns the physical plan of a query that reads series, including its network boundaries.
@@ -58,7 +68,7 @@ impl Stages {
         plan: &LogicalPlan,
         query: Arc<QueryContext>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut state = self.state.clone();
+        let mut state = SessionState::clone(&self.state);
         state.config_mut().set_extension(query);
         state.query_planner().create_physical_plan(plan, &state).await
     }

@@ -19,7 +19,8 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::{ExecutionPlan, displayable, execute_stream};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use pharos_model::Opaque;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::columns::UTC;
@@ -35,7 +36,7 @@ use crate::exec::query_task;
 const STACK_BYTES: usize = 128 << 20;
 
 pub(crate) struct SqlSession {
-    state: SessionState,
+    state: Opaque<SessionState>,
     /// `None` only while the session is dropped.
     runtime: Option<Runtime>,
 }
@@ -56,7 +57,7 @@ impl SqlSession {
         state.expr_planners().get_or_insert_default().insert(0, Arc::new(TextOperators::new()));
         let mut runtime = Builder::new_multi_thread();
         runtime.worker_threads(threads).thread_name("sql").thread_stack_size(STACK_BYTES).enable_time();
-        Ok(Self { state: state.build(), runtime: Some(runtime.build()?) })
+        Ok(Self { state: Opaque::new(state.build()), runtime: Some(runtime.build()?) })
     }
 
     /// Returns the threads on which the other methods must be called.
@@ -65,7 +66,7 @@ impl SqlSession {
     }
 
     pub(crate) async fn prepare(&self, text: &str, context: &Arc<SqlContext>) -> Result<Prepared, QueryError> {
-        let planned = Box::pin(self.plan(text, context)).await;
+        let planned = self.plan(text, context).boxed().await;
         let plan = planned.map_err(|it| error::of_planning(&it, context.query.limits.memory_bytes_max))?;
         Ok(Prepared { schema: result_schema(&plan.schema()), plan })
     }
@@ -85,7 +86,7 @@ impl SqlSession {
     }
 
     async fn plan(&self, text: &str, context: &Arc<SqlContext>) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut state = self.state.clone();
+        let mut state = SessionState::clone(&self.state);
         state.mark_start_execution();
         state.execution_props_mut().query_execution_start_time =
             timestamp_ms_to_datetime(context.now_ms).map(|it| it.and_utc());

@@ -1,6 +1,7 @@
 //! The query engine, which is the entry point of this crate. It parses, plans and runs queries within their limits.
 
 mod active;
+mod admission;
 mod cached;
 mod demotion;
 mod explain;
@@ -21,33 +22,33 @@ mod usage;
 mod workers;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, Once, RwLock};
+use parking_lot::{Mutex, RwLock};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 
-use self::active::{ActiveQueries, Listed};
+use self::active::ActiveQueries;
 pub use self::active::{ActiveQuery, SlowQuery};
+use self::admission::{RegisteredQuery, over_time};
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
-use self::gate::{Class, Gate, Permit};
+use self::gate::Gate;
 pub use self::inputs::ExpressionInputs;
 pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
-use self::metrics::{QueryPhase, RunningQuery};
 use self::run::QueryRun;
 pub use self::sql::SqlRequest;
-use self::tenant_load::{Counted, TenantLoads};
+use self::tenant_load::TenantLoads;
 use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
 use crate::distributed::{Channels, Placement};
 use crate::error::QueryError;
 use crate::exec::SharedScans;
-use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
+use crate::exec::context::PHASE_EVALUATION;
 use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
 use crate::resolution::Resolution;
@@ -418,96 +419,6 @@ impl Engine {
         outcome.stats.exec_queue_secs = turn.queued.as_secs_f64();
         outcome.stats.exec_total_secs = (self.clock.monotonic() - begun.started).as_secs_f64();
         Ok(outcome)
-    }
-
-    /// Registers a query. Also returns its options, with the resolution adjusted to the query's step.
-    fn begin(
-        &self,
-        tenant: &TenantId,
-        text: &str,
-        times: Times,
-        options: QueryOptions,
-    ) -> (RegisteredQuery, QueryOptions) {
-        let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
-        let started = self.clock.monotonic();
-        let ends = tokio::time::Instant::now() + timeout;
-        // The text of a cross-tenant query must not appear in the list of one of its tenants.
-        let shared = options.scope.as_ref().filter(|scope| scope.is_cross_tenant() && scope.first() == tenant);
-        let owner = shared.map_or_else(|| tenant.to_string(), ToString::to_string);
-        let listed = self.active.add(owner, text, times, &self.clock, options.origin.clone());
-        let begun = RegisteredQuery {
-            started,
-            ends,
-            deadline: started + timeout,
-            listed,
-            usage: Once::new(),
-            is_background: AtomicBool::new(false),
-            is_demoted: AtomicBool::new(false),
-            _counted: self.metrics.begin(),
-        };
-        (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
-    }
-
-    /// Waits for a concurrency slot.
-    async fn turn<'a>(
-        &'a self,
-        begun: &'a RegisteredQuery,
-        tenant: &'a TenantId,
-        options: &QueryOptions,
-    ) -> Result<QueryPermit<'a>, QueryError> {
-        let asked = self.clock.monotonic();
-        let class = Class::of(options.origin.as_deref());
-        let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
-        let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
-        let class = match (is_demoted, is_busy(asked)) {
-            (true, _) => Class::Demoted,
-            (false, true) => Class::Background,
-            (false, false) => class,
-        };
-        let entered = self.gate.enter(tenant, class);
-        let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
-        let queued = self.clock.monotonic().saturating_sub(asked);
-        self.metrics.took(QueryPhase::QueueTime, queued);
-        begun.listed.set_runs(true);
-        let is_background = is_busy(asked + queued);
-        begun.is_background.store(is_background, Ordering::Relaxed);
-        self.metrics.background.inc_by(is_background.into());
-        let load = loads.map(|loads| loads.count(tenant, &*self.clock));
-        Ok(QueryPermit { queued, listed: &begun.listed, _load: load, _permit: permit })
-    }
-}
-
-fn over_time(phase: &'static str) -> impl Fn(tokio::time::error::Elapsed) -> QueryError {
-    move |_| QueryError::Timeout { phase }
-}
-
-/// An active query, either queued or running.
-struct RegisteredQuery {
-    started: Duration,
-    ends: tokio::time::Instant,
-    /// The query's deadline as a reading of the engine's monotonic clock. `ends` is the same moment for tokio's timers.
-    deadline: Duration,
-    listed: Listed,
-    /// Ensures that metric usage is recorded once, however often the query is retried.
-    usage: Once,
-    /// Whether its tenant was busy when it got its permit.
-    is_background: AtomicBool,
-    /// Whether it was started again because its tenant became busy.
-    is_demoted: AtomicBool,
-    _counted: RunningQuery,
-}
-
-/// A query's concurrency slot, released on drop.
-struct QueryPermit<'a> {
-    queued: Duration,
-    listed: &'a Listed,
-    _load: Option<Counted<'a>>,
-    _permit: Permit<'a>,
-}
-
-impl Drop for QueryPermit<'_> {
-    fn drop(&mut self) {
-        self.listed.set_runs(false);
     }
 }
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use pharos_model::TenantId;
 
+use super::gate::Class;
 use super::tenant_load::TenantLoads;
-use super::{Class, Engine, QueryOptions, RegisteredQuery};
+use super::{Engine, QueryOptions, RegisteredQuery};
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// A query that is older than these checks take keeps its priority, so that little work is lost.

@@ -1,0 +1,107 @@
+//! The registration of a query, and its wait for a concurrency slot.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Once;
+use pharos_model::TenantId;
+
+use super::active::Listed;
+use super::gate::{Class, Permit};
+use super::metrics::{QueryPhase, RunningQuery};
+use super::tenant_load::Counted;
+use super::{Engine, QueryOptions, Times};
+use crate::error::QueryError;
+use crate::exec::context::PHASE_QUEUE;
+
+impl Engine {
+    /// Registers a query. Also returns its options, with the resolution adjusted to the query's step.
+    pub(super) fn begin(
+        &self,
+        tenant: &TenantId,
+        text: &str,
+        times: Times,
+        options: QueryOptions,
+    ) -> (RegisteredQuery, QueryOptions) {
+        let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
+        let started = self.clock.monotonic();
+        let ends = tokio::time::Instant::now() + timeout;
+        // The text of a cross-tenant query must not appear in the list of one of its tenants.
+        let shared = options.scope.as_ref().filter(|scope| scope.is_cross_tenant() && scope.first() == tenant);
+        let owner = shared.map_or_else(|| tenant.to_string(), ToString::to_string);
+        let listed = self.active.add(owner, text, times, &self.clock, options.origin.clone());
+        let begun = RegisteredQuery {
+            started,
+            ends,
+            deadline: started + timeout,
+            listed,
+            usage: Once::new(),
+            is_background: AtomicBool::new(false),
+            is_demoted: AtomicBool::new(false),
+            _counted: self.metrics.begin(),
+        };
+        (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
+    }
+
+    /// Waits for a concurrency slot.
+    pub(super) async fn turn<'a>(
+        &'a self,
+        begun: &'a RegisteredQuery,
+        tenant: &'a TenantId,
+        options: &QueryOptions,
+    ) -> Result<QueryPermit<'a>, QueryError> {
+        let asked = self.clock.monotonic();
+        let class = Class::of(options.origin.as_deref());
+        let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
+        let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
+        let class = match (is_demoted, is_busy(asked)) {
+            (true, _) => Class::Demoted,
+            (false, true) => Class::Background,
+            (false, false) => class,
+        };
+        let entered = self.gate.enter(tenant, class);
+        let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
+        let queued = self.clock.monotonic().saturating_sub(asked);
+        self.metrics.took(QueryPhase::QueueTime, queued);
+        begun.listed.set_runs(true);
+        let is_background = is_busy(asked + queued);
+        begun.is_background.store(is_background, Ordering::Relaxed);
+        self.metrics.background.inc_by(is_background.into());
+        let load = loads.map(|loads| loads.count(tenant, &*self.clock));
+        Ok(QueryPermit { queued, listed: &begun.listed, _load: load, _permit: permit })
+    }
+}
+
+pub(super) fn over_time(phase: &'static str) -> impl Fn(tokio::time::error::Elapsed) -> QueryError {
+    move |_| QueryError::Timeout { phase }
+}
+
+/// An active query, either queued or running.
+pub(super) struct RegisteredQuery {
+    pub started: Duration,
+    pub ends: tokio::time::Instant,
+    /// The query's deadline as a reading of the engine's monotonic clock. `ends` is the same moment for tokio's timers.
+    pub deadline: Duration,
+    pub listed: Listed,
+    /// Ensures that metric usage is recorded once, however often the query is retried.
+    pub usage: Once,
+    /// Whether its tenant was busy when it got its permit.
+    pub is_background: AtomicBool,
+    /// Whether it was started again because its tenant became busy.
+    pub is_demoted: AtomicBool,
+    _counted: RunningQuery,
+}
+
+/// A query's concurrency slot, released on drop.
+pub(super) struct QueryPermit<'a> {
+    pub queued: Duration,
+    listed: &'a Listed,
+    _load: Option<Counted<'a>>,
+    _permit: Permit<'a>,
+}
+
+impl Drop for QueryPermit<'_> {
+    fn drop(&mut self) {
+        self.listed.set_runs(false);
+    }
+}

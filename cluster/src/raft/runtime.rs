@@ -1,7 +1,7 @@
 //! The async runtime of openraft. It is tokio, except that the groups of a node tick at common moments.
 //!
 //! A tick sends a group's heartbeats. If each group ticked on its own, each heartbeat would wake threads and fill a
-//! packet on its own, which would be most of the CPU of an idle node.
+//! packet on its own, which would raise the CPU use of an idle node by more than half.
 
 use std::time::Duration;
 

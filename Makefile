@@ -166,7 +166,8 @@ differential:
 # With `tokio_unstable` a seed determines the whole run. The flag rebuilds every user of tokio, so the build has its own folder.
 SIMULATION_TEST = RUSTFLAGS="--cfg tokio_unstable" $(CARGO) test --profile simulation --target-dir $(TARGET)/simulation --lib
 simulate:
-	PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(SIMULATION_TEST) -p pharos-cluster simulation -- --nocapture
+	PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(SIMULATION_TEST) -p pharos-cluster -- --nocapture \
+		simulation $(if $(SEED),,controller::model)
 
 simulate-build:
 	$(SIMULATION_TEST) -p pharos-cluster --no-run

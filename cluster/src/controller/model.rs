@@ -14,6 +14,8 @@ use world::World;
 /// Number of rounds with faults, followed by the number of rounds allowed for convergence.
 const FAULTY_ROUNDS: u64 = 120;
 const CALM_ROUNDS: u64 = 600;
+/// All seeds take minutes without optimization, so only `make simulate` runs them.
+const SEEDS: u64 = if cfg!(debug_assertions) { 100 } else { 2000 };
 
 fn run(seed: u64) {
     let mut random = Random(seed.wrapping_mul(0x1234_5678_9abc_def1));
@@ -52,5 +54,5 @@ fn run_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn the_cluster_settles_and_loses_nothing_whatever_happens_on_the_way() {
-    run_seeds(0..2000);
+    run_seeds(0..SEEDS);
 }

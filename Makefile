@@ -122,7 +122,8 @@ verify:
 	tests/lint.sh
 	$(CARGO) clippy --workspace --all-targets --features pharos-fuzz/targets -- -D warnings
 	$(CARGO) clippy --workspace --test upgrade --features pharos-fuzz/targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items --lib --bins --examples
+	RUSTDOC=$(abspath tests/rustdoc.sh) RUSTDOCFLAGS="-D warnings" \
+		$(CARGO) doc --workspace --no-deps --document-private-items --lib --bins --examples
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:

@@ -3,13 +3,13 @@
 
 background_jobs=()
 
-# in_background LOG COMMAND...: starts the command at the lowest priority, and leaves its process ID in $!.
+# in_background NICENESS COMMAND...: starts the command without its output. Of two such commands, the less nice goes first.
 in_background() {
-	local log="$1"
+	local niceness="$1"
 	shift
 	# Job control gives the command a process group, so that its children can be stopped with it.
 	set -m
-	nice -n 19 "$@" >"$log" 2>&1 </dev/null &
+	nice -n "$niceness" "$@" >/dev/null 2>&1 </dev/null &
 	set +m
 	background_jobs+=($!)
 }

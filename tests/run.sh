@@ -12,7 +12,7 @@ timed() {
 	echo "== $* took $((SECONDS - started)) s"
 }
 
-in_background /dev/null make simulate-build
+in_background 19 make simulate-build
 timed make verify
 timed make test-workspace
 timed make simulate

@@ -27,7 +27,8 @@
 #   make test-regressions PHAROS=FILE Reproduces the faults that were reported against releases, from outside the binary FILE.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
-#   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes. SEED=7 runs one and prints its events.
+#   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes, and the model of the controller.
+#                         SEED=7 runs one cluster and prints its events.
 #   make simulate-alerts  Does the same for alerts and notifications. FROM=1000 SEEDS=500 starts at seed 1000.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.

@@ -116,15 +116,15 @@ test-regressions: peers
 	$(if $(wildcard $(PHAROS)),,$(error set PHAROS to a pharos binary))
 	PHAROS=$(abspath $(PHAROS)) $(PYTHON) -m pytest -p no:cacheprovider tests/regressions
 
+# This runs clippy and rustdoc. It shares the tests' build folder, but has its own target folder so that no program is replaced.
+LINT = RUSTC_WORKSPACE_WRAPPER=$(abspath tests/lint-crate.sh) CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) \
+	$(CARGO) build --target-dir $(TARGET)/lint --workspace --features pharos-fuzz/targets
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
-# `--examples` gives the dependencies the same features as in the clippy run, so `cargo doc` does not check DataFusion again.
 verify:
 	$(CARGO) fmt --all --check
 	tests/lint.sh
-	$(CARGO) clippy --workspace --all-targets --features pharos-fuzz/targets -- -D warnings
-	$(CARGO) clippy --workspace --test upgrade --features pharos-fuzz/targets -- -D warnings
-	RUSTDOC=$(abspath tests/rustdoc.sh) RUSTDOCFLAGS="-D warnings" \
-		$(CARGO) doc --workspace --no-deps --document-private-items --lib --bins --examples
+	$(LINT) --all-targets
+	$(LINT) --test upgrade
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:

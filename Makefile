@@ -27,9 +27,9 @@
 #   make test-regressions PHAROS=FILE Reproduces the faults that were reported against releases, from outside the binary FILE.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
-#   make simulate         Runs SEEDS (300) clusters on simulated time, in about two minutes, and the model of the controller.
+#   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
 #                         SEED=7 runs one cluster and prints its events.
-#   make simulate-alerts  Does the same for alerts and notifications. FROM=1000 SEEDS=500 starts at seed 1000.
+#   make simulate-alerts  Simulates alerts and notifications, with the same variables. FROM=1000 SEEDS=500 starts at seed 1000.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.

@@ -39,6 +39,8 @@ const EVALUATION_INTERVAL: Ms = 15 * SECOND;
 
 /// The default number of seeds for each kind of plan.
 const SEEDS: u64 = 40;
+/// The number of seeds within which the checker must detect each injected fault.
+const FAULT_SEEDS_MAX: u64 = 400;
 
 fn seeds(share: u64) -> std::ops::Range<u64> {
     let variable = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
@@ -103,8 +105,9 @@ fn seeds_that_have_found_a_fault_stay_clean() {
 
 #[test]
 fn planted_faults_are_found() {
-    for (fault, plan, seeds_max) in fault::ALL {
-        let found = (0..seeds_max).find(|seed| fails(plan(*seed), Some(fault)));
-        assert!(found.is_some(), "{fault:?} is not found in {seeds_max} seeds");
+    for (fault, plan, known_seed) in fault::ALL {
+        // A change to the plans gives the seeds another meaning, so the known seed is only a shortcut.
+        let found = [known_seed].into_iter().chain(0..FAULT_SEEDS_MAX).any(|seed| fails(plan(seed), Some(fault)));
+        assert!(found, "{fault:?} is not found in {FAULT_SEEDS_MAX} seeds");
     }
 }

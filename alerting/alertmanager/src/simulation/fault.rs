@@ -58,26 +58,26 @@ use Fault::*;
 
 type PlanOfSeed = fn(u64) -> Plan;
 
-/// Each fault, with the kind of plan that exposes it and the number of seeds within which it must be detected.
+/// Each fault, with the kind of plan that exposes it and the first seed known to do so.
 pub(super) const ALL: [(Fault, PlanOfSeed, u64); 18] = [
-    (EntryNotPushed, Plan::faulty, 400),
-    (AlertsNotFetched, Plan::faulty, 400),
-    (DecisionNotRenewed, Plan::faulty, 400),
-    (ClockInsteadOfNumber, Plan::faulty, 400),
-    (ClaimWithoutAsking, Plan::faulty, 400),
-    (EndKnownToSenderAlone, Plan::faulty, 400),
-    (LoggedAfterSending, Plan::faulty, 400),
-    (RepeatsCountedFromFirst, Plan::healthy, 400),
-    (EndOfSilenceMissed, Plan::healthy, 400),
-    (InhibitedByOver, Plan::healthy, 400),
-    (GroupForgottenWhileSending, Plan::faulty, 400),
-    (ObjectionsIgnored, Plan::faulty, 400),
-    (EndsDroppedByReload, Plan::faulty, 400),
-    (UnsentAlertResolved, Plan::healthy, 400),
-    (OnceSilencedAlertListed, Plan::healthy, 400),
-    (SilencedAlertListed, Plan::healthy, 400),
-    (AnotherStartMissed, Plan::healthy, 400),
-    (RuleAlertsNotAwaited, Plan::faulty, 400),
+    (EntryNotPushed, Plan::faulty, 0),
+    (AlertsNotFetched, Plan::faulty, 6),
+    (DecisionNotRenewed, Plan::faulty, 9),
+    (ClockInsteadOfNumber, Plan::faulty, 75),
+    (ClaimWithoutAsking, Plan::faulty, 11),
+    (EndKnownToSenderAlone, Plan::faulty, 0),
+    (LoggedAfterSending, Plan::faulty, 32),
+    (RepeatsCountedFromFirst, Plan::healthy, 0),
+    (EndOfSilenceMissed, Plan::healthy, 0),
+    (InhibitedByOver, Plan::healthy, 4),
+    (GroupForgottenWhileSending, Plan::faulty, 0),
+    (ObjectionsIgnored, Plan::faulty, 135),
+    (EndsDroppedByReload, Plan::faulty, 4),
+    (UnsentAlertResolved, Plan::healthy, 0),
+    (OnceSilencedAlertListed, Plan::healthy, 18),
+    (SilencedAlertListed, Plan::healthy, 0),
+    (AnotherStartMissed, Plan::healthy, 0),
+    (RuleAlertsNotAwaited, Plan::faulty, 14),
 ];
 
 /// The state that the injected faults need.

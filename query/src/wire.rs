@@ -254,11 +254,20 @@ impl<A: WireFormat, B: WireFormat> WireFormat for (A, B) {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
 
     type Everything = (Vec<(u64, i64)>, (Option<String>, (Vec<bool>, Vec<(u32, i32)>)));
+
+    /// Decoding every prefix of a value takes quadratic time, and longer lists only repeat the same cases.
+    fn short_lists() -> impl Strategy<Value = Everything> {
+        (
+            vec(any::<(u64, i64)>(), 0..8),
+            (any::<Option<String>>(), (vec(any::<bool>(), 0..8), vec(any::<(u32, i32)>(), 0..8))),
+        )
+    }
 
     proptest! {
         #[test]
@@ -273,7 +282,7 @@ mod tests {
         }
 
         #[test]
-        fn bytes_that_end_early_are_refused(value: Everything) {
+        fn bytes_that_end_early_are_refused(value in short_lists()) {
             let bytes = value.to_bytes();
             for end in 0..bytes.len() {
                 prop_assert!(Everything::from_bytes(&bytes[..end]).is_err());

@@ -40,6 +40,8 @@ fn reads_what_queries_do(module: &str, script: &str) {
     let mut reader = Command::new(python);
     reader.args(["-c", &format!("{script}{PRINT}")]).current_dir(&node.folder);
     reader.env("SPARK_LOCAL_IP", "127.0.0.1");
+    // The JVM's optimizing compiler costs more than it saves in so short a run.
+    reader.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1");
     reader.env("PYSPARK_SUBMIT_ARGS", "--master local[1] --conf spark.ui.enabled=false pyspark-shell");
     let output = reader.output().unwrap();
     assert!(output.status.success(), "{}", text(&output.stderr));

@@ -62,8 +62,9 @@ install_ui_packages() {
 }
 
 # Debian's Python refuses packages from PyPI, so they go into a virtual environment.
-install_python_package() {
-	"$peers/venv/bin/python" -m pip install --quiet --disable-pip-version-check "$1"
+# The tests import few of the installed modules, so those are compiled on first use.
+install_python_packages() {
+	"$peers/venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
 }
 
 # install_conda_program PROGRAM PACKAGE=VERSION
@@ -87,8 +88,9 @@ echo "installing missing test tools into $peers"
 install_step "the Debian packages" install_debian_packages
 install_step "the packages of the web UI" install_ui_packages
 [ -x "$peers/venv/bin/pip" ] || install_step "a Python environment" python3 -m venv "$peers/venv"
-for package in "${python_packages[@]}"; do
-	install_step "the Python package $package" install_python_package "$package"
+# If one package is unavailable, the others are still installed.
+install_python_packages "${python_packages[@]}" >/dev/null 2>&1 || for package in "${python_packages[@]}"; do
+	install_step "the Python package $package" install_python_packages "$package"
 done
 install_step SeaweedFS install_conda_program weed seaweedfs=4.18
 install_step Helm install_conda_program helm kubernetes-helm=4.2.0

@@ -6,10 +6,11 @@
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
 #
 # Everyday checks
-#   make test             Installs the test tools that it can, then runs verify, test-workspace and simulate. It ends with a list of the
-#                         tests that were skipped because an input is missing. PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
+#   make test             Installs the test tools that it can, then runs verify, test-workspace and test-cluster. It ends with a list of
+#                         the tests that were skipped because an input is missing. PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
 #   make verify           Checks formatting, lints, doc comments, the fuzz targets, the dependencies between crates and the manual.
-#   make test-workspace   Runs the tests of all crates. make test-build only builds them.
+#   make test-workspace   Runs the tests of all crates except pharos-cluster. make test-build only builds them.
+#   make test-cluster     Runs the tests of pharos-cluster in an optimized build, including those of make simulate.
 #   make t CRATE=storage  Runs the tests of one crate. ONLY=compact selects the tests that have this word in their names.
 #   make quick CRATE=storage   Does the same without the slow tests.
 #   make fix              Formats the code and applies clippy's fixes.
@@ -70,7 +71,7 @@ export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
 
-.PHONY: run demo release packages image check-deploy test test-build test-workspace test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-scale simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test test-build test-workspace test-cluster test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-scale simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	python3 deploy/webhook.py $$$$ & exec $(DIST)/pharos server --config.file=deploy/prometheus.yml \
@@ -102,11 +103,16 @@ test: peers
 	@tests/run.sh
 	@. tests/skip.sh && print_skips
 
+# Most tests of pharos-cluster simulate clusters, which is ten times slower in a debug build. test-cluster runs them.
+DEBUG_TESTED = --workspace --exclude pharos-cluster
 test-build:
-	$(CARGO) build --workspace --bins --tests --examples
+	$(CARGO) build $(DEBUG_TESTED) --bins --tests --examples
 
 test-workspace:
-	$(CARGO) test --workspace --no-fail-fast
+	$(CARGO) test $(DEBUG_TESTED) --no-fail-fast
+
+test-cluster:
+	PHAROS_SIM_SEEDS=$(SEEDS) $(SIMULATION_TEST) -p pharos-cluster
 
 test-upgrade:
 	$(if $(wildcard $(RELEASED)),,$(error set RELEASED to the pharos binary of an earlier release))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The steps of `make test`. The simulation has a build of its own, which uses the CPU while the other tests wait.
+# The steps of `make test`. The tests of the cluster crate have a build of their own, which uses the CPU while the other tests wait.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/background.sh
@@ -15,4 +15,4 @@ timed() {
 in_background 19 make simulate-build
 timed make verify
 timed make test-workspace
-timed make simulate
+timed make test-cluster

@@ -14,7 +14,7 @@ use world::World;
 /// Number of rounds with faults, followed by the number of rounds allowed for convergence.
 const FAULTY_ROUNDS: u64 = 120;
 const CALM_ROUNDS: u64 = 600;
-/// All seeds take minutes without optimization, so only `make simulate` runs them.
+/// All seeds take minutes without optimization, so a debug build runs fewer.
 const SEEDS: u64 = if cfg!(debug_assertions) { 100 } else { 2000 };
 
 fn run(seed: u64) {

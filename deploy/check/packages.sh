@@ -27,6 +27,10 @@ typed "systemctl is-enabled pharos"
 [ "$(inside ps --format user= --pid "$(service MainPID)")" = pharos ] || fail "the service is not its own user's"
 [ "$(service NRestarts)" = 0 ] || fail "the service has failed meanwhile"
 get /api/v1/rules | jq --exit-status '.data.groups | length > 0' >/dev/null || fail "the alerts on Pharos itself are not read"
+# A node keeps running after most denied system calls, so only its log shows that the unit is too strict.
+denied="$(inside journalctl --no-pager --unit=pharos | grep -E 'Operation not permitted|Permission denied|Read-only file system' || true)"
+[ -z "$denied" ] || fail "the systemd unit denies something that the node needs: $denied"
+inside ps -L --format class= --pid "$(service MainPID)" | grep IDL >/dev/null || fail "no query thread runs with SCHED_IDLE"
 [ "$WAY" != archive ] || exit 0
 # apt would install the node exporter with the package. The test machine has no network, so it relies on this machine's copy.
 if [ "$WAY" = deb ] && command -v prometheus-node-exporter >/dev/null; then

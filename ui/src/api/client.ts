@@ -72,13 +72,17 @@ export async function identify(authorization: string | null): Promise<Omit<Sessi
   return (await response.json()).data;
 }
 
-async function ask<T>(path: string, init: RequestInit & { headers?: Record<string, string> }, reviver?: Reviver): Promise<T> {
+const json = (reviver?: Reviver) => async (response: Response) => JSON.parse(await response.text() || "null", reviver);
+
+type Init = RequestInit & { headers?: Record<string, string> };
+
+async function ask<T>(path: string, init: Init, read: (response: Response) => Promise<T> = json()): Promise<T> {
   const headers = { ...init.headers, ...loginHeaders(storedAuthorization()), ...(tenant() && { "X-Scope-OrgID": tenant() }) };
   const response = await reach(url(path), { ...init, headers });
   if (response.status === 401) window.dispatchEvent(new Event(UNAUTHORIZED));
   if (!response.ok) throw await failure(response);
   try {
-    return JSON.parse(await response.text() || "null", reviver);
+    return await read(response);
   } catch (error) {
     throw new Error("The response is incomplete, because the request failed midway or the connection was lost", { cause: error });
   }
@@ -99,8 +103,14 @@ export const getPlain = <T>(path: string) => ask<T>(`api/v1/${path}`, {});
 
 /** Sends `POST /api/v1/…` with a form body, because an expression may be too long for a URL. */
 export function post<T>(path: string, parameters: Parameters, signal?: AbortSignal, reviver?: Reviver): Promise<Answer<T>> {
-  return ask(`api/v1/${path}`, { method: "POST", body: form(parameters), signal: signal ?? null }, reviver);
+  return ask(`api/v1/${path}`, { method: "POST", body: form(parameters), signal: signal ?? null }, json(reviver));
 }
+
+/** `POST /api/v1/…`, for a response that is a file. */
+export const file = (path: string, parameters: Parameters) => ask(`api/v1/${path}`, { method: "POST", body: form(parameters) }, (response) => response.blob());
+
+/** `DELETE /api/v1/…` */
+export const remove = (path: string) => ask<unknown>(`api/v1/${path}`, { method: "DELETE" });
 
 /** Fetches a JSON file that is embedded in the binary. */
 export async function asset<T>(name: string): Promise<T> {

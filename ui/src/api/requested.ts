@@ -8,11 +8,14 @@ export interface Requested<T> {
   seconds?: number;
 }
 
-/** Sends the request for each new `input` object, and cancels the previous one. `request` must not change between renders. */
-export function useRequested<I, T>(request: (input: I, signal: AbortSignal) => Promise<T>, input: I | undefined): Requested<T> {
+/**
+ * Sends the request for each new `input` object, and cancels the previous one. `request` must not change between renders. With `keepsData`,
+ * the previous result stays until the new one arrives.
+ */
+export function useRequested<I, T>(request: (input: I, signal: AbortSignal) => Promise<T>, input: I | undefined, { keepsData = false } = {}): Requested<T> {
   const [state, setState] = useState<Requested<T>>({ isRunning: input !== undefined });
   useEffect(() => {
-    setState({ isRunning: input !== undefined });
+    setState((before) => ({ ...(keepsData && input !== undefined && before), isRunning: input !== undefined }));
     if (input === undefined) return undefined;
     const stop = new AbortController();
     const started = performance.now();
@@ -21,6 +24,6 @@ export function useRequested<I, T>(request: (input: I, signal: AbortSignal) => P
     };
     request(input, stop.signal).then((data) => finish({ data }), (error: Error) => finish({ error: error.message }));
     return () => stop.abort();
-  }, [request, input]);
+  }, [request, input, keepsData]);
   return state;
 }

@@ -3,6 +3,9 @@
 /** Formats 12345 as "12,345". */
 export const count = (value: number) => value.toLocaleString("en-US");
 
+/** Formats a count that may be too low, because a source did not respond. Such a count is never shown as zero. */
+export const atLeast = (value: number, isComplete: boolean) => (isComplete ? count(value) : value ? `≥ ${count(value)}` : "?");
+
 /** Formats 12345 as "12.35k", for axes and narrow columns. */
 export function short(value: number): string {
   const size = Math.abs(value);
@@ -19,9 +22,9 @@ export function readable(value: number): string {
   return value.toLocaleString("en-US", size < 1e6 ? { maximumSignificantDigits: 6 } : { maximumFractionDigits: 0 });
 }
 
-export function bytes(value: number): string {
+export function bytes(value: number, digits = 3): string {
   for (const [limit, unit] of [[2 ** 40, "TiB"], [2 ** 30, "GiB"], [2 ** 20, "MiB"], [2 ** 10, "KiB"]] as const) {
-    if (value >= limit) return `${Number((value / limit).toPrecision(3))} ${unit}`;
+    if (value >= limit) return `${Number((value / limit).toPrecision(digits))} ${unit}`;
   }
   return `${value} B`;
 }

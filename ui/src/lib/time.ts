@@ -15,6 +15,9 @@ export function ago(time: string, now = Date.now()): string {
   return passed < 1 ? "now" : `${span(passed)} ago`;
 }
 
+/** Formats the time that has passed, such as "5 min". */
+export const age = (time: string, now = Date.now()) => span((now - Date.parse(time)) / 1000);
+
 export function until(time: string, now = Date.now()): string {
   const left = (Date.parse(time) - now) / 1000;
   return left < 1 ? "now" : `in ${span(left)}`;

@@ -18,9 +18,3 @@ export function Filter({ value, onChange, placeholder }: { value: string; onChan
 export function Toggle({ label, isOn, onChange }: { label: string; isOn: boolean; onChange: (isOn: boolean) => void }) {
   return <label class="toggle"><input type="checkbox" checked={isOn} onChange={(event) => onChange(event.currentTarget.checked)} /> {label}</label>;
 }
-
-/** Returns whether the texts contain all words of the filter, in any order. An empty filter matches everything. */
-export function fits(filter: string, ...texts: (string | undefined)[]): boolean {
-  const text = texts.join(" ").toLowerCase();
-  return filter.toLowerCase().split(/\s+/).every((word) => text.includes(word));
-}

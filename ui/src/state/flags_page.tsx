@@ -1,9 +1,10 @@
 /** The flags page: the command-line flags in effect. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
+import { fits } from "../lib/filter";
 import { useSetting } from "../lib/setting";
 import { Empty } from "../parts/notes";
-import { Filter, PageHead, Toggle, fits } from "../parts/page";
+import { Filter, PageHead, Toggle } from "../parts/page";
 import { Fields } from "./fields";
 import { WithoutEffect } from "./without_effect";
 

@@ -1,0 +1,55 @@
+/** The filter of a list: label matchers such as `severity=critical`, and words to search for. */
+import type { Matcher } from "../alerts/matchers";
+import type { Labels } from "./series";
+
+export interface ListFilter {
+  matchers: Matcher[];
+  words: string[];
+  /** Why a matcher is invalid. It is then ignored, because a typing error must not hide anything. */
+  error?: string;
+  /** Returns whether the labels satisfy all matchers, and whether each word is in a label value or in one of the texts. */
+  accepts: (labels: Labels, ...texts: (string | undefined)[]) => boolean;
+}
+
+/** A matcher or a word. The closing quote is optional, because the filter applies while it is being typed. */
+const TERM = /([a-zA-Z_][\w.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/g;
+
+function unquoted(text: string): string {
+  if (!text.startsWith('"')) return text;
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text.slice(1).replace(/"$/, "");
+  }
+}
+
+/** Throws an error if the regular expression is invalid. As in PromQL, it is anchored, and a missing label has the empty value. */
+function compile({ name, value, isRegex, isEqual = true }: Matcher): (labels: Labels) => boolean {
+  const pattern = isRegex && new RegExp(`^(?:${value.replace(/^\(\?i\)/, "")})$`, value.startsWith("(?i)") ? "is" : "s");
+  return (labels) => (pattern ? pattern.test(labels[name] ?? "") : (labels[name] ?? "") === value) === isEqual;
+}
+
+export function parseFilter(text: string): ListFilter {
+  const found: Omit<ListFilter, "accepts"> = { matchers: [], words: [] };
+  const tests: ((labels: Labels) => boolean)[] = [];
+  for (const [term, name, operator, value] of text.matchAll(TERM)) {
+    if (!name || !operator) found.words.push(term);
+    else if (value) {
+      const matcher = { name: unquoted(name), value: unquoted(value), isRegex: operator.endsWith("~"), isEqual: operator.startsWith("=") };
+      try {
+        tests.push(compile(matcher));
+        found.matchers.push(matcher);
+      } catch {
+        found.error = `${term} is ignored, because its regular expression is invalid.`;
+      }
+    }
+  }
+  const words = found.words.join(" ");
+  return { ...found, accepts: (labels, ...texts) => tests.every((test) => test(labels)) && (!words || fits(words, ...Object.values(labels), ...texts)) };
+}
+
+/** Returns whether the texts contain all words of the filter, in any order. An empty filter matches everything. */
+export function fits(filter: string, ...texts: (string | undefined)[]): boolean {
+  const text = texts.join(" ").toLowerCase();
+  return filter.toLowerCase().split(/\s+/).every((word) => text.includes(word));
+}

@@ -3,7 +3,10 @@ import { test } from "node:test";
 import { RequestError } from "../src/api/client";
 import type { Cluster, Node, PartitionState } from "../src/cluster/api";
 import { healthBanner } from "../src/cluster/health";
+import { memoryOf } from "../src/cluster/memory";
+import { nodeNames, withNodeNames } from "../src/cluster/names";
 import { allWell, problems } from "../src/cluster/problems";
+import { sorted, type ActiveQuery } from "../src/cluster/queries";
 
 const NODE: Node = {
   id: "0f08feab2f21d1c4", state: "active", zone: "", peer: "a:9095", http: "a:9090", alive: true, silence_ms: 0,
@@ -65,18 +68,18 @@ test("a forbidden request shows no banner, but any other failure does", () => {
 
 test("the cluster page shows details for each node, errors first", () => {
   const down = { alive: false, silence_ms: 42_000, clock_ahead_ms: -6000 };
-  const failing = { id: "77aa00112233bbcc", disk_error: "no space left", object_store_error: "timeout" };
+  const failing = { id: "77aa00112233bbcc", peer: "b:9095", http: "b:9090", disk_error: "no space left", object_store_error: "timeout" };
   assert.deepEqual(problems(status([down, failing], ["degraded"], NO_LEADER)).map(line), [
     "error: The metadata group has no quorum.",
     "error: 1 node has a full or unwritable disk.",
     "error: Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.",
-    "error: Disk error on node 77aa0011: no space left",
+    "error: Disk error on node b: no space left",
     "warning: 1 node is down.",
     "warning: 1 node cannot reach the object store.",
     "warning: 1 partition is degraded.",
-    "warning: Node 0f08feab at a:9090 is not responding. Restart it. If its disk is lost, and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover",
-    "warning: Object store error on node 77aa0011: timeout",
-    "warning: The clock of node 0f08feab is 6 s behind. The node uses the time of the other nodes until you correct it.",
+    "warning: Node a is not responding. Restart it. If its disk is lost, and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover",
+    "warning: Object store error on node b: timeout",
+    "warning: The clock of node a is 6 s behind. The node uses the time of the other nodes until you correct it.",
   ]);
 });
 
@@ -94,4 +97,33 @@ test("a cluster that is still adding replicas is not reported as having all of t
   const message = (replicas: number) => allWell(status([{}], ["ok"], { left: { replicas, leaders: 1 } }));
   assert.match(message(0), /all of their replicas/);
   assert.match(message(14), /still being added/);
+});
+
+test("a node has the shortest name that tells it from the others", () => {
+  const names = (...addresses: string[]) => {
+    const nodes = addresses.map((http, at) => ({ id: `${at}f08feab2f21d1c4`, http, peer: "" }));
+    return nodes.map(({ id }) => nodeNames(nodes)(id));
+  };
+  assert.deepEqual(names("pharos-0.pharos.svc:9090", "10.0.0.1:9090", "[::1]:9090"), ["pharos-0", "10.0.0.1", "[::1]"]);
+  assert.deepEqual(names("db.eu:9090", "db.us:9090", "a:1", "a:2"), ["db.eu", "db.us", "a:1", "a:2"]);
+  assert.deepEqual(names("", "a:1", "a:1"), ["0f08feab", "1f08feab", "2f08feab"]);
+  assert.equal(nodeNames([{ ...NODE, http: "", peer: "", host: "db.eu" }])(NODE.id), "db");
+});
+
+test("a message names the known nodes, and keeps other IDs", () => {
+  assert.equal(withNodeNames(`node ${NODE.id} of cluster 77aa00112233bbcc`, [NODE]), "node a of cluster 77aa00112233bbcc");
+});
+
+test("the memory of a node is unknown without its metrics", () => {
+  const sample = (name: string, value: number, labels = {}) => ({ name, labels, value });
+  const samples = [
+    sample("process_resident_memory_bytes", 30), sample("pharos_memory_limit_bytes", 100), sample("pharos_memory_head_bytes", 10),
+    sample("pharos_memory_budget_bytes", 40, { use: "heads" }), sample("pharos_memory_budget_bytes", 25, { use: "queries" }),
+  ];
+  assert.deepEqual([memoryOf(samples), memoryOf([])], [{ residentBytes: 30, limitBytes: 100, headShare: 0.25 }, undefined]);
+});
+
+test("slow queries are sorted by their end, duration or samples", () => {
+  const all = [{ id: "a", ended: 3, duration: "9.5s" }, { id: "b", ended: 1, duration: "10s", samples: 0 }, { id: "c", ended: 2, duration: "1s", samples: 7 }] as ActiveQuery[];
+  assert.deepEqual((["newest", "duration", "samples"] as const).map((order) => sorted(all, order).map(({ id }) => id).join("")), ["acb", "bac", "cba"]);
 });

@@ -16,6 +16,8 @@ export interface Node {
   zone: string;
   peer: string;
   http: string;
+  /** Not from this API: the host name of a single node, which has no addresses. */
+  host?: string | undefined;
   alive: boolean;
   silence_ms: number | null;
   leaders: number;
@@ -67,6 +69,8 @@ export interface Era {
 
 export interface Cluster {
   cluster: { id: string; name?: string } | null;
+  /** The ID of the node that responded. */
+  node?: string;
   revision: number;
   metadata: { leader: string | null; voters: string[] };
   nodes: Node[];
@@ -80,13 +84,11 @@ export interface Cluster {
   config_differences?: (Config & { nodes: string[] })[];
 }
 
-export const cluster = () => get<Cluster>("status/cluster").then(({ data }) => data);
+let ownHost: string | undefined;
 
-/** Returns a function that shortens a node ID to eight digits, or to as many as make it unique. */
-export function shortNames(nodes: Pick<Node, "id">[]): (id: string) => string {
-  return (id) => {
-    let digits = 8;
-    while (digits < id.length && nodes.some((other) => other.id !== id && other.id.startsWith(id.slice(0, digits)))) digits++;
-    return id.slice(0, digits);
-  };
+export async function cluster(): Promise<Cluster> {
+  const { data } = await get<Cluster>("status/cluster");
+  const own = data.nodes.find(({ id, peer }) => id === data.node && !peer);
+  if (own) own.host = ownHost ??= await get<{ hostname: string }>("status/runtimeinfo").then((answer) => answer.data.hostname, () => undefined);
+  return data;
 }

@@ -3,8 +3,9 @@ import { usePolled } from "../api/polled";
 import { many } from "../lib/numbers";
 import { Note } from "../parts/notes";
 import { PageHead } from "../parts/page";
-import { cluster, shortNames, type Cluster } from "./api";
+import { cluster, type Cluster } from "./api";
 import { Growth } from "./growth";
+import { nodeNames } from "./names";
 import { Nodes } from "./nodes";
 import { Partitions } from "./partitions";
 import { allWell, problems } from "./problems";
@@ -22,27 +23,27 @@ export function ClusterPage() {
 
 function Headline({ status }: { status: Cluster }) {
   const { cluster: about, metadata } = status;
-  const short = shortNames(status.nodes);
+  const nameOf = nodeNames(status.nodes);
   return <span class="soft grow">
     {about ? <>{about.name} <span class="mono">{about.id}</span>, revision {status.revision}</> : "not bootstrapped yet"}
-    , metadata {metadata.leader ? `leader ${short(metadata.leader)}` : "has no leader"}
-    {metadata.voters.length > 1 && <>, voters {metadata.voters.map(short).join(" ")}</>}
+    , metadata {metadata.leader ? `leader ${nameOf(metadata.leader)}` : "has no leader"}
+    {metadata.voters.length > 1 && <>, voters {metadata.voters.map(nameOf).join(", ")}</>}
   </span>;
 }
 
 function Shown({ status }: { status: Cluster }) {
   const found = problems(status);
-  const short = shortNames(status.nodes);
+  const nameOf = nodeNames(status.nodes);
   return <>
     {found.map(({ kind, text }) => <Note key={text} kind={kind}>{text}</Note>)}
     {!found.length && <Note kind="info">{allWell(status)}</Note>}
     <section class="card">
       <h2>{many(status.nodes.length, "node")}</h2>
-      <Nodes status={status} short={short} />
+      <Nodes status={status} />
       {status.nodes_removed > 0 && <p class="soft">{many(status.nodes_removed, "node")} removed.</p>}
     </section>
     <Growth status={status} />
-    <section class="card"><h2>Replica moves</h2><UnderWay status={status} short={short} /></section>
-    <section class="card"><h2>{many(status.partitions.length, "partition")}</h2><Partitions partitions={status.partitions} silent={status.nodes.filter((node) => !node.alive).map((node) => node.id)} short={short} /></section>
+    <section class="card"><h2>Replica moves</h2><UnderWay status={status} nameOf={nameOf} /></section>
+    <section class="card"><h2>{many(status.partitions.length, "partition")}</h2><Partitions partitions={status.partitions} silent={status.nodes.filter((node) => !node.alive).map((node) => node.id)} nameOf={nameOf} /></section>
   </>;
 }

@@ -6,9 +6,12 @@ import { Wide } from "../parts/wide";
 import { ownMetrics, sumOf } from "../store/own_metrics";
 import type { Cluster, Node } from "./api";
 import { hasSlowDisk } from "./health";
+import { ownMemory, scrapedMemory, type Memory } from "./memory";
+import { nodeNames, shortId } from "./names";
 import { configText } from "./problems";
 
 const OWN_EVERY_MS = 10_000;
+const SCRAPED_EVERY_MS = 30_000;
 
 function heard(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return "never";
@@ -41,38 +44,55 @@ function State({ node }: { node: Node }) {
   </div>;
 }
 
+/** A node, with what is known of its load. The last figures of a node that is down are left out. */
+interface Row extends Node {
+  load: NonNullable<Node["gossip"]>["load"];
+  memory: Memory | undefined;
+}
+
 interface Column {
   head: string;
   isNumber?: boolean;
-  /** Returns a falsy value if the column does not apply to the node. */
-  cell: (node: Node, isAlone: boolean) => ComponentChildren;
+  /** Returns a falsy value if the column does not apply to the node, or if its value is not known. */
+  cell: (node: Row, isAlone: boolean) => ComponentChildren;
 }
 
 const COLUMNS: Column[] = [
   { head: "Zone", cell: (node) => node.zone },
-  { head: "HTTP", cell: (node) => node.http },
-  { head: "Peer address", cell: (node) => node.peer },
   { head: "Configuration", cell: (node) => configText(node.config) },
   { head: "Last contact", cell: (node) => heard(node.silence_ms) },
   { head: "Gossip", cell: ({ gossip }) => gossip && <Gossip of={gossip} /> },
   { head: "Leaders", isNumber: true, cell: (node) => String(node.leaders) },
   { head: "Replicas", isNumber: true, cell: (node) => String(node.replicas) },
-  { head: "Moving in", isNumber: true, cell: (node) => String(node.coming) },
-  { head: "CPU", isNumber: true, cell: ({ gossip }) => gossip?.load?.cpu.toFixed(2) },
-  { head: "Samples/s", isNumber: true, cell: ({ gossip }) => gossip?.load && shortNumber(Math.round(gossip.load.samples)) },
-  { head: "Series", isNumber: true, cell: ({ gossip }) => gossip?.load && shortNumber(gossip.load.series) },
-  { head: "Free disk", isNumber: true, cell: ({ gossip }, isAlone) => (gossip?.load?.free_bytes !== undefined ? bytes(gossip.load.free_bytes) : isAlone && <OwnFreeDisk />) },
+  { head: "Moving in", isNumber: true, cell: (node) => node.coming > 0 && String(node.coming) },
+  { head: "CPU", isNumber: true, cell: ({ load }) => load?.cpu.toFixed(2) },
+  { head: "Samples/s", isNumber: true, cell: ({ load }) => load && shortNumber(Math.round(load.samples)) },
+  { head: "Series", isNumber: true, cell: ({ load }) => load && shortNumber(load.series) },
+  { head: "Memory", isNumber: true, cell: ({ memory }) => memory && <MemoryUse {...memory} /> },
+  { head: "Free disk", isNumber: true, cell: ({ load }, isAlone) => (load?.free_bytes !== undefined ? bytes(load.free_bytes) : isAlone && <OwnFreeDisk />) },
 ];
 
-export function Nodes({ status: { nodes }, short }: { status: Cluster; short: (id: string) => string }) {
+function MemoryUse({ residentBytes, limitBytes, headShare }: Memory) {
+  return <>{bytes(residentBytes)} of {bytes(limitBytes)}<div class="soft">series budget: {Math.round(100 * headShare)}%</div></>;
+}
+
+export function Nodes({ status: { nodes, node: serving } }: { status: Cluster }) {
+  const own = usePolled(ownMemory, OWN_EVERY_MS);
+  const scraped = usePolled(scrapedMemory, SCRAPED_EVERY_MS);
+  const memoryOf = ({ id, http }: Node) => (id === serving ? own.data : scraped.error ? undefined : scraped.data?.get(http));
+  const rows = nodes.map((node): Row => ({ ...node, load: node.alive ? node.gossip?.load : undefined, memory: node.alive ? memoryOf(node) : undefined }));
   const isAlone = nodes.length === 1;
-  const columns = COLUMNS.filter(({ cell }) => nodes.some((node) => cell(node, isAlone)));
+  const columns = COLUMNS.filter(({ cell }) => rows.some((row) => cell(row, isAlone)));
+  const nameOf = nodeNames(nodes);
   return <Wide label="Nodes"><table class="stacked">
     <thead><tr><th>Node</th><th>State</th>{columns.map(({ head, isNumber }) => <th key={head} class={isNumber ? "value" : ""}>{head}</th>)}</tr></thead>
-    <tbody>{nodes.map((node) => <tr key={node.id} class="nowrap">
-      <td class="mono" title={node.id}>{short(node.id)}</td>
-      <td><State node={node} /></td>
-      {columns.map(({ head, isNumber, cell }) => <td key={head} class={isNumber ? "value" : ""} data-head={head}>{cell(node, isAlone) || "–"}</td>)}
+    <tbody>{rows.map((row) => <tr key={row.id} class="nowrap">
+      <td>
+        <b title={row.http}>{nameOf(row.id)}</b> {row.id === serving && <span class="label">serves this page</span>}
+        <div class="soft mono" title={row.id}>ID {shortId(nodes, row.id)}{row.peer && `, peer ${row.peer}`}</div>
+      </td>
+      <td><State node={row} /></td>
+      {columns.map(({ head, isNumber, cell }) => <td key={head} class={isNumber ? "value" : ""} data-head={head}>{cell(row, isAlone) || "–"}</td>)}
     </tr>)}</tbody>
   </table></Wide>;
 }

@@ -12,7 +12,7 @@ const stateName = (state: PartitionState) => state.replace("_", " ");
 interface Properties {
   /** The IDs of nodes that are down. */
   silent: string[];
-  short: (id: string) => string;
+  nameOf: (id: string) => string;
 }
 
 export function Partitions({ partitions, ...of }: Properties & { partitions: Partition[] }) {
@@ -25,7 +25,7 @@ export function Partitions({ partitions, ...of }: Properties & { partitions: Par
   </>;
 }
 
-function PartitionBox({ partition, silent, short }: Properties & { partition: Partition }) {
+function PartitionBox({ partition, silent, nameOf }: Properties & { partition: Partition }) {
   const [shape, meaning] = STATES[partition.state];
   const { add } = partition.move ?? {};
   return <li class={`partition state-${partition.state}`} title={`partition ${partition.partition}: ${meaning}`}>
@@ -35,9 +35,9 @@ function PartitionBox({ partition, silent, short }: Properties & { partition: Pa
       const isSilent = silent.includes(node);
       const role = isSilent ? "is down" : leads ? "is the leader" : lag === null ? "has an unknown lag" : lag ? `lags by ${lag}` : "is in sync";
       return <div key={node} class={leads ? "leader" : ""} title={`${node} ${role}`}>
-        {short(node)}{isSilent ? " ✖" : leads ? " ★" : lag === null ? " ?" : lag ? ` −${lag}` : ""}<span class="hidden"> {role}</span>
+        {nameOf(node)}{isSilent ? " ✖" : leads ? " ★" : lag === null ? " ?" : lag ? ` −${lag}` : ""}<span class="hidden"> {role}</span>
       </div>;
     })}
-    {add && <div>+ {short(add.node)}</div>}
+    {add && <div>+ {nameOf(add.node)}</div>}
   </li>;
 }

@@ -1,7 +1,8 @@
 /** The messages at the top of the cluster page. */
 import { many } from "../lib/numbers";
-import { shortNames, type Cluster, type Config } from "./api";
+import type { Cluster, Config } from "./api";
 import { hasSlowDisk, healthProblems } from "./health";
+import { nodeNames, shortId } from "./names";
 
 export interface Problem {
   kind: "error" | "warning";
@@ -17,24 +18,24 @@ export function configText(config: Config | null | undefined): string {
 
 /** Returns everything that the health banner reports, followed by details for each node. Errors come before warnings. */
 export function problems(status: Cluster): Problem[] {
-  const short = shortNames(status.nodes);
+  const nameOf = nodeNames(status.nodes);
   const error = (text: string): Problem => ({ kind: "error", text });
   const warning = (text: string): Problem => ({ kind: "warning", text });
   const all = [
     ...healthProblems(status),
     ...(status.cluster && !status.metadata.leader ? [error("Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.")] : []),
     ...(status.partitions.some(({ state }) => state === "lost") ? [error("Restart the lost partitions: pharos cluster restart-partitions")] : []),
-    ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${short(node.id)}: ${node.disk_error}`)),
-    ...downNodes(status, short).map(warning),
-    ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${short(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
+    ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${nameOf(node.id)}: ${node.disk_error}`)),
+    ...downNodes(status, nameOf).map(warning),
+    ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${nameOf(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
     ...status.nodes.filter((node) => node.alive && node.network_slow).map((node) =>
-      warning(`Node ${short(node.id)} has a slow or lossy network, and leads nothing until it has recovered.`)),
+      warning(`Node ${nameOf(node.id)} has a slow or lossy network, and leads nothing until it has recovered.`)),
     ...status.nodes.filter((node) => node.alive && node.replicas_stalled).map((node) =>
-      warning(`Node ${short(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
-    ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${short(node.id)}: ${node.object_store_error}`)),
-    ...differences(status, short).map(warning),
-    ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${short(node.id)} is rejected: ${node.gossip?.refused}`)),
-    ...wrongClocks(status, short).map(warning),
+      warning(`Node ${nameOf(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
+    ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${nameOf(node.id)}: ${node.object_store_error}`)),
+    ...differences(status, nameOf).map(warning),
+    ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${nameOf(node.id)} is rejected: ${node.gossip?.refused}`)),
+    ...wrongClocks(status, nameOf).map(warning),
   ];
   return ["error", "warning"].flatMap((kind) => all.filter((problem) => problem.kind === kind));
 }
@@ -45,13 +46,14 @@ export function allWell({ left }: Cluster): string {
 }
 
 /** Skips nodes that have never been in contact, because they are still starting. */
-function downNodes(status: Cluster, short: (id: string) => string): string[] {
-  return status.nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, http, zone }) =>
-    `Node ${short(id)}${http && ` at ${http}`}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, ${lostDiskAdvice(status, id, short(id))}`);
+function downNodes(status: Cluster, nameOf: (id: string) => string): string[] {
+  return status.nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, zone }) =>
+    `Node ${nameOf(id)}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, ${lostDiskAdvice(status, id)}`);
 }
 
 /** A node can only be replaced while its Raft groups have a quorum without it. */
-function lostDiskAdvice({ metadata, partitions }: Cluster, id: string, name: string): string {
+function lostDiskAdvice({ metadata, nodes, partitions }: Cluster, id: string): string {
+  const name = shortId(nodes, id);
   if (!metadata.leader) return "and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover";
   const isNeeded = partitions.some(({ state, replicas }) => (state === "no_leader" || state === "lost") && replicas.some(({ node }) => node === id));
   return isNeeded ? `run pharos cluster remove --force ${name}, and then pharos cluster restart-partitions`
@@ -59,15 +61,15 @@ function lostDiskAdvice({ metadata, partitions }: Cluster, id: string, name: str
 }
 
 /** Groups the nodes by configuration if they differ, and marks those that failed to load the newest one. */
-function differences({ config_differences: groups = [] }: Cluster, short: (id: string) => string): string[] {
+function differences({ config_differences: groups = [] }: Cluster, nameOf: (id: string) => string): string[] {
   if (!groups.length) return [];
   const lines = groups.map((group) =>
-    `${configText(group)} ${group.hash.slice(0, 8)}${group.applied ? "" : ", failed to load a newer version"}: ${group.nodes.map(short).join(" ")}`);
+    `${configText(group)} ${group.hash.slice(0, 8)}${group.applied ? "" : ", failed to load a newer version"}: ${group.nodes.map(nameOf).join(", ")}`);
   return [["Configuration differs between nodes:", ...lines].join("\n")];
 }
 
 /** Reports nodes whose clock is so far off that they use the cluster's agreed time instead. */
-function wrongClocks(status: Cluster, short: (id: string) => string): string[] {
+function wrongClocks(status: Cluster, nameOf: (id: string) => string): string[] {
   return status.nodes.flatMap(({ id, clock_ahead_ms: ahead }) => (ahead === null || Math.abs(ahead) <= CLOCK_OFF_MS ? []
-    : [`The clock of node ${short(id)} is ${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? "ahead" : "behind"}. The node uses the time of the other nodes until you correct it.`]));
+    : [`The clock of node ${nameOf(id)} is ${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? "ahead" : "behind"}. The node uses the time of the other nodes until you correct it.`]));
 }

@@ -4,63 +4,64 @@ import { may } from "../access/session";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
 import { formatDuration, formatElapsed } from "../lib/duration";
+import { parseFilter } from "../lib/filter";
 import { count } from "../lib/numbers";
+import { useSetting } from "../lib/setting";
 import { ago, shownTime } from "../lib/time";
+import { Choice } from "../parts/choice";
 import { ExpressionLink } from "../parts/expression_link";
+import { useFirst } from "../parts/more";
 import { Empty, Note, Warnings } from "../parts/notes";
-import { PageHead } from "../parts/page";
+import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
+import { useNodeNames } from "./names";
+import { ORDERS, labelsOf, sorted, type ActiveQuery } from "./queries";
 
 const EVERY_MS = 1000;
 const SLOW_EVERY_MS = 5000;
+const SLOW_ROWS = 10;
 const TONES = { running: "good", queued: "warn", done: "good", failed: "bad" } as const;
 
-interface ActiveQuery {
-  id: string;
-  node: string;
-  tenant: string;
-  query: string;
-  /** In milliseconds. A step of 0 indicates an instant query. */
-  start: number;
-  end: number;
-  step: number;
-  duration: string;
-  state: "running" | "queued" | "done" | "failed";
-  /** When the query finished, in milliseconds. */
-  ended?: number;
-  error?: string;
-  /** Unknown for a failed query. */
-  samples?: number;
-  httpRequest?: { clientIP: string; path: string };
-  ruleGroup?: { file: string; name: string };
-}
+const scope = (warnings: string[] = []) => (warnings.length ? " on the nodes that responded" : "");
 
 export function QueriesPage() {
   const polled = usePolled(() => get<ActiveQuery[]>("status/active_queries"), EVERY_MS);
-  // Show the longest-running query first.
-  const queries = polled.data?.data.toSorted((a, b) => Number.parseFloat(b.duration) - Number.parseFloat(a.duration));
+  const queries = polled.data && sorted(polled.data.data, "duration");
   return <>
     <PageHead title="Running queries" polled={polled} />
     <Warnings warnings={polled.data?.warnings} />
     {queries?.map((query) => <QueryCard key={query.id} query={query} onEnded={polled.refresh} />)}
-    {queries?.length === 0 && <Empty title="No running queries">Queries from dashboards and rules appear here while they run.</Empty>}
+    {queries?.length === 0 && !polled.error && <Empty title={`No running queries${scope(polled.data?.warnings)}`}>Queries from dashboards and rules appear here while they run.</Empty>}
     <SlowQueries />
   </>;
 }
 
 function SlowQueries() {
   const { data, error } = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS);
-  const slow = data?.data;
+  const [filter, setFilter] = useSetting("filter");
+  const [sort, setSort] = useSetting("sort", "newest");
+  const nameOf = useNodeNames();
+  const order = ORDERS.find((one) => one === sort) ?? "newest";
+  const wanted = parseFilter(filter);
+  const found = data?.data.filter((query) => wanted.accepts(labelsOf(query, nameOf(query.node)), query.query, query.error)) ?? [];
+  const [shown, more] = useFirst(sorted(found, order), SLOW_ROWS);
   return <>
-    <div class="page-head"><h2>Slow queries</h2><span class="soft">the last 100 queries on each node that took at least one second</span></div>
+    <div class="page-head">
+      <h2>Slow queries</h2><span class="soft grow">the last 100 queries on each node that took at least one second</span>
+      <Choice label="Sort by" all={ORDERS} texts={{ duration: "Slowest", samples: "Most samples" }} value={order} onChoose={setSort} />
+      <Filter value={filter} onChange={setFilter} placeholder="state=failed, or any text" />
+    </div>
     {error && <Note kind="error">{error}</Note>}
     <Warnings warnings={data?.warnings} />
-    {slow?.map((query) => <QueryCard key={query.id} query={query} />)}
-    {slow?.length === 0 && <Empty title="No slow queries since startup" />}
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {shown.map((query) => <QueryCard key={query.id} query={query} />)}
+    {more}
+    {data && !error && !found.length && <Empty title={`No ${data.data.length ? "matching queries" : "slow queries since startup"}${scope(data.warnings)}`} />}
   </>;
 }
 
 function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => void }) {
+  const nameOf = useNodeNames();
   const [error, setError] = useState<string>();
   const end = () => post("status/active_queries/cancel", { id: query.id }).then(onEnded, (reason: Error) => setError(reason.message));
   return <section class="card" aria-label={`${query.id}: ${query.query}`}>
@@ -75,7 +76,7 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
       ? <a class="mono expression" href={`sql?${new URLSearchParams({ query: query.query })}`}>{query.query}</a>
       : <ExpressionLink expr={query.query} />}
     <div class="soft">
-      <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono">{query.node}</span>
+      <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono" title={query.node}>{nameOf(query.node)}</span>
       {query.httpRequest && <>, client {query.httpRequest.clientIP}</>}
       {query.ruleGroup && <>, rule group <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}

@@ -1,8 +1,13 @@
 /** Error, warning and info messages. */
-import type { ComponentChildren } from "preact";
+import { toChildArray, type ComponentChildren } from "preact";
+import { useContext } from "preact/hooks";
+import { KnownNodes, withNodeNames } from "../cluster/names";
 
 export function Note({ kind, children }: { kind: "error" | "warning" | "info"; children: ComponentChildren }) {
-  return <div class={`note ${kind}`} role={kind === "error" ? "alert" : undefined}>{children}</div>;
+  const nodes = useContext(KnownNodes);
+  return <div class={`note ${kind}`} role={kind === "error" ? "alert" : undefined}>
+    {toChildArray(children).map((child) => (typeof child === "string" ? withNodeNames(child, nodes) : child))}
+  </div>;
 }
 
 export function Warnings({ warnings = [], infos = [] }: { warnings?: string[] | undefined; infos?: string[] | undefined }) {
@@ -15,4 +20,9 @@ export function Warnings({ warnings = [], infos = [] }: { warnings?: string[] | 
 /** A placeholder for an empty list, with an optional hint on what to do. */
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
   return <div class="empty"><b>{title}</b>{children && <div>{children}</div>}</div>;
+}
+
+/** A placeholder for a list that is empty only as far as is known. */
+export function Unknown({ what }: { what: string }) {
+  return <Empty title={`The ${what} are not known`}>Some of the data could not be loaded. This page keeps trying.</Empty>;
 }

@@ -18,9 +18,9 @@ interface Family {
   }[];
 }
 
-const NAMES = "(pharos_storage|pharos_object_store|prometheus_tsdb_compaction).*";
+const STORAGE_NAMES = "(pharos_storage|pharos_object_store|prometheus_tsdb_compaction).*";
 
-export const ownMetrics = () => get<Family[]>("status/self_metrics", { metric_name_pattern: NAMES }).then(({ data }) => samplesOf(data));
+export const ownMetrics = (names = STORAGE_NAMES) => get<Family[]>("status/self_metrics", { metric_name_pattern: names }).then(({ data }) => samplesOf(data));
 
 /** Flattens metric families to samples with the names that a scrape would produce. A histogram yields its count and its sum. */
 export function samplesOf(families: Family[]): Sample[] {

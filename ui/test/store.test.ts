@@ -75,7 +75,9 @@ test("caches report their hit rate, and pending deletions cause a warning", () =
 test("shipping shows the age of the oldest unshipped sample, and names a failing partition", () => {
   const partitions = [{ partition: 0, leader: "a1", unshipped_age_seconds: 0 }, { partition: 3, leader: "b2", unshipped_age_seconds: 400.2, error: "denied" }];
   const state = { interval_seconds: 120, unshipped_age_seconds: 400.2, partitions, warnings: ["no status"] };
-  assert.deepEqual(Object.values(shippingFields(state)), ["6m41s old", "every 2m"]);
+  assert.deepEqual(Object.values(shippingFields(state)), ["at least 6m41s old", "every 2m"]);
+  const age = (missing: string[]) => Object.values(shippingFields({ ...state, unshipped_age_seconds: 0, warnings: missing }))[0];
+  assert.deepEqual([age([]), age(["no status"])], ["none", "unknown"]);
   assert.deepEqual(shippingWarnings(state), ["WAL shipping is failing for 1 partition. Partition 3 on node b2: denied", "no status"]);
   assert.deepEqual(shippingWarnings({ ...state, partitions: [], warnings: [] }), []);
 });

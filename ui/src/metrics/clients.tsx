@@ -17,7 +17,7 @@ const SHOWN_MAX = 20;
 
 export function Clients({ clients, warnings }: { clients: Client[]; warnings: string[] | undefined }) {
   return <>
-    <h3>{clients.length ? `Queried by ${many(clients.length, "client")}` : "Not queried by name by any client"}</h3>
+    <h3>{clients.length ? `Queried by ${many(clients.length, "client")}` : warnings?.length ? "Its clients are not known" : "Not queried by name by any client"}</h3>
     <p class="soft">Counts queries since the nodes started. A busy node discards the oldest entries. Regular expressions on the name, series and label lookups, federation and remote read are not counted.</p>
     <Warnings warnings={warnings} />
     {clients.length > 0 && <table class="stacked">

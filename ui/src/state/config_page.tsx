@@ -6,6 +6,7 @@ import { alertmanager, get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { bytes } from "../lib/numbers";
 import { ago } from "../lib/time";
+import { Note } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { Wide } from "../parts/wide";
 import { WithoutEffect } from "./without_effect";
@@ -19,21 +20,24 @@ interface Document {
 const EVERY_MS = 30_000;
 
 async function configurations() {
-  const [own, shared, ofAlerts] = await Promise.all([
+  const [own, ofAlerts] = await Promise.all([
     get<{ yaml: string }>("status/config"),
-    get<{ documents: Document[] }>("config/documents"),
     // The Alertmanager is optional, and that of a tenant is not part of the cluster's configuration.
     !canRead("alerting") || hasOwnAlerting(session()) ? undefined : alertmanager<{ config: { original: string } }>("status").catch(() => undefined),
   ]);
-  return { own: own.data.yaml, documents: shared.data.documents, ofAlerts: ofAlerts?.config.original };
+  return { own: own.data.yaml, ofAlerts: ofAlerts?.config.original };
 }
 
 export function ConfigPage() {
   const polled = usePolled(configurations, EVERY_MS);
-  const { own, documents = [], ofAlerts } = polled.data ?? {};
+  // A separate request, because it needs a quorum and the node's own configuration does not.
+  const shared = usePolled(() => get<{ documents: Document[] }>("config/documents"), EVERY_MS);
+  const { own, ofAlerts } = polled.data ?? {};
+  const documents = shared.data?.data.documents ?? [];
   return <>
     <PageHead title="Configuration" polled={polled} />
     <WithoutEffect of="config" />
+    {shared.error && !polled.error && <Note kind="error">Cannot load the cluster-wide configuration: {shared.error}</Note>}
     {documents.length > 0 && <Documents documents={documents} />}
     {own !== undefined && <Text title="prometheus.yml" text={own} />}
     {ofAlerts !== undefined && <Text title="alertmanager.yml" text={ofAlerts} />}

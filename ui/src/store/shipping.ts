@@ -14,9 +14,10 @@ export interface Shipping {
 
 export const shipping = () => get<Omit<Shipping, "warnings">>("status/shipping").then(({ data, warnings = [] }): Shipping => ({ ...data, warnings }));
 
-export function shippingFields({ interval_seconds, unshipped_age_seconds }: Shipping): Record<string, string> {
+export function shippingFields({ interval_seconds, unshipped_age_seconds, warnings }: Shipping): Record<string, string> {
+  const age = unshipped_age_seconds > 0 && `${formatDuration(Math.ceil(unshipped_age_seconds))} old`;
   return {
-    "Oldest sample that is only on the nodes' disks": unshipped_age_seconds > 0 ? `${formatDuration(Math.ceil(unshipped_age_seconds))} old` : "none",
+    "Oldest sample that is only on the nodes' disks": warnings.length ? (age ? `at least ${age}` : "unknown") : age || "none",
     "WAL shipping": interval_seconds > 0 ? `every ${formatDuration(interval_seconds)}` : "off, so samples reach the object store only when they are sealed",
   };
 }

@@ -22,6 +22,9 @@ export interface Targets {
   activeTargets: Target[];
   droppedTargets: { discoveredLabels: Labels; scrapePool: string }[];
   droppedTargetCounts?: Record<string, number>;
+  /** Names the nodes that did not respond, whose targets are missing. */
+  warnings: string[];
 }
 
-export const targets = (state: "active" | "any") => get<Targets>("targets", { state }).then(({ data }) => data);
+export const targets = (state: "active" | "any") =>
+  get<Omit<Targets, "warnings">>("targets", { state }).then(({ data, warnings = [] }): Targets => ({ ...data, warnings }));

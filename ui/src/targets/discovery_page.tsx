@@ -2,11 +2,13 @@
 import { useState } from "preact/hooks";
 import { may } from "../access/session";
 import { usePolled } from "../api/polled";
-import { count, many } from "../lib/numbers";
+import { parseFilter } from "../lib/filter";
+import { atLeast, many } from "../lib/numbers";
 import type { Labels } from "../lib/series";
 import { useSetting } from "../lib/setting";
-import { Empty } from "../parts/notes";
-import { Filter, PageHead, Toggle, fits } from "../parts/page";
+import { useFirst } from "../parts/more";
+import { Empty, Note, Unknown, Warnings } from "../parts/notes";
+import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { targets, type Targets } from "./api";
@@ -46,33 +48,38 @@ export function DiscoveryPage() {
   const polled = usePolled(() => targets("any"), EVERY_MS);
   const [filter, setFilter] = useSetting("filter");
   const [dropped, setDropped] = useSetting("dropped");
+  const wanted = parseFilter(filter);
+  const isComplete = !polled.error && polled.data?.warnings.length === 0;
   const jobs = polled.data && jobsOf(polled.data).map((job) => ({
-    ...job, found: job.found.filter((one) => (!dropped || !one.labels) && fits(filter, job.name, JSON.stringify(one.discovered))),
+    ...job, found: job.found.filter((one) => (!dropped || !one.labels) && wanted.accepts({ ...one.discovered, ...one.labels }, job.name, JSON.stringify(one.discovered))),
   }));
-  const shown = jobs?.filter((job) => job.found.length || (!filter && !dropped));
+  const shown = jobs?.filter((job) => job.found.length || (isComplete && !filter && !dropped));
   return <>
     <PageHead title="Discovery" polled={polled}>
       <Toggle label="dropped only" isOn={dropped === "1"} onChange={(isOn) => setDropped(isOn ? "1" : "")} />
-      <Filter value={filter} onChange={setFilter} placeholder="job or discovered label" />
+      <Filter value={filter} onChange={setFilter} placeholder="job=node, or any text" />
     </PageHead>
-    {shown?.map((job) => <JobCard key={job.name} job={job} isWanted={filter !== "" || dropped !== ""} />)}
-    {shown && !shown.length && <Empty title={jobs?.length ? "No matching targets" : "No jobs"}>{!jobs?.length && "Add jobs to scrape_configs in the configuration."}</Empty>}
+    <Warnings warnings={polled.data?.warnings} />
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {shown?.map((job) => <JobCard key={job.name} job={job} isComplete={isComplete} isWanted={filter !== "" || dropped !== ""} />)}
+    {shown?.length === 0 && !isComplete && <Unknown what="targets" />}
+    {shown?.length === 0 && isComplete && <Empty title={jobs?.length ? "No matching targets" : "No jobs"}>{!jobs?.length && "Add jobs to scrape_configs in the configuration."}</Empty>}
   </>;
 }
 
-function JobCard({ job, isWanted }: { job: Job; isWanted: boolean }) {
-  const [rows, setRows] = useState(ROWS);
+function JobCard({ job, isComplete, isWanted }: { job: Job; isComplete: boolean; isWanted: boolean }) {
+  const [shown, more] = useFirst(job.found, ROWS);
   const active = job.found.filter((one) => one.labels).length;
   const listed = job.found.length - active;
   return <details class="card fold" open={isWanted || job.found.length <= OPEN_MAX}>
-    <summary><h2>{job.name}</h2> <span class="soft">{many(active, "target")}, {count(job.dropped)} dropped</span></summary>
+    <summary><h2>{job.name}</h2> <span class="soft">{isComplete ? many(active, "target") : `${atLeast(active, false)} targets`}, {atLeast(job.dropped, isComplete)} dropped</span></summary>
     {job.found.length > 0
       ? <table class="stacked discovered">
         <thead><tr><th>Discovered</th><th>Target</th></tr></thead>
-        <tbody>{job.found.slice(0, rows).map((found) => <FoundRow key={JSON.stringify(found)} job={job.name} found={found} />)}</tbody>
+        <tbody>{shown.map((found) => <FoundRow key={JSON.stringify(found)} job={job.name} found={found} />)}</tbody>
       </table>
       : <p class="soft">Service discovery found no targets for this job.</p>}
-    {job.found.length > rows && <p class="soft">Showing the first {rows} of {count(job.found.length)}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+    {more}
     {job.dropped > listed && <p class="soft">Not listed: {many(job.dropped - listed, "dropped target")}. See keep_dropped_targets.</p>}
   </details>;
 }

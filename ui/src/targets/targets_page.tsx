@@ -3,14 +3,18 @@ import { useState } from "preact/hooks";
 import { may } from "../access/session";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
+import { useNodeNames } from "../cluster/names";
 import { formatElapsed } from "../lib/duration";
-import { many } from "../lib/numbers";
+import { parseFilter } from "../lib/filter";
+import { groupBy } from "../lib/groups";
+import { atLeast } from "../lib/numbers";
 import { selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { ago } from "../lib/time";
 import { queryAddress } from "../parts/expression_link";
-import { Empty, Note } from "../parts/notes";
-import { Filter, PageHead, Toggle, fits } from "../parts/page";
+import { useFirst } from "../parts/more";
+import { Empty, Note, Unknown, Warnings } from "../parts/notes";
+import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { adviceFor } from "./advice";
@@ -23,10 +27,8 @@ const ROWS = 100;
 const OPEN_MAX = 10;
 
 function byJob(all: Target[]): [job: string, targets: Target[]][] {
-  const jobs = new Map<string, Target[]>();
-  for (const target of all) jobs.set(target.scrapePool, [...(jobs.get(target.scrapePool) ?? []), target]);
   const failing = (members: Target[]) => members.some((target) => target.health === "down");
-  return [...jobs]
+  return [...groupBy(all, (target) => target.scrapePool)]
     .map(([job, members]): [string, Target[]] => [job, members.toSorted((a, b) => ORDER.indexOf(a.health) - ORDER.indexOf(b.health))])
     .sort(([a, first], [b, second]) => Number(failing(second)) - Number(failing(first)) || a.localeCompare(b));
 }
@@ -36,38 +38,43 @@ export function TargetsPage() {
   const [filter, setFilter] = useSetting("filter");
   const [failing, setFailing] = useSetting("failing");
   const [job, setJob] = useSetting("job");
+  const nameOf = useNodeNames();
+  const wanted = parseFilter(filter);
+  const isComplete = !polled.error && polled.data?.warnings.length === 0;
   const all = polled.data?.activeTargets ?? [];
   const down = all.filter((target) => target.health !== "up").length;
   const jobs = [...new Set(all.map((target) => target.scrapePool))].sort();
   const shown = all.filter((target) => (!failing || target.health !== "up") && (!job || target.scrapePool === job)
-    && fits(filter, target.scrapeUrl, target.scrapePool, JSON.stringify(target.labels), target.scrapeNode));
+    && wanted.accepts(target.labels, target.scrapeUrl, target.scrapePool, target.scrapeNode, nameOf(target.scrapeNode ?? "")));
   return <>
     <PageHead title="Targets" polled={polled}>
-      <Toggle label={`unhealthy only (${down})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
+      <Toggle label={`unhealthy only (${atLeast(down, isComplete)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
       {jobs.length > 1 && <select aria-label="Job" value={job} onChange={(event) => setJob(event.currentTarget.value)}>
         <option value="">All jobs</option>
         {jobs.map((name) => <option key={name}>{name}</option>)}
       </select>}
-      <Filter value={filter} onChange={setFilter} placeholder="address, label or node" />
+      <Filter value={filter} onChange={setFilter} placeholder="job=node, or any text" />
     </PageHead>
+    <Warnings warnings={polled.data?.warnings} />
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
     {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} isWanted={job !== "" || filter !== ""} />)}
-    {polled.data && !shown.length && (all.length
+    {polled.data && !shown.length && (!isComplete ? <Unknown what="targets" /> : all.length
       ? <Empty title="No matching targets" />
       : <Empty title="No targets">Add targets to scrape_configs in the configuration. The <a href="service-discovery">Discovery</a> page shows targets that relabelling dropped.</Empty>)}
   </>;
 }
 
 function Job({ name, members, isWanted }: { name: string; members: Target[]; isWanted: boolean }) {
-  const [rows, setRows] = useState(ROWS);
+  const [shown, more] = useFirst(members, ROWS);
   const up = members.filter((target) => target.health === "up").length;
   return <details class="card fold" open={isWanted || up < members.length || members.length <= OPEN_MAX}>
     <summary><h2>{name}</h2> <span class={up < members.length ? "some-down" : "soft"}>{up} of {members.length} up</span></summary>
     <table class="stacked targets">
       <thead><tr><th>Address</th><th>State</th><th>Labels</th><th class="value">Last scrape</th></tr></thead>
-      <tbody>{members.slice(0, rows).map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>
+      <tbody>{shown.map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>
     </table>
     {may("operator") && <JobConfig job={name} />}
-    {members.length > rows && <p class="soft">Showing the first {rows} of {many(members.length, "target")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+    {more}
   </details>;
 }
 
@@ -82,12 +89,13 @@ function JobConfig({ job }: { job: string }) {
 }
 
 function TargetRow({ target }: { target: Target }) {
+  const nameOf = useNodeNames();
   const advice = target.lastError && adviceFor(target.lastError);
   const { job = "", instance = "" } = target.labels;
   return <tr>
     <td>
       <a class="mono" href={target.globalUrl} target="_blank" rel="noreferrer">{target.scrapeUrl}</a>
-      {target.scrapeNode && <div class="soft">scraped by node <a class="mono" href={may("operator") ? "cluster" : undefined} title={target.scrapeNode}>{target.scrapeNode.slice(0, 8)}</a></div>}
+      {target.scrapeNode && <div class="soft">scraped by node <a class="mono" href={may("operator") ? "cluster" : undefined} title={target.scrapeNode}>{nameOf(target.scrapeNode)}</a></div>}
       {target.lastError && <Note kind="error">{target.lastError}{advice && <div class="advice">{advice}</div>}</Note>}
     </td>
     <td><Pill tone={HEALTH[target.health]}>{target.health}</Pill></td>

@@ -1,13 +1,14 @@
 /** The tenants page: the usage and limits of the selected tenant, and for an operator those of all tenants. */
-import { useState } from "preact/hooks";
 import { ANONYMOUS, hasRole } from "../access/grants";
 import { canRead, chooseTenant, session, tenant } from "../access/session";
 import { get, getPlain } from "../api/client";
 import { usePolled } from "../api/polled";
-import { count, many } from "../lib/numbers";
+import { fits } from "../lib/filter";
+import { atLeast, count, many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
-import { Empty, Note, Warnings } from "../parts/notes";
-import { Filter, PageHead, fits } from "../parts/page";
+import { useFirst } from "../parts/more";
+import { Empty, Note, Unknown, Warnings } from "../parts/notes";
+import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
 import { Fields } from "../state/fields";
 import { byUrgency, pressure, share, toneOf, type Usage } from "./usage";
@@ -43,8 +44,9 @@ function SelectedTenant() {
 function AllTenants() {
   const polled = usePolled(() => get<Usage[]>("status/tenants").then((answer) => ({ ...answer, data: byUrgency(answer.data) })), EVERY_MS);
   const [filter, setFilter] = useSetting("filter");
-  const [rows, setRows] = useState(ROWS);
   const found = polled.data?.data.filter((usage) => fits(filter, usage.tenant)) ?? [];
+  const [shown, more] = useFirst(found, ROWS);
+  const isComplete = !polled.data?.warnings?.length;
   return <>
     <PageHead title="Tenants" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="tenant" /></PageHead>
     <Warnings warnings={polled.data?.warnings} />
@@ -52,16 +54,16 @@ function AllTenants() {
     {found.length > 0 && <section class="card">
       <h2>{many(found.length, "tenant")}</h2>
       <table class="stacked usage">
-        <thead><tr><th>Tenant</th><th>Series</th><th>Samples per second</th><th>Rule groups</th></tr></thead>
-        <tbody>{found.slice(0, rows).map((usage) => <Row key={usage.tenant} usage={usage} />)}</tbody>
+        <thead><tr><th>Tenant</th><th>Series</th><th>Samples per second</th><th>Uploaded rule groups</th></tr></thead>
+        <tbody>{shown.map((usage) => <Row key={usage.tenant} usage={usage} isComplete={isComplete} />)}</tbody>
       </table>
-      {found.length > rows && <p class="soft">Showing the first {count(rows)}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+      {more}
     </section>}
-    {polled.data && !found.length && <Empty title={filter ? "No matching tenants" : "No tenant has series yet"} />}
+    {polled.data && !found.length && (isComplete ? <Empty title={filter ? "No matching tenants" : "No tenant has series yet"} /> : <Unknown what="tenants" />)}
   </>;
 }
 
-function Row({ usage }: { usage: Usage }) {
+function Row({ usage, isComplete }: { usage: Usage; isComplete: boolean }) {
   const tone = toneOf(pressure(usage));
   const isSelectable = usage.state === "active" && hasRole({ ...session(), tenant: usage.tenant }, "read");
   return <tr>
@@ -70,15 +72,15 @@ function Row({ usage }: { usage: Usage }) {
       {usage.state === "deleting" ? <Pill tone="quiet">being deleted</Pill> : tone && <Pill tone={tone}>{tone === "bad" ? "at a limit" : "near a limit"}</Pill>}
       {usage.largestMetric && <div class="soft"><code>{usage.largestMetric}</code> has {count(usage.largestMetricSeries)} of {count(usage.seriesPerMetricLimit)} series</div>}
     </td>
-    <td data-head="Series"><Used used={usage.series} limit={usage.seriesLimit} /></td>
-    <td data-head="Samples/s"><Used used={usage.ingestionRate} limit={usage.ingestionRateLimit} /></td>
-    <td data-head="Rule groups"><Used used={usage.ruleGroups} limit={usage.ruleGroupsLimit} /></td>
+    <td data-head="Series"><Used used={usage.series} limit={usage.seriesLimit} isComplete={isComplete} /></td>
+    <td data-head="Samples/s"><Used used={usage.ingestionRate} limit={usage.ingestionRateLimit} isComplete={isComplete} /></td>
+    <td data-head="Uploaded rule groups"><Used used={usage.ruleGroups} limit={usage.ruleGroupsLimit} /></td>
   </tr>;
 }
 
-function Used({ used, limit }: { used: number; limit: number }) {
+function Used({ used, limit, isComplete = true }: { used: number; limit: number; isComplete?: boolean }) {
   return <span class="used">
-    {count(Number(used.toFixed(used < 100 ? 1 : 0)))}
+    {atLeast(Number(used.toFixed(used < 100 ? 1 : 0)), isComplete)}
     {limit > 0 && <> <span class="soft">of {count(limit)}</span> <meter class={toneOf(share(used, limit))} min={0} max={limit} value={used} aria-hidden="true" /></>}
   </span>;
 }

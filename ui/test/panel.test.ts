@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { panelsOf, searchOf, stepOf, type Panel } from "../src/query/panel";
+import { changed, panelsOf, searchOf, stepOf, type Panel } from "../src/query/panel";
 
 const shown = (search: string) => panelsOf(search).map((panel) => Object.fromEntries(Object.entries(panel).filter(([name]) => name !== "id")));
 const DEFAULT = { expr: "", tab: "table", display: "lines", range: 3600, end: undefined, step: undefined, low: undefined, hasExemplars: false };
@@ -35,4 +35,11 @@ test("panel state round-trips through the URL", () => {
   const panels = shown("?g0.expr=a%2Bb&g0.tab=graph&g0.display_mode=heatmap&g0.end_input=2026-01-31&g0.range_input=10m&g0.res_type=fixed&g0.res_step=5&g0.y_axis_min=-2.5&g0.show_exemplars=1&g1.expr=");
   assert.deepEqual(shown(searchOf(panels.map((panel, id) => ({ ...panel, id }) as unknown as Panel))), panels);
   assert.equal(searchOf(panelsOf("")), "");
+});
+
+test("panels that share their time range follow the one that changes", () => {
+  const panels = panelsOf("?g0.expr=a&g1.expr=b");
+  const after = (isShared: boolean) => changed(panels, panels[0]!, { range: 60, end: END, tab: "graph" }, isShared).map(({ range, end, tab }) => [range, end, tab]);
+  assert.deepEqual(after(true), [[60, END, "graph"], [60, END, "table"]]);
+  assert.deepEqual(after(false), [[60, END, "graph"], [3600, undefined, "table"]]);
 });

@@ -28,6 +28,7 @@ export interface Hint {
 
 export interface ChartParts {
   grid: Grid;
+  isSmall?: boolean | undefined;
   columns: uPlot.AlignedData;
   series: uPlot.Series[];
   bands?: uPlot.Band[];
@@ -44,9 +45,9 @@ export interface Drawn {
   destroy: () => void;
 }
 
-function size(parent: HTMLElement) {
+function size(parent: HTMLElement, isSmall = false) {
   const width = Math.max(200, parent.clientWidth);
-  return { width, height: width < NARROW ? HEIGHT_NARROW : HEIGHT };
+  return { width, height: isSmall || width < NARROW ? HEIGHT_NARROW : HEIGHT };
 }
 
 /** Returns the labels of the time axis. The first label and the first label of each day include the date. */
@@ -80,7 +81,7 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   };
   let outline: ReturnType<typeof outlineOver> | undefined;
   const chart = new uPlot({
-    ...size(parent),
+    ...size(parent, parts.isSmall),
     legend: { show: false },
     // Half of the last time label extends past the right edge.
     padding: [null, 28, null, null],
@@ -126,7 +127,7 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
     commit: go,
   });
   const resized = new ResizeObserver(() => {
-    const next = size(parent);
+    const next = size(parent, parts.isSmall);
     // The observer also reports the initial size, which has already been drawn.
     if (next.width !== chart.width || next.height !== chart.height) chart.setSize(next);
   });

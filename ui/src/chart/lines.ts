@@ -5,9 +5,11 @@ import { nearest, paint, type Exemplar } from "./exemplars";
 import { themeColor } from "./colors";
 import { lonely, stack, times, withGaps, type Column, type Grid } from "./data";
 import type { Span } from "./gestures";
+import { overlayPainter, type Overlay } from "./overlay";
 import { painted } from "./painted";
 import { readable } from "../lib/numbers";
 import { selector } from "../lib/series";
+import { withUnit, type Unit } from "../lib/units";
 
 export interface Line {
   name: string;
@@ -20,16 +22,21 @@ export interface Line {
 export interface LinesSpec {
   grid: Grid;
   lines: Line[];
-  isStacked: boolean;
+  unit?: Unit | undefined;
+  isStacked?: boolean | undefined;
+  isSmall?: boolean | undefined;
   /** The minimum of the vertical axis. If undefined, the axis fits the values. */
-  low: number | undefined;
-  exemplars: Exemplar[];
+  low?: number | undefined;
+  exemplars?: Exemplar[] | undefined;
+  overlay?: Overlay | undefined;
   onSpan: (span: Span) => void;
 }
 
 const MARGIN = 0.05;
 /** A canvas strokes this many points in about 100 ms without a GPU. */
 const STROKED_MAX = 50_000;
+/** The distances between ticks that are round numbers in KiB, MiB and so on. */
+const BINARY_STEPS = Array.from({ length: 80 }, (_, power) => 2 ** (power - 10));
 
 /** Returns the range of the vertical axis with a margin on both sides. The range starts at zero if the values are close to it. */
 export function extent(low: number | null, high: number | null): [number, number] {
@@ -38,21 +45,26 @@ export function extent(low: number | null, high: number | null): [number, number
   return [low >= 0 && low - margin < 0 ? 0 : low - margin, high + margin];
 }
 
-export function drawLines(parent: HTMLElement, { grid, lines, isStacked, low: lowest, exemplars, onSpan }: LinesSpec): Drawn {
+export function drawLines(parent: HTMLElement, { grid, lines, unit, isStacked = false, isSmall, low: lowest, exemplars = [], overlay, onSpan }: LinesSpec): Drawn {
   const columns = lines.map((line) => line.values);
   const drawn = isStacked ? stack(columns) : columns;
   const [fill, edge] = [themeColor("--ink"), themeColor("--card")];
   const isMany = lines.length * times(grid).length > STROKED_MAX;
   const { hooks, ...parts } = isMany ? painted(grid, { columns: drawn, colors: lines.map((line) => line.color), isStacked }) : stroked(grid, lines, drawn, isStacked);
+  const threshold = overlay?.threshold;
+  const exact = (value: number) => (unit ? `${withUnit(value, unit)} (${readable(value)})` : readable(value));
   return drawChart(parent, {
-    grid, onSpan, ...parts,
+    grid, isSmall, onSpan, ...parts,
+    yAxis: { values: (_, splits) => splits.map((value) => withUnit(value, unit)), ...(unit?.startsWith("bytes") && { incrs: BINARY_STEPS }) },
     y: {
       range: (_, low, high) => {
-        const [from, to] = extent(isStacked ? Math.min(0, low ?? 0) : low, high);
+        const [from, to] = threshold === undefined
+          ? extent(isStacked ? Math.min(0, low ?? 0) : low, high)
+          : extent(Math.min(low ?? threshold, threshold), Math.max(high ?? threshold, threshold));
         return lowest === undefined ? [from, to] : [lowest, Math.max(to, lowest + Number.EPSILON)];
       },
     },
-    hooks: { ...hooks, draw: [(chart) => paint(chart, exemplars, fill, edge)] },
+    hooks: { ...hooks, draw: [(chart) => paint(chart, exemplars, fill, edge), ...(overlay ? [overlayPainter(overlay)] : [])] },
     hint: (chart, index, top, left) => {
       const near = nearest(chart, exemplars, left, top);
       if (near) {
@@ -69,7 +81,7 @@ export function drawLines(parent: HTMLElement, { grid, lines, isStacked, low: lo
       });
       if (!best) return undefined;
       const { line, at, y } = best;
-      return { at: grid.start + index * grid.step, value: readable(line.values[index]!), name: line.shortName, color: line.color, y, line: lines.length > 1 ? drawn[at] : undefined };
+      return { at: grid.start + index * grid.step, value: exact(line.values[index]!), name: line.shortName, color: line.color, y, line: lines.length > 1 ? drawn[at] : undefined };
     },
   });
 }

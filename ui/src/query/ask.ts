@@ -6,6 +6,7 @@ import { highest, type Exemplar, type SeriesExemplars } from "../chart/exemplars
 import type { Labels, Histogram } from "../lib/series";
 import { loadEditor } from "./expression";
 import { stepOf, type Panel } from "./panel";
+import { spanOf } from "./time_range";
 
 export interface InstantSeries {
   metric: Labels;
@@ -58,11 +59,6 @@ export interface Asked {
   took?: number;
 }
 
-function gridOf(panel: Pick<Panel, "range" | "end" | "step">): Grid {
-  const end = panel.end ?? Date.now() / 1000;
-  return { start: end - panel.range, end, step: stepOf(panel) };
-}
-
 type Question = Pick<Panel, "expr" | "tab" | "range" | "end" | "step">;
 
 /** Removes the range from a range selector, which a range query rejects. Other expressions do not wait for the editor script to load. */
@@ -74,7 +70,7 @@ async function drawable(expr: string): Promise<string | undefined> {
 async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   const query = panel.expr;
   if (panel.tab === "table") return { tab: "table", answer: await post("query", { query, time: panel.end }, signal) };
-  const grid = gridOf(panel);
+  const grid = { ...spanOf(panel), step: stepOf(panel) };
   if (panel.tab === "plan") return { tab: "plan", answer: await post("explain", { query, ...grid, analyze: "true" }, signal) };
   const instead = await drawable(query);
   return { tab: "graph", grid, instead, answer: await post("query_range", { query: instead ?? query, ...grid }, signal) };

@@ -6,7 +6,7 @@ import { usePreferences } from "../lib/preferences";
 import type * as EditorScript from "../editor";
 import { recent } from "./recent";
 
-type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "withoutRange" | "about"> & { names: EditorScript.Names };
+type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "withoutRange" | "thresholdOf" | "about"> & { names: EditorScript.Names };
 
 let script: Promise<Script> | undefined;
 
@@ -14,8 +14,8 @@ let script: Promise<Script> | undefined;
 export function loadEditor(): Promise<Script> {
   // The URL is computed at run time, so the bundler leaves this script separate.
   const address = url("assets/editor.js").href;
-  script ??= import(address).then(({ createEditor, partsOf, withoutRange, about, Names }: typeof EditorScript) =>
-    ({ createEditor, partsOf, withoutRange, about, names: new Names(get) }));
+  script ??= import(address).then(({ createEditor, partsOf, withoutRange, thresholdOf, about, Names }: typeof EditorScript) =>
+    ({ createEditor, partsOf, withoutRange, thresholdOf, about, names: new Names(get) }));
   return script;
 }
 
@@ -29,9 +29,11 @@ interface Properties {
   onRun: () => void;
   /** The size and duration of the last result. */
   figures: string;
+  /** In SQL, Enter begins a new line and Ctrl-Enter runs the statement. */
+  isSql?: boolean;
 }
 
-export function Expression({ given, onChange, onRun, figures }: Properties) {
+export function Expression({ given, onChange, onRun, figures, isSql = false }: Properties) {
   const place = useRef<HTMLDivElement>(null);
   const editor = useRef<EditorScript.Editor>(null);
   const latest = useLatest({ given, onChange, onRun });
@@ -45,7 +47,7 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
     loadEditor().then(({ createEditor, names }) => {
       if (isGone || !place.current) return;
       editor.current = createEditor(place.current, {
-        names, preferences, before: recent, onProblem: setProblem, value: typed.current,
+        names, preferences, isSql, before: recent, onProblem: setProblem, value: typed.current,
         onChange: (text) => {
           typed.current = text;
           latest.current.onChange(text);
@@ -58,7 +60,7 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
       isGone = true;
       editor.current?.destroy();
     };
-  }, [latest, preferences]);
+  }, [latest, preferences, isSql]);
   useEffect(() => {
     typed.current = given.text;
     editor.current?.setValue(given.text);
@@ -71,12 +73,12 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
   return <div class="expression-field">
     <div ref={place} class="editor" hidden={state !== "ready"} />
     {state === "loading" && <div class="editor-waiting mono">{given.text || "\u00a0"}</div>}
-    {state === "failed" && <textarea aria-label="Expression" rows={2} defaultValue={given.text} onInput={(event) => onChange(event.currentTarget.value)}
+    {state === "failed" && <textarea aria-label={isSql ? "SQL statement" : "Expression"} rows={2} defaultValue={given.text} onInput={(event) => onChange(event.currentTarget.value)}
       onKeyDown={(event) => {
-        if (event.key !== "Enter" || event.shiftKey) return;
+        if (event.key !== "Enter" || (isSql ? !event.ctrlKey && !event.metaKey : event.shiftKey)) return;
         event.preventDefault();
         onRun();
       }} />}
-    <div class="under-expression"><span class="problem">{problem}</span><span class="soft figures">{figures}</span></div>
+    <div class="under-expression">{isSql ? <span class="soft">Ctrl-Enter executes.</span> : <span class="problem">{problem}</span>}<span class="soft figures">{figures}</span></div>
   </div>;
 }

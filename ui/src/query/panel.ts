@@ -34,6 +34,12 @@ export function newPanel(given: Partial<Panel> = {}): Panel {
   return { expr: "", tab: "table", display: "lines", range: RANGE, end: undefined, step: undefined, low: undefined, hasExemplars: false, ...given, id: ids++ };
 }
 
+/** Changes one of the panels. If they share their time range, the others follow its range. */
+export function changed(panels: Panel[], panel: Panel, change: Partial<Panel>, isShared: boolean): Panel[] {
+  const next = { ...panel, ...change };
+  return panels.map((one) => (one === panel ? next : isShared ? { ...one, range: next.range, end: next.end } : one));
+}
+
 export function stepOf({ range, step }: Pick<Panel, "range" | "step">): number {
   return typeof step === "number" ? step : Math.max(1, Math.ceil(range / POINTS[step ?? "medium"]));
 }

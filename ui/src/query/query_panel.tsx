@@ -15,10 +15,13 @@ import { Parts } from "./explain/parts";
 import { Plan } from "./plan";
 import { recent, remember } from "./recent";
 import { InstantTable } from "./table";
-import { EndControl, RangeControls } from "./time_controls";
+import { EndControl, RangeControls, StepControl } from "./time_controls";
+import { useTicks } from "./time_range";
 
 interface Properties {
   panel: Panel;
+  /** The seconds between refreshes, or 0. */
+  refresh: number;
   onChange: (change: Partial<Panel>) => void;
   /** Undefined if this is the only panel. */
   onRemove?: (() => void) | undefined;
@@ -32,12 +35,16 @@ const EXAMPLES: { about: string; panel: Partial<Panel> }[] = [
   { about: "requests per second, by handler", panel: { expr: "sum by (handler) (rate(prometheus_http_requests_total[5m]))", tab: "graph" } },
 ];
 
-export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
+export function QueryPanel({ panel, refresh, onChange, onRemove, onAdd }: Properties) {
   const [given, setGiven] = useState({ text: panel.expr });
   const draft = useRef(panel.expr);
   const [run, setRun] = useState(0);
   const [wrong, setWrong] = useState<string>();
-  const asked = useAsked(panel, run);
+  const [isBusy, setBusy] = useState(false);
+  // The wait begins when the response arrives, so that a refresh never cancels a slow query.
+  const ticks = useTicks(isBusy || panel.end !== undefined || panel.tab === "plan" ? 0 : refresh);
+  const asked = useAsked(panel, run + ticks);
+  useEffect(() => setBusy(asked.isRunning), [asked.isRunning]);
   const write = (text: string) => {
     draft.current = text;
     setGiven({ text });
@@ -62,7 +69,7 @@ export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
     <div class="row tools">
       <Choice label="Show as" all={TABS} texts={{ plan: "Explain" }} value={panel.tab} onChoose={(tab) => onChange({ tab })} />
       {panel.tab === "graph" && <Choice label="Graph" all={DISPLAYS} value={panel.display} onChoose={(display) => onChange({ display })} />}
-      {panel.tab === "table" ? <EndControl {...{ panel, onChange }} /> : <RangeControls {...{ panel, onChange }} />}
+      {panel.tab === "table" ? <EndControl label="Time" {...{ panel, onChange }} /> : <><RangeControls {...{ panel, onChange }} /><StepControl {...{ panel, onChange }} /></>}
       <div class="row actions">
         {past.length > 0 && <select class="recent" aria-label="Recent expressions" value="" onChange={(event) => execute(event.currentTarget.value)}>
           <option value="">Recent</option>
@@ -105,7 +112,7 @@ function Shown({ panel, asked, onChange, onAdd }: { asked: Asked } & Pick<Proper
     <Warnings warnings={warns ? result.answer.warnings : []} infos={notes ? result.answer.infos : []} />
     {result.tab === "graph" && result.instead && <Note kind="info">A graph needs one value per step, so it shows <code>{result.instead}</code>. The table shows all samples in the range.</Note>}
     {isEmpty(result) && !isMoved && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
-    {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} />}
+    {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} expr={panel.expr} />}
     {result.tab === "graph" && (isMoved || !isEmpty(result)) && <Graph result={result.answer.data.result} grid={result.grid} panel={panel} onChange={onChange} />}
     {parts}
     {result.tab === "plan" && <Plan plan={result.answer.data} />}

@@ -4,6 +4,7 @@ import { SeriesName } from "../parts/series";
 import { Wide } from "../parts/wide";
 import { many } from "../lib/numbers";
 import { bucketText, histogramText, parseValue, seriesName, type Histogram } from "../lib/series";
+import { unitOf, withUnit } from "../lib/units";
 import { hasSeries, type InstantData, type InstantSeries } from "./ask";
 
 const ROWS = 500;
@@ -24,8 +25,10 @@ function Buckets({ histogram: { count, sum, buckets = [] } }: { histogram: Histo
   </div>;
 }
 
-function Samples({ series }: { series: InstantSeries }) {
-  if (series.value) return <>{series.value[1]}</>;
+function Samples({ series, expr }: { series: InstantSeries; expr: string }) {
+  // A series keeps its name only while its value is unchanged.
+  const unit = unitOf(series.metric.__name__ ?? expr);
+  if (series.value) return unit ? <>{withUnit(parseValue(series.value[1]), unit)} <span class="soft exact">{series.value[1]}</span></> : <>{series.value[1]}</>;
   if (series.histogram) return <Buckets histogram={series.histogram[1]} />;
   return <>
     {(series.values ?? []).map(([at, value]) => <div key={at}>{value} <span class="soft">@{at}</span></div>)}
@@ -39,7 +42,7 @@ const sorted: Record<(typeof ORDERS)[number], (all: InstantSeries[]) => InstantS
   "by name": (all) => all.toSorted((a, b) => seriesName(a.metric).localeCompare(seriesName(b.metric))),
 };
 
-export function InstantTable({ data }: { data: InstantData }) {
+export function InstantTable({ data, expr }: { data: InstantData; expr: string }) {
   const [order, setOrder] = useState<(typeof ORDERS)[number]>("in result order");
   const [rows, setRows] = useState(ROWS);
   if (!hasSeries(data)) {
@@ -55,7 +58,7 @@ export function InstantTable({ data }: { data: InstantData }) {
       </tr></thead>
       <tbody>{sorted[order](all).slice(0, rows).map((series) => <tr key={seriesName(series.metric)}>
         <td><SeriesName metric={series.metric} /></td>
-        <td class="value mono"><Samples series={series} /></td>
+        <td class="value mono"><Samples series={series} expr={expr} /></td>
       </tr>)}</tbody>
     </table>
     {all.length > rows && <p class="soft">Showing the first {rows} of {many(all.length, "series", "series")}. <button type="button" onClick={() => setRows(rows * 4)}>Show more</button></p>}

@@ -6,23 +6,26 @@ import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, c
 import { defaultKeymap, history, historyKeymap, insertNewline } from "@codemirror/commands";
 import { bracketMatching, indentOnInput, syntaxHighlighting } from "@codemirror/language";
 import { forEachDiagnostic, lintKeymap } from "@codemirror/lint";
-import { EditorState, Prec } from "@codemirror/state";
+import { EditorState, Prec, type Extension } from "@codemirror/state";
 import { EditorView, highlightSpecialChars, keymap, placeholder } from "@codemirror/view";
 import { PromQLExtension } from "@prometheus-io/codemirror-promql";
 import { completion } from "./editor/completion";
 import { help } from "./editor/help";
 import { highlighting, look } from "./editor/look";
 import type { Names } from "./editor/names";
+import { sqlCompletion } from "./editor/sql";
 import type { Preferences } from "./lib/preferences";
 
 export { Names } from "./editor/names";
 export { about } from "./editor/help";
 export { partsOf, withoutRange } from "./editor/parts";
+export { thresholdOf } from "./editor/threshold";
 
 export interface EditorOptions {
   value: string;
   names: Names;
   preferences: Preferences;
+  isSql: boolean;
   /** Returns the query history. */
   before: () => string[];
   onChange: (value: string) => void;
@@ -43,10 +46,27 @@ function leave(view: EditorView) {
   return true;
 }
 
-export function createEditor(parent: HTMLElement, { value, names, preferences, before, onChange, onRun, onProblem }: EditorOptions): Editor {
-  const root = parent.shadowRoot ?? parent.attachShadow({ mode: "open" });
+const COMPLETING = { icons: false, activateOnTypingDelay: 10 };
+
+function promqlExtensions({ names, preferences, before }: EditorOptions): Extension {
   const promql = new PromQLExtension().activateCompletion(preferences.completes).activateLinter(preferences.checks)
     .setComplete({ completeStrategy: completion(names, before) });
+  return [
+    autocompletion(COMPLETING), help(names), promql.asExtension(),
+    EditorView.contentAttributes.of({ "aria-label": "Expression" }), placeholder("Expression, such as rate(http_requests_total[5m])"),
+  ];
+}
+
+function sqlExtensions({ names, preferences }: EditorOptions): Extension {
+  return [
+    autocompletion({ ...COMPLETING, override: preferences.completes ? [sqlCompletion(names)] : [] }),
+    EditorView.contentAttributes.of({ "aria-label": "SQL statement" }), placeholder("SELECT …"), EditorView.theme({ ".cm-content": { minHeight: "78px" } }),
+  ];
+}
+
+export function createEditor(parent: HTMLElement, options: EditorOptions): Editor {
+  const { value, preferences, isSql, onChange, onRun, onProblem } = options;
+  const root = parent.shadowRoot ?? parent.attachShadow({ mode: "open" });
   const run = () => {
     onRun();
     return true;
@@ -58,16 +78,14 @@ export function createEditor(parent: HTMLElement, { value, names, preferences, b
     doc: value,
     extensions: [
       look, preferences.highlights ? syntaxHighlighting(highlighting) : [],
-      highlightSpecialChars(), history(), indentOnInput(), bracketMatching(), closeBrackets(), autocompletion({ icons: false, activateOnTypingDelay: 10 }), help(names),
+      highlightSpecialChars(), history(), indentOnInput(), bracketMatching(), closeBrackets(),
       EditorView.lineWrapping,
       EditorState.allowMultipleSelections.of(false),
-      EditorView.contentAttributes.of({ "aria-label": "Expression" }),
-      placeholder("Expression, such as rate(http_requests_total[5m])"),
-      promql.asExtension(),
+      isSql ? sqlExtensions(options) : promqlExtensions(options),
       // Enter accepts a completion while the list is open.
       keymap.of([...completionKeymap, { key: "Tab", run: acceptCompletion }]),
       Prec.high(keymap.of([{ key: "Shift-Enter", run: insertNewline }])),
-      keymap.of([{ key: "Enter", run }, { key: "Mod-Enter", run }, { key: "Escape", run: leave }, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),
+      keymap.of([{ key: "Enter", run: isSql ? insertNewline : run }, { key: "Mod-Enter", run }, { key: "Escape", run: leave }, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),
       EditorView.updateListener.of((update) => {
         if (update.docChanged) onChange(update.state.doc.toString());
         let found: string | undefined;

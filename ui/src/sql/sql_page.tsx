@@ -1,20 +1,22 @@
 /** The SQL tab of the query section. The URL holds the statement that ran last. */
-import { useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 import { post } from "../api/client";
 import { useRequested } from "../api/requested";
 import { formatElapsed } from "../lib/duration";
-import { many } from "../lib/numbers";
+import { count, many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
+import { Choice } from "../parts/choice";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { Wide } from "../parts/wide";
+import { Expression } from "../query/expression";
+import { LineGraph } from "../query/line_graph";
+import { Download } from "./download";
 import { errorLine } from "./position";
+import { cellText, isNumber, seriesOf, type Rows } from "./rows";
 
-interface Rows {
-  columns: { name: string; type: string }[];
-  rows: (string | number | boolean | null)[][];
-}
-
-const ROWS_MAX = 1000;
+const TABS = ["table", "graph"] as const;
+const ROWS_MAX = { table: 1000, graph: 100_000 };
+const LINES_MAX = 1000;
 const EXAMPLES = {
   "all metrics": "SHOW TABLES",
   "the columns of a metric": "DESCRIBE up",
@@ -22,7 +24,7 @@ const EXAMPLES = {
   "a PromQL result as a table": "SELECT * FROM promql('sum by (job) (up)', now() - INTERVAL '1 hour', now(), '1m')",
 };
 
-const run = ({ query }: { query: string }, signal: AbortSignal) => post<Rows>("sql", { query, limit: ROWS_MAX }, signal, keepDigits);
+const run = async (sent: { query: string; limit: number }, signal: AbortSignal) => ({ ...await post<Rows>("sql", sent, signal, keepDigits), limit: sent.limit });
 
 /** Keeps the digits of a 64-bit integer, which a JavaScript number would round. */
 const keepDigits = (_: string, value: unknown, context?: { source?: string }) =>
@@ -30,32 +32,36 @@ const keepDigits = (_: string, value: unknown, context?: { source?: string }) =>
 
 export function SqlPage() {
   const [linked, setLinked] = useSetting("query");
-  const [text, setText] = useState(linked);
-  const [sent, setSent] = useState(linked ? { query: linked } : undefined);
+  const [shownAs, setShownAs] = useSetting("tab", "table");
+  const tab = shownAs === "graph" ? shownAs : "table";
+  const [given, setGiven] = useState({ text: linked });
+  const draft = useRef(linked);
+  const [sent, setSent] = useState(linked ? { query: linked, limit: ROWS_MAX[tab] } : undefined);
   const { isRunning, data: answer, error, seconds = 0 } = useRequested(run, sent);
-  const execute = (query: string) => {
-    setText(query);
+  const execute = (query = draft.current, next: typeof tab = tab) => {
+    draft.current = query;
+    setGiven({ text: query });
     setLinked(query);
-    setSent(query.trim() ? { query } : undefined);
+    setShownAs(next);
+    setSent(query.trim() ? { query, limit: ROWS_MAX[next] } : undefined);
   };
   return <section class="card query sql">
     <h1 class="hidden">SQL</h1>
     <div class="query-line">
-      <div class="expression-field">
-        <textarea class="mono" aria-label="SQL statement" rows={4} spellcheck={false} autocapitalize="none" placeholder="SELECT …" value={text}
-          onInput={(event) => setText(event.currentTarget.value)}
-          onKeyDown={(event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && execute(event.currentTarget.value)} />
-        <div class="under-expression soft">
-          <span>Ctrl-Enter executes.</span>
-          <span class="figures">{answer && `${many(answer.data.rows.length, "row")}, ${formatElapsed(seconds)}`}</span>
-        </div>
-      </div>
-      <button type="button" class="main" onClick={() => execute(text)}>Execute</button>
+      <Expression isSql given={given} onChange={(text) => { draft.current = text; }} onRun={() => execute()}
+        figures={answer ? `${many(answer.data.rows.length, "row")}, ${formatElapsed(seconds)}` : ""} />
+      <button type="button" class="main" onClick={() => execute()}>Execute</button>
+    </div>
+    <div class="row tools">
+      <Choice label="Show as" all={TABS} value={tab} onChoose={(next) => execute(draft.current, next)} />
+      {answer && <Download query={linked} />}
     </div>
     <div class={`answer ${isRunning ? "running" : ""}`} aria-busy={isRunning}>
       {isRunning && <p class="soft">Running… <button type="button" onClick={() => setSent(undefined)}>Cancel</button></p>}
       {error && <Failure statement={linked} error={error} />}
-      {answer && <><Warnings warnings={answer.warnings} /><Table {...answer.data} /></>}
+      {answer && <Warnings warnings={answer.warnings} />}
+      {answer?.data.rows.length === ROWS_MAX[tab] && <Note kind="info">Only the first {many(ROWS_MAX[tab], "row")} are shown. A download has all of them.</Note>}
+      {answer?.limit === ROWS_MAX[tab] && (tab === "graph" ? <Graph result={answer.data} /> : <Table {...answer.data} />)}
       {!sent && <Empty title="Each metric is a table with ts, value and a column for each label. Try one:">
         <ul class="examples">{Object.entries(EXAMPLES).map(([about, query]) =>
           <li key={about}><button type="button" class="plain mono" onClick={() => execute(query)}>{query}</button> <span class="soft">{about}</span></li>)}</ul>
@@ -69,16 +75,23 @@ function Failure({ statement, error }: { statement: string; error: string }) {
   return <Note kind="error">{error}{line && <pre>{line[0]}<mark>{line[1]}</mark>{line[2]}</pre>}</Note>;
 }
 
+function Graph({ result }: { result: Rows }) {
+  const drawn = useMemo(() => seriesOf(result), [result]);
+  if (!drawn) return <Empty title="Nothing to draw">A graph needs rows with a timestamp and a number. Each combination of the other columns is a line.</Empty>;
+  if (drawn.series.length > LINES_MAX) return <Empty title={`Too many lines: ${count(drawn.series.length)}`}>Each combination of the text columns is a line. Select fewer columns, or aggregate the rows.</Empty>;
+  // The rows are not fetched again, so the chart only zooms what it has.
+  return <LineGraph {...drawn} onSpan={() => undefined} />;
+}
+
 function Table({ columns, rows }: Rows) {
-  const classes = columns.map(({ type }) => (type === "double" || type === "integer" ? "value" : ""));
+  const classes = columns.map(({ type }) => (isNumber(type) ? "value" : ""));
   return <>
     <Wide label="Rows"><table>
       <thead><tr>{columns.map(({ name, type }, at) => <th key={at} class={classes[at]} title={type}>{name}</th>)}</tr></thead>
       <tbody class="mono">{rows.map((row, index) => <tr key={index}>
-        {row.map((cell, at) => <td key={at} class={classes[at]}>{cell === null ? <i class="soft">NULL</i> : String(cell)}</td>)}
+        {row.map((cell, at) => <td key={at} class={classes[at]}>{cell === null ? <i class="soft">NULL</i> : cellText(cell, columns[at]?.type ?? "")}</td>)}
       </tr>)}</tbody>
     </table></Wide>
     {!rows.length && <Empty title="No rows" />}
-    {rows.length === ROWS_MAX && <p class="soft">This page shows at most {many(ROWS_MAX, "row")}. <code>pharos sql</code> exports all of them.</p>}
   </>;
 }

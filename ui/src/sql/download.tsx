@@ -1,0 +1,27 @@
+/** Runs a statement again without a limit on its rows, and saves the result as a file. */
+import { useState } from "preact/hooks";
+import { file } from "../api/client";
+import { Note } from "../parts/notes";
+
+const FORMATS = { csv: "CSV", parquet: "Parquet" };
+/** The browser may read the file only after it has asked the user where to save it. */
+const KEPT_MS = 60_000;
+
+async function save(query: string, format: string) {
+  const href = URL.createObjectURL(await file("sql", { query, format }));
+  Object.assign(document.createElement("a"), { href, download: `result.${format}` }).click();
+  setTimeout(() => URL.revokeObjectURL(href), KEPT_MS);
+}
+
+export function Download({ query }: { query: string }) {
+  const [state, setState] = useState<{ isRunning?: boolean; error?: string }>({});
+  const start = (format: string) => {
+    setState({ isRunning: true });
+    save(query, format).then(() => setState({}), (error: Error) => setState({ error: error.message }));
+  };
+  return <div class="row actions">
+    {state.error && <Note kind="error">{state.error}</Note>}
+    {Object.entries(FORMATS).map(([format, name]) =>
+      <button type="button" key={format} title="All rows, with times in UTC" disabled={state.isRunning} onClick={() => start(format)}>Download {name}</button>)}
+  </div>;
+}

@@ -11,9 +11,13 @@ export interface Metadata {
 
 export type AllMetadata = Record<string, Metadata[]>;
 
-export async function allMetrics(): Promise<{ names: string[]; metadata: AllMetadata }> {
-  const [names, metadata] = await Promise.all([get<string[]>("label/__name__/values"), canRead("tenant") ? get<AllMetadata>("metadata") : { data: {} }]);
-  return { names: names.data, metadata: metadata.data };
+/** `match` selects the series whose names are wanted, or is "" for all. */
+export async function allMetrics(match: string, signal: AbortSignal) {
+  const [names, metadata] = await Promise.all([
+    get<string[]>("label/__name__/values", { "match[]": match }, signal),
+    canRead("tenant") ? get<AllMetadata>("metadata", {}, signal) : undefined,
+  ]);
+  return { names: names.data, metadata: metadata?.data ?? {}, warnings: [...names.warnings ?? [], ...metadata?.warnings ?? []] };
 }
 
 /** The metadata of histograms, summaries and counters may be stored under the name without its suffix. */

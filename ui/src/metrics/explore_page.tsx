@@ -1,42 +1,65 @@
-/** The metrics page: a searchable list of metrics, and details of the selected one. */
-import { useEffect, useRef } from "preact/hooks";
-import { usePolled } from "../api/polled";
+/** The metrics page: a small graph for each metric, and the details of the selected one. It needs no PromQL. */
+import { useMemo } from "preact/hooks";
+import { matcherText, type Matcher } from "../alerts/matchers";
+import { useRequested } from "../api/requested";
 import { bestNames } from "../lib/best_names";
-import { count, many } from "../lib/numbers";
+import { parseFilter } from "../lib/filter";
+import { many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
-import { Empty } from "../parts/notes";
+import { useSettled } from "../lib/settled";
+import { useFirst } from "../parts/more";
+import { Empty, Warnings } from "../parts/notes";
 import { Filter, PageHead } from "../parts/page";
+import { RangeControls, useRefresh } from "../query/time_controls";
+import { rangeOf, useRangeSetting, useSpan } from "../query/time_range";
 import { allMetrics, metadataOf } from "./api";
+import { LabelFilter } from "./label_filter";
 import { MetricDetails } from "./metric_details";
+import { MetricTile } from "./metric_tile";
+import { selectorOf } from "./overview_query";
 
-const EVERY_MS = 60_000;
+const TILES = 12;
 
 export function ExplorePage() {
-  const polled = usePolled(allMetrics, EVERY_MS);
   const [filter, setFilter] = useSetting("filter");
   const [metric, setMetric] = useSetting("metric");
-  const { names = [], metadata = {} } = polled.data ?? {};
-  const best = bestNames(names, filter.trim());
-  // A link may select a metric that is beyond the truncated list.
-  const found = filter || best.includes(metric) || !names.includes(metric) ? best : [metric, ...best];
-  const list = useRef<HTMLUListElement>(null);
-  const isThere = polled.data !== undefined;
-  useEffect(() => list.current?.querySelector("[aria-pressed=true]")?.scrollIntoView({ block: "nearest" }), [isThere]);
+  const [labels, setLabels] = useSetting("labels");
+  const [range, setRange] = useRangeSetting("1h");
+  const [refresh, refreshMenu] = useRefresh();
+  const span = useSpan(range, refresh);
+  const { matchers } = parseFilter(labels);
+  const setMatchers = (next: Matcher[]) => setLabels(next.map(matcherText).join(", "));
+  const match = matchers.length ? selectorOf([{ name: "__name__", value: ".+", isRegex: true }, ...matchers]) : "";
+  const loaded = useRequested(allMetrics, match, { keepsData: true });
+  const { names = [], metadata = {}, warnings } = loaded.data ?? {};
+  // Each tile runs a query, so the tiles wait for a pause in the typing.
+  const text = useSettled(filter.trim());
+  const [shown, more] = useFirst(useMemo(() => (text ? bestNames(names, text) : names), [names, text]), TILES, 2);
+  const select = (name: string) => {
+    setMetric(name);
+    scrollTo(0, 0);
+  };
+  const view = { matchers, range: range.range };
   return <>
-    <PageHead title="Metrics" polled={polled}>
-      <Filter value={filter} onChange={setFilter} placeholder="name" />
-      <span class="soft">{polled.data && many(names.length, "metric")}</span>
+    <PageHead title="Metrics" polled={{ data: loaded.data, error: loaded.error }}>
+      <span class="soft">{loaded.data && many(names.length, "metric")}</span>
+      <Filter value={filter} placeholder="name" onChange={(next) => {
+        setFilter(next);
+        setMetric("");
+      }} />
     </PageHead>
-    {polled.data && <div class="explore">
-      <ul ref={list} class="card metric-list" aria-label="Metrics">{found.map((name) => <li key={name}>
-        <button type="button" aria-pressed={name === metric} title={metadataOf(name, metadata)?.help} onClick={() => setMetric(name)}>
-          <span class="mono">{name}</span> <span class="soft">{metadataOf(name, metadata)?.type}</span>
-        </button>
-      </li>)}
-      {!found.length && <li><Empty title={names.length ? "No matching metrics" : "No metrics yet"}>{!names.length && "Metrics appear after the first scrape or write."}</Empty></li>}
-      {found.length < names.length && !filter && <li class="soft more">Showing the first {count(found.length)}. Use the filter to find the others.</li>}</ul>
-      {metric ? <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} />
-        : <section class="card"><Empty title="Select a metric">Its help text, labels and suggested queries appear here.</Empty></section>}
-    </div>}
+    <div class="row tools explore-tools">
+      {metric && <button type="button" onClick={() => setMetric("")}>‹ All metrics</button>}
+      <LabelFilter matchers={matchers} match={metric ? selectorOf([{ name: "__name__", value: metric, isRegex: false }, ...matchers]) : match} onChange={setMatchers} />
+      <RangeControls panel={range} onChange={setRange} />
+      {refreshMenu}
+    </div>
+    <Warnings warnings={warnings} />
+    {loaded.data && metric && <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} {...{ view, span }} onSpan={(next) => setRange(rangeOf(next))} onMatchers={setMatchers} />}
+    {!metric && <>
+      <div class="metric-tiles">{shown.map((name) => <MetricTile key={name} about={metadataOf(name, metadata)} {...{ name, view, span }} onSelect={() => select(name)} />)}</div>
+      {more}
+      {loaded.data && !shown.length && (text || match ? <Empty title="No matching metrics" /> : <Empty title="No metrics yet">Metrics appear after the first scrape or write.</Empty>)}
+    </>}
   </>;
 }

@@ -1,27 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { AlertState, Rule } from "../src/alerts/api";
-import { entriesOf } from "../src/alerts/entries";
 import { parseSchedule, scheduleOf } from "../src/alerts/schedule";
 import { alertLanes, parametersOf } from "../src/backtest/api";
-import { matchOf } from "../src/history/api";
+import { alertLanes as historyLanes, hasFired, matchOf } from "../src/history/api";
 import { placed, type Mark } from "../src/history/lanes";
-import type { Labels } from "../src/lib/series";
 
 process.env.TZ = "America/New_York";
 
 const seconds = (time: string) => Date.parse(time) / 1000;
-
-test("posted alerts are listed once, among the rules, by state and severity", () => {
-  const evaluated = { evaluationTime: 0, lastEvaluation: "" };
-  const rule = (name: string, state: AlertState, severity: string): Rule =>
-    ({ ...evaluated, type: "alerting", name, query: "up", health: "ok", state, alerts: [{ labels: { alertname: name, severity }, state, activeAt: "", value: "1" }] });
-  const received = (labels: Labels) => ({ labels, annotations: {}, startsAt: "", status: { silencedBy: [], inhibitedBy: [] } });
-  const rules = [rule("Soon", "pending", "critical"), rule("Watchdog", "firing", "none"), rule("Down", "firing", "critical")];
-  const alerts = [received({ alertname: "Down", severity: "critical", cluster: "eu" }), received({ alertname: "Posted", a: "1" }), received({ alertname: "Posted", a: "2" })];
-  const entries = entriesOf([{ ...evaluated, name: "g", file: "f", interval: 1, rules }], alerts);
-  assert.deepEqual(entries.map((entry) => `${entry.name} ${entry.alerts.length}`), ["Down 1", "Posted 2", "Watchdog 1", "Soon 1"]);
-});
 
 test("a silence starts at the local time that was entered, also just after a change of the clocks", () => {
   const start = seconds("2030-03-10T08:00:00Z");
@@ -44,7 +30,15 @@ test("a timeline cuts periods to its span and draws marks at one place once", ()
 });
 
 test("the history is filtered by a name or by matchers", () => {
-  assert.deepEqual([" ", "Down", "severity=page, job!~a.*"].map(matchOf), ["", '{alertname="Down"}', '{severity="page", job!~"a.*"}']);
+  assert.deepEqual([" ", "Down", "severity=page, job!~a.*"].map(matchOf), ["", '{alertname=~"(?i).*Down.*"}', '{severity="page", job!~"a.*"}']);
+});
+
+test("the history has one lane for each name, the most severe first, and can leave out what never fired", () => {
+  const alert = (alertname: string, severity: string, job: string, state: "pending" | "firing") =>
+    ({ labels: { alertname, severity, job }, periods: [{ state, start: 0, end: 1, ongoing: false }], notifications: [] });
+  const all = [alert("Slow", "info", "a", "firing"), alert("Down", "critical", "a", "firing"), alert("Down", "critical", "b", "firing"), alert("Soon", "critical", "a", "pending")];
+  assert.deepEqual(historyLanes(all.filter(hasFired)).map(({ name, labels, members }) => [name, labels, members?.length]),
+    [["Down", { severity: "critical" }, 2], ["Slow", { severity: "info", job: "a" }, undefined]]);
 });
 
 test("the firings of one alert in a backtest share a lane", () => {

@@ -1,8 +1,10 @@
 /** The response of `/api/v1/alert_history`, and its lanes. */
-import { matcherText, parseMatchers } from "../alerts/matchers";
+import { matcherText } from "../alerts/matchers";
+import { severityRank } from "../alerts/severity";
 import type { Span } from "../chart/gestures";
-import { selector, type Labels } from "../lib/series";
-import { alertLane, type Lane, type Mark } from "./lanes";
+import { parseFilter } from "../lib/filter";
+import type { Labels } from "../lib/series";
+import { alertLane, byName, type Lane, type Mark } from "./lanes";
 
 export interface History extends Span {
   /** Whether notifications and silences are recorded. State changes always are. */
@@ -18,17 +20,24 @@ export interface History extends Span {
   silences: (Span & { id: string; matchers: string; createdBy: string; comment: string })[];
 }
 
-/** Returns the selector for a filter, which is an alert's name or a list of matchers. */
+/** Returns the selector for a filter, whose words are searched for in the name. */
 export function matchOf(filter: string): string {
-  if (/[=~]/.test(filter)) return `{${parseMatchers(filter).map(matcherText).join(", ")}}`;
-  return filter.trim() && selector({ alertname: filter.trim() });
+  const { matchers, words } = parseFilter(filter);
+  const named = words.map((word) => ({ name: "alertname", value: `(?i).*${word.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&")}.*`, isRegex: true }));
+  return matchers.length || words.length ? `{${[...matchers, ...named].map(matcherText).join(", ")}}` : "";
 }
 
-export const alertLanes = (alerts: History["alerts"]): Lane[] => alerts.map(({ labels, periods, notifications }) => alertLane(labels, [
+/** A posted alert has no periods, only notifications. */
+export const hasFired = ({ periods, notifications }: History["alerts"][number]) => notifications.length > 0 || periods.some(({ state }) => state === "firing");
+
+const bySeverity = (alerts: History["alerts"]) => alerts.toSorted((a, b) => severityRank(a.labels) - severityRank(b.labels));
+
+/** Returns one lane for each name, the most severe first. */
+export const alertLanes = (alerts: History["alerts"]): Lane[] => byName(bySeverity(alerts).map(({ labels, periods, notifications }) => alertLane(labels, [
   ...periods.map(({ state, start, end, ongoing }): Mark => ({ kind: state, start, end, detail: ongoing ? "ongoing" : "" })),
   ...notifications.map(({ at, receiver, integration, status, delivered }): Mark =>
     ({ kind: delivered ? "notification" : "failed notification", start: at, end: at, detail: `${status}, to ${receiver} by ${integration}` })),
-]));
+])));
 
 /** Silences with the same matchers share a lane. */
 export function silenceLanes(silences: History["silences"]): Lane[] {

@@ -1,5 +1,7 @@
 /** The model of a timeline. All times are Unix seconds. */
 import type { Span } from "../chart/gestures";
+import { commonLabels } from "../chart/legend";
+import { groupBy } from "../lib/groups";
 import type { Labels } from "../lib/series";
 
 export const KINDS = ["pending", "firing", "silence", "notification", "failed notification"] as const;
@@ -14,6 +16,8 @@ export interface Lane {
   name: string;
   labels?: Labels;
   marks: Mark[];
+  /** The lanes that this one sums up. */
+  members?: Lane[];
 }
 
 /** About one for every two pixels of a wide track. */
@@ -21,6 +25,13 @@ const SLOTS = 500;
 
 export function alertLane({ alertname = "(no name)", ...labels }: Labels, marks: Mark[]): Lane {
   return { name: alertname, labels, marks };
+}
+
+/** Sums up the lanes of each name in one, which has the labels that they share. */
+export function byName(lanes: Lane[]): Lane[] {
+  return [...groupBy(lanes, ({ name }) => name)].map(([name, all]) => (all.length === 1 ? all[0]! : {
+    name, labels: commonLabels(all.map(({ labels = {} }) => labels)), marks: all.flatMap(({ marks }) => marks), members: all.map((lane) => ({ ...lane, name: "" })),
+  }));
 }
 
 /** Returns the position of each mark as a share of the span. Omits marks outside of it, and those that an equal one would cover. */

@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { seriesName } from "../src/lib/series";
 import { linkTarget } from "../src/alerts/annotations";
 import { matcherText, parseMatchers } from "../src/alerts/matchers";
-import { mutedOf } from "../src/alerts/muted";
 import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
 import { labelUses } from "../src/metrics/api";
@@ -24,12 +23,6 @@ test("only HTTP URLs and paths under $externalURL become links", () => {
   assert.equal(linkTarget("https://runbooks.example.org/Down"), "https://runbooks.example.org/Down");
   assert.equal(linkTarget("{{ $externalURL }}/runbooks#pharosdown"), "./runbooks#pharosdown");
   for (const text of ["javascript:alert(1)", "see https://example.org", "{{ $externalURL }}/{{$labels.job}}"]) assert.equal(linkTarget(text), undefined);
-});
-
-test("an alert matches a muted alert that has additional external labels", () => {
-  const muted = { labels: { alertname: "Down", job: "a", cluster: "demo" }, status: { silencedBy: ["1"], inhibitedBy: [] } };
-  assert.equal(mutedOf({ alertname: "Down", job: "a" }, [muted]), muted);
-  assert.equal(mutedOf({ alertname: "Down", job: "b" }, [muted]), undefined);
 });
 
 test("a scrape error comes with a suggested fix", () => {

@@ -1,65 +1,52 @@
 /** The notifications page: for each alert group, which receivers were notified of which alerts, and why alerts are muted. */
+import { useContext } from "preact/hooks";
 import { hasOwnAlerting } from "../access/grants";
 import { session } from "../access/session";
-import { get } from "../api/client";
-import { usePolled } from "../api/polled";
+import { parseFilter } from "../lib/filter";
 import { many } from "../lib/numbers";
-import type { Labels } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { ago, until } from "../lib/time";
+import { useFirst } from "../parts/more";
 import { Empty, Note } from "../parts/notes";
-import { Filter, PageHead, fits } from "../parts/page";
+import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
+import type { AlertGroup, Integration } from "./alertmanager";
 import { OtherAlertmanagers } from "./other_alertmanagers";
+import { AlertOverview } from "./overview";
 import { SilenceLink } from "./silence_link";
 
-interface Receiver {
-  receiver: string;
-  integration: string;
-  state: "idle" | "waiting" | "sending";
-  lastChange: string | null;
-  told: { labels: Labels; startsAt: string }[];
-  lastError: string | null;
-}
-
-interface Muted {
-  labels: Labels;
-  silencedBy: string[];
-  inhibitedBy?: Labels | null;
-}
-
-interface Group {
-  key: string;
-  labels: Labels;
-  nextFlush: string | null;
-  quietBy: string[];
-  receivers: Receiver[];
-  muted: Muted[];
-}
-
-const GROUPS_MAX = 200;
+const GROUPS = 40;
+const ROWS = 5;
 const NEVER = 0;
 
+const isFailing = ({ receivers }: AlertGroup) => receivers.some(({ lastError }) => lastError);
+
 export function NotificationsPage() {
-  const polled = usePolled(() => get<{ configured: boolean; groups: Group[] }>("status/notifications").then(({ data }) => data));
+  const { alertmanager: polled } = useContext(AlertOverview);
   const [filter, setFilter] = useSetting("filter");
-  const { configured = true, groups = [] } = polled.data ?? {};
+  const { isConfigured = true, groups = [] } = polled.data ?? {};
   const isOfTenant = hasOwnAlerting(session());
-  const found = groups.filter((group) => fits(filter, JSON.stringify(group)));
+  const wanted = parseFilter(filter);
+  const isWanted = (group: AlertGroup) => [group, ...group.muted, ...group.receivers.flatMap(({ told }) => told)]
+    .some(({ labels }) => wanted.accepts({ receiver: group.receivers[0]?.receiver ?? "", ...labels }, group.key));
+  const found = groups.filter(isWanted).sort((a, b) => Number(isFailing(b)) - Number(isFailing(a)));
+  const [shown, more] = useFirst(found, GROUPS);
   return <>
-    <PageHead title="Notifications" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="receiver or label" /></PageHead>
-    {found.slice(0, GROUPS_MAX).map((group) => <GroupCard key={group.key} group={group} />)}
-    {found.length > GROUPS_MAX && <p class="soft">Showing the first {GROUPS_MAX} of {many(found.length, "group")}.</p>}
-    {polled.data && !configured && <Empty title="Notifications are not configured">{isOfTenant
+    <PageHead title="Notifications" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="receiver=pager, or any text" /></PageHead>
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {shown.map((group) => <GroupCard key={`${group.key} ${group.receivers[0]?.receiver}`} group={group} />)}
+    {more}
+    {polled.data && !isConfigured && <Empty title="Notifications are not configured">{isOfTenant
       ? "Upload this tenant's Alertmanager configuration with mimirtool or Grafana."
       : "Start the nodes with --alertmanager.config.file=alertmanager.yml, or list external Alertmanagers under alerting in prometheus.yml."}</Empty>}
-    {polled.data && configured && !found.length && <Empty title={groups.length ? "No matching groups" : "No alerts to send"} />}
+    {polled.data && !polled.error && isConfigured && !found.length && <Empty title={groups.length ? "No matching groups" : "No alerts to send"} />}
     {!isOfTenant && <OtherAlertmanagers />}
   </>;
 }
 
-function GroupCard({ group }: { group: Group }) {
+function GroupCard({ group }: { group: AlertGroup }) {
+  const [muted, more] = useFirst(group.muted, ROWS);
   return <section class="card">
     <div class="card-head">
       <h2>{Object.keys(group.labels).length ? <LabelBoxes labels={group.labels} /> : "All alerts of the route"}</h2>
@@ -75,28 +62,30 @@ function GroupCard({ group }: { group: Group }) {
       : <p class="soft">The receiver of this group has no integrations, so no notifications are sent.</p>}
     {group.muted.length > 0 && <details open={group.muted.length < 6}>
       <summary>{many(group.muted.length, "alert")} firing and muted</summary>
-      {group.muted.map((alert, index) => <MutedAlert key={index} alert={alert} />)}
+      {muted.map((alert, index) => <MutedAlert key={index} alert={alert} />)}
+      {more}
     </details>}
   </section>;
 }
 
-function ReceiverRow({ receiver }: { receiver: Receiver }) {
+function ReceiverRow({ receiver }: { receiver: Integration }) {
   const { lastChange, lastError, told, state } = receiver;
+  const [shown, more] = useFirst(told, ROWS);
   const wasTold = lastChange && Date.parse(lastChange) > NEVER;
   return <tr>
     <td>
-      <b>{receiver.receiver}</b> <span class="soft">{receiver.integration}</span>{" "}
+      <a class="name" title="Show the alerts of this receiver" href={`alerts?${new URLSearchParams({ receiver: receiver.receiver })}`}>{receiver.receiver}</a> <span class="soft">{receiver.integration}</span>{" "}
       {lastError ? <Pill tone="bad">failing</Pill> : state !== "idle" && <Pill tone="warn">{state}</Pill>}
       {lastError && <Note kind="error">{lastError}</Note>}
     </td>
-    <td data-head="Notified of">{told.length ? told.map((alert, index) => <div key={index} class="told">
+    <td data-head="Notified of">{told.length ? shown.map((alert, index) => <div key={index} class="told">
       <span><LabelBoxes labels={alert.labels} /> <span class="soft" title={alert.startsAt}>since {ago(alert.startsAt)}</span></span> <SilenceLink labels={alert.labels} />
-    </div>) : <span class="soft">nothing</span>}</td>
+    </div>) : <span class="soft">nothing</span>}{more}</td>
     <td class="nowrap" data-head="Last notified" title={lastChange ?? ""}>{wasTold ? ago(lastChange) : "never"}</td>
   </tr>;
 }
 
-function MutedAlert({ alert }: { alert: Muted }) {
+function MutedAlert({ alert }: { alert: AlertGroup["muted"][number] }) {
   return <div class="muted">
     <LabelBoxes labels={alert.labels} />{" "}
     {alert.silencedBy.map((id) => <a key={id} href={`silences#${id}`}>silence {id.slice(0, 8)} </a>)}

@@ -1,12 +1,20 @@
 /** The rules page: every rule group, with the time and outcome of each rule's last evaluation. */
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { usePolled } from "../api/polled";
+import { Backfills } from "../backfill/backfills";
 import { BacktestLink } from "../backtest/backtest_link";
 import { formatDuration, formatElapsed } from "../lib/duration";
+import { parseFilter } from "../lib/filter";
+import { atLeast, many } from "../lib/numbers";
+import { selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { ago } from "../lib/time";
+import { Choice } from "../parts/choice";
 import { ExpressionLink, queryAddress } from "../parts/expression_link";
+import { useFirst } from "../parts/more";
 import { Empty, Note } from "../parts/notes";
-import { Filter, PageHead, Toggle, fits } from "../parts/page";
+import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
@@ -16,40 +24,65 @@ import { waits } from "./waits";
 
 const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
 
+const VIEWS = ["rules", "backfills"] as const;
+const GROUPS = 100;
+/** With more rules than this on the page, the groups start collapsed unless a rule is failing. */
+const OPEN_MAX = 15;
+
 export function RulesPage() {
+  const [view, setView] = useSetting("view", "rules");
+  const views = <Choice label="View" all={VIEWS} value={view === "backfills" ? view : "rules"} onChoose={setView} />;
+  return view === "backfills" ? <Backfills views={views} /> : <Rules views={views} />;
+}
+
+function Rules({ views }: { views: ComponentChildren }) {
   const polled = usePolled(() => rules({ exclude_alerts: "true" }));
   const [filter, setFilter] = useSetting("filter");
   const [failing, setFailing] = useSetting("failing");
+  const parsed = parseFilter(filter);
   const wanted = (group: Group) => (rule: Rule) =>
-    (!failing || rule.health === "err") && fits(filter, rule.name, rule.query, group.name, group.file, JSON.stringify(rule.labels));
+    (!failing || rule.health === "err") && parsed.accepts({ ...rule.labels, [rule.type === "alerting" ? "alertname" : "__name__"]: rule.name }, rule.query, group.name, group.file);
   const groups = polled.data?.map((group) => ({ ...group, rules: group.rules.filter(wanted(group)) })).filter((group) => group.rules.length);
   const broken = polled.data?.flatMap((group) => group.rules).filter((rule) => rule.health === "err").length ?? 0;
+  const [shown, more] = useFirst(groups ?? [], GROUPS);
+  const isShort = shown.flatMap((group) => group.rules).length <= OPEN_MAX;
   return <>
     <PageHead title="Rules" polled={polled}>
-      <Toggle label={`failing only (${broken})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
-      <Filter value={filter} onChange={setFilter} placeholder="name, expression, label or file" />
+      {views}
+      <Toggle label={`failing only (${atLeast(broken, polled.data !== undefined && !polled.error)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
+      <Filter value={filter} onChange={setFilter} placeholder="severity=critical, or any text" />
     </PageHead>
-    {groups?.map((group) => <GroupCard key={`${group.file};${group.name}`} group={group} />)}
-    {polled.data && !groups?.length && (polled.data.length
+    {parsed.error && <Note kind="warning">{parsed.error}</Note>}
+    {shown.map((group) => <GroupCard key={`${group.file};${group.name}`} group={group} isShort={isShort} />)}
+    {more}
+    {polled.data && !polled.error && !groups?.length && (polled.data.length
       ? <Empty title="No matching rules" />
       : <NoRules title="No rules" />)}
   </>;
 }
 
-function GroupCard({ group }: { group: Group }) {
+function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
   const isSlow = group.evaluationTime > group.interval;
-  return <section class="card">
-    <div class="card-head">
-      <h2>{group.name}</h2> <span class="soft">{group.file}</span>
-      <span class="grow" />
-      <span class="soft">every {formatDuration(group.interval)}, evaluated {ago(group.lastEvaluation)} in {formatElapsed(group.evaluationTime)}</span>
-    </div>
+  const failing = group.rules.filter(({ health }) => health === "err").length;
+  const firing = group.rules.filter(({ state }) => state === "firing").length;
+  const [chosen, setChosen] = useState<boolean>();
+  const isOpen = chosen ?? (isShort || failing > 0 || isSlow);
+  return <details class="card fold" open={isOpen}>
+    <summary onClick={(event) => {
+      event.preventDefault();
+      setChosen(!isOpen);
+    }}>
+      <h2>{group.name}</h2> <span>{many(group.rules.length, "rule")}</span>
+      {failing > 0 && <Pill tone="bad">{failing} failing</Pill>} {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
+      <span class="soft grow place">{group.file}</span>
+      <span class="soft place">every {formatDuration(group.interval)}, evaluated {ago(group.lastEvaluation)} in {formatElapsed(group.evaluationTime)}</span>
+    </summary>
     {isSlow && <Note kind="warning">This group takes longer to evaluate than its interval, so evaluations are skipped. Split the group or increase the interval.</Note>}
-    <table class="stacked rules">
+    {isOpen && <table class="stacked rules">
       <thead><tr><th>Rule</th><th>Health</th><th class="value">Duration</th></tr></thead>
       <tbody>{group.rules.map((rule, index) => <RuleRow key={index} group={group} rule={rule} />)}</tbody>
-    </table>
-  </section>;
+    </table>}
+  </details>;
 }
 
 function RuleRow({ group, rule }: { group: Group; rule: Rule }) {
@@ -58,8 +91,9 @@ function RuleRow({ group, rule }: { group: Group; rule: Rule }) {
   return <tr>
     <td>
       <div><span class="soft">{isAlert ? "alert" : "record"}</span> {isAlert
-        ? <a class="name" href={`alerts?${new URLSearchParams({ filter: rule.name })}`}>{rule.name}</a>
-        : <b>{rule.name}</b>} <LabelBoxes labels={rule.labels} /></div>
+        ? <a class="name" href={`alerts?${new URLSearchParams({ filter: selector({ alertname: rule.name }) })}`}>{rule.name}</a>
+        : <b>{rule.name}</b>} <LabelBoxes labels={rule.labels} />
+        {(rule.state === "firing" || rule.state === "pending") && <Pill tone="warn">{rule.state}</Pill>}</div>
       <ExpressionLink expr={rule.query} />
       {isAlert && <div class="rule-line"><span class="soft">{waits(rule)}</span> <BacktestLink group={group} rule={rule} /></div>}
       <Annotations annotations={rule.annotations} />

@@ -52,13 +52,14 @@ function usePreview(text: string): Preview {
   return preview;
 }
 
-export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => void }) {
+export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (message: string) => void }) {
   const [text, setText] = useState(draft.matchers);
   const [length, setLength] = useState(draft.length);
   const [start, setStart] = useState(draft.start);
   const [author, setAuthor] = useState(() => session().identity?.name ?? localStorage.getItem(AUTHOR) ?? "");
   const [comment, setComment] = useState(draft.comment);
-  const [answer, setAnswer] = useState<{ kind: "error" | "info"; text: string }>();
+  const [error, setError] = useState<string>();
+  const [isSaving, setSaving] = useState(false);
   const card = useRef<HTMLDetailsElement>(null);
   const preview = usePreview(text);
 
@@ -68,22 +69,23 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
 
   const save = async (event: Event) => {
     event.preventDefault();
+    setSaving(true);
     try {
       const span = parseSchedule({ start, length }, Date.now() / 1000);
       const [startsAt, endsAt] = [span.start, span.end].map((seconds) => new Date(seconds * 1000).toISOString());
       localStorage.setItem(AUTHOR, author);
       const matchers: Matcher[] = parseMatchers(text);
       await alertmanager("silences", "POST", { id: draft.id, matchers, createdBy: author, comment, startsAt: draft.activeSince ?? startsAt, endsAt });
-      setAnswer({ kind: "info", text: `Silenced ${start ? `from ${shownTime(span.start)} ` : ""}until ${shownTime(span.end)}.` });
-      onSaved();
-    } catch (error) {
-      setAnswer({ kind: "error", text: (error as Error).message });
+      onSaved(`Silenced ${start ? `from ${shownTime(span.start)} ` : ""}until ${shownTime(span.end)}.`);
+    } catch (reason) {
+      setError((reason as Error).message);
+      setSaving(false);
     }
   };
 
   return <details class="card fold" open={draft.isOpen} ref={card}>
     <summary><b>{draft.id ? "Edit silence" : "New silence"}</b></summary>
-    <form class="silence-form" onSubmit={save}>
+    <form class="wrapping-form" onSubmit={save}>
       <label class="full">Matchers
         <textarea class="mono" rows={2} placeholder={'alertname="Down", instance=~"a.*"'} spellcheck={false} value={text} onInput={(event) => setText(event.currentTarget.value)} />
       </label>
@@ -97,9 +99,9 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
       <datalist id="lengths">{LENGTHS.map((one) => <option key={one} value={one}>{one}</option>)}</datalist>
       <label>Creator <input type="text" required placeholder="your name" value={author} size={14} onInput={(event) => setAuthor(event.currentTarget.value)} /></label>
       <label class="grow">Comment <input type="text" required placeholder="reason" value={comment} onInput={(event) => setComment(event.currentTarget.value)} /></label>
-      <button type="submit" class="main">{draft.id ? "Save" : "Silence"}</button>
+      <button type="submit" class="main" disabled={isSaving}>{draft.id ? "Save" : "Silence"}</button>
     </form>
-    {answer && <Note kind={answer.kind}>{answer.text}</Note>}
+    {error && <Note kind="error">{error}</Note>}
   </details>;
 }
 

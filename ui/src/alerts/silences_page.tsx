@@ -1,14 +1,21 @@
 /** The silences page: existing silences and a form for new ones. */
-import { useEffect, useState } from "preact/hooks";
+import { useContext, useEffect, useState } from "preact/hooks";
 import { may } from "../access/session";
 import { alertmanager } from "../api/client";
 import { usePolled } from "../api/polled";
+import { parseFilter } from "../lib/filter";
+import { groupBy } from "../lib/groups";
+import { many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
 import { ago, shownTime, until } from "../lib/time";
+import { useFirst } from "../parts/more";
 import { Empty, Note } from "../parts/notes";
-import { PageHead, Toggle } from "../parts/page";
+import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
+import { LabelBoxes } from "../parts/series";
+import type { Received } from "./alertmanager";
 import { matcherText, type Matcher } from "./matchers";
+import { AlertOverview, isCurrent } from "./overview";
 import { NEW_SCHEDULE, scheduleOf } from "./schedule";
 import { SilenceForm, type Draft } from "./silence_form";
 
@@ -25,6 +32,9 @@ interface Silence {
 }
 
 const TONES: Record<State, Tone> = { active: "good", pending: "warn", expired: "quiet" };
+const CARDS = 50;
+const MUTED_ROWS = 10;
+const NEW_DRAFT = { ...NEW_SCHEDULE, matchers: "", comment: "", isOpen: false };
 const ORDER: State[] = ["active", "pending", "expired"];
 
 /** Sorts by state, then by end time. */
@@ -34,14 +44,15 @@ const inOrder = (all: Silence[]) =>
 export function SilencesPage() {
   const polled = usePolled(() => alertmanager<Silence[]>("silences").then(inOrder));
   const [expired, setExpired] = useSetting("expired");
+  const [search, setSearch] = useSetting("find");
+  const { alertmanager: state, refresh: refreshAlerts } = useContext(AlertOverview);
   // Links from alerts and notifications prefill the matchers through the `filter` parameter.
-  const [draft, setDraft] = useState<Draft & { key: number }>(() => {
-    const filter = new URLSearchParams(location.search).get("filter") ?? "";
-    return { ...NEW_SCHEDULE, matchers: filter, comment: "", isOpen: filter !== "", key: 0 };
-  });
+  const [prefilled, setPrefilled] = useSetting("filter");
+  const [draft, setDraft] = useState<Draft & { key: number }>({ ...NEW_DRAFT, matchers: prefilled, isOpen: prefilled !== "", key: 0 });
+  const [saved, setSaved] = useState<string>();
   const linked = location.hash.slice(1);
   const isThere = polled.data !== undefined;
-  const isUnavailable = !isThere && polled.error !== undefined;
+  const isUnavailable = state.data?.isConfigured === false;
   useEffect(() => {
     if (isThere && linked) document.getElementById(linked)?.scrollIntoView();
   }, [isThere, linked]);
@@ -52,26 +63,51 @@ export function SilencesPage() {
     ...scheduleOf(silence, Date.now() / 1000),
     matchers: silence.matchers.map(matcherText).join(", "), comment: silence.comment, isOpen: true, key: draft.key + 1,
   });
-  const shown = polled.data?.filter((silence) => expired || silence.status.state !== "expired" || silence.id === linked) ?? [];
+  const refresh = () => {
+    refreshAlerts();
+    polled.refresh();
+  };
+  // Clears the form and the link that filled it, so that neither a second click nor a reload creates a duplicate.
+  const onSaved = (message: string) => {
+    setSaved(message);
+    setPrefilled("");
+    setDraft({ ...NEW_DRAFT, key: draft.key + 1 });
+    refresh();
+  };
+  const mutes = groupBy(state.data?.alerts.flatMap((alert) => alert.status.silencedBy.map((id) => ({ id, alert }))) ?? [], ({ id }) => id);
+  const mutedBy = ({ id }: Silence) => mutes.get(id)?.map(({ alert }) => alert) ?? [];
+  const wanted = parseFilter(search);
+  const isWanted = (silence: Silence) => [Object.fromEntries(silence.matchers.map(({ name, value }) => [name, value])), ...mutedBy(silence).map(({ labels }) => labels)]
+    .some((labels) => wanted.accepts(labels, silence.id, silence.createdBy, silence.comment));
+  const found = polled.data?.filter((silence) => silence.id === linked || ((expired || silence.status.state !== "expired") && isWanted(silence))) ?? [];
+  const [first, more] = useFirst(found, CARDS);
+  const shown = new Set([...first, ...found.filter(({ id }) => id === linked)]);
   return <>
     <PageHead title="Silences" {...(!isUnavailable && { polled })}>
       <Toggle label="show expired" isOn={expired === "1"} onChange={(isOn) => setExpired(isOn ? "1" : "")} />
+      <Filter value={search} onChange={setSearch} placeholder="job=api, creator or comment" />
     </PageHead>
-    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={polled.refresh} />}
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {saved && !draft.isOpen && <Note kind="info">{saved}</Note>}
+    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={onSaved} />}
     {isThere && !may("admin") && <Note kind="info">Creating and changing silences needs the role admin.</Note>}
-    {shown.map((silence) => <SilenceCard key={silence.id} silence={silence} isLinked={silence.id === linked} onEdit={() => edit(silence)} onChanged={polled.refresh} />)}
-    {polled.data && !shown.length && <Empty title="No silences">{may("admin") && "To silence an alert, click Silence next to it on the Alerts page."}</Empty>}
+    {[...shown].map((silence) => <SilenceCard key={silence.id} silence={silence} muted={isCurrent(state) ? mutedBy(silence) : undefined}
+      isLinked={silence.id === linked} onEdit={() => edit(silence)} onChanged={refresh} />)}
+    {more}
+    {polled.data && !polled.error && !shown.size && <Empty title={search ? "No matching silences" : "No silences"}>{may("admin") && "To silence an alert, click Silence next to it on the Alerts page."}</Empty>}
   </>;
 }
 
 interface CardProperties {
   silence: Silence;
+  /** Undefined if the alerts cannot be loaded. */
+  muted: Received[] | undefined;
   isLinked: boolean;
   onEdit: () => void;
   onChanged: () => void;
 }
 
-function SilenceCard({ silence, isLinked, onEdit, onChanged }: CardProperties) {
+function SilenceCard({ silence, muted, isLinked, onEdit, onChanged }: CardProperties) {
   const { state } = silence.status;
   const [error, setError] = useState<string>();
   const expire = () => alertmanager(`silence/${silence.id}`, "DELETE").then(onChanged, (reason: Error) => setError(reason.message));
@@ -85,6 +121,17 @@ function SilenceCard({ silence, isLinked, onEdit, onChanged }: CardProperties) {
       {may("admin") && state !== "expired" && <button type="button" onClick={expire}>Expire</button>}
     </div>
     <div><span class="soft">{silence.createdBy}:</span> {silence.comment}</div>
+    {state === "active" && muted && <MutedAlerts alerts={muted} />}
     {error && <Note kind="error">{error}</Note>}
   </section>;
+}
+
+function MutedAlerts({ alerts }: { alerts: Received[] }) {
+  const [shown, more] = useFirst(alerts, MUTED_ROWS);
+  if (!alerts.length) return <div class="soft">Mutes no alert at present.</div>;
+  return <details class="job-config" open={alerts.length <= 3}>
+    <summary class="soft">Mutes {many(alerts.length, "alert")}</summary>
+    {shown.map(({ labels }, index) => <div key={index} class="muted"><LabelBoxes labels={labels} /></div>)}
+    {more}
+  </details>;
 }

@@ -4,13 +4,13 @@ export function pageOfOldLink(hash: string): string | undefined {
   if (!found) return undefined;
   const [, place, rest = "", search = ""] = found;
   const parameters = new URLSearchParams(search);
-  const filtered = (page: string, name: string) => `${page}?${new URLSearchParams({ filter: parameters.get(name) ?? "" })}`;
-  if (place === "alerts") return filtered("notifications", "receiver");
-  if (place === "silences" && rest === "new") return filtered("silences", "filter");
+  const keeping = (page: string, ...names: string[]) => `${page}?${new URLSearchParams([...parameters].filter(([name, value]) => value && names.includes(name)))}`;
+  if (place === "alerts") return keeping("alerts", "receiver", "filter");
+  if (place === "silences" && rest === "new") return keeping("silences", "filter");
   return place === "silences" && rest ? `silences#${rest}` : place;
 }
 
-const ALERT_STATES = ["firing", "pending", "inactive", "unknown"];
+const ALERT_STATES = ["firing", "pending"];
 
 /** Translates the filters in Prometheus links (`search`, `pool`, `health`, `state`) to those of this web UI. Keeps other parameters. */
 export function searchOfOldLink(page: string, search: string): string {

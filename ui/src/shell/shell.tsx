@@ -2,13 +2,17 @@
 import { useEffect, useState } from "preact/hooks";
 import { obstacle } from "../access/grants";
 import { LoginForm } from "../access/login_form";
-import { may, session } from "../access/session";
+import { session } from "../access/session";
 import { Unavailable } from "../access/unavailable";
+import { AlertOverview, firingBadge, useOverview } from "../alerts/overview";
+import { severityTone } from "../alerts/severity";
+import { KnownNodes } from "../cluster/names";
 import { PAGES, type Page } from "../pages";
 import { isUtc, toggleUtc } from "../lib/zone";
 import { PageHead } from "../parts/page";
-import { HealthBanner } from "./health_banner";
+import { HealthBanner, useHealth } from "./health_banner";
 import { Notices } from "./notices";
+import { ReceiverBanner } from "./receiver_banner";
 import { Settings } from "./settings";
 import { THEMES, chooseTheme, chosenTheme } from "./theme";
 
@@ -27,9 +31,14 @@ const lacksRole = (page: Page) => ["read", "operator", "restricted"].includes(ob
 
 export function Shell({ title }: { title: string }) {
   const here = currentPage();
+  const health = useHealth();
+  const overview = useOverview(["alerts", "notifications", "silences"].includes(here.path));
+  const firing = firingBadge(overview);
+  // An alert that always fires, such as a watchdog, must not keep the badge red.
+  const isUrgent = !overview.isComplete || overview.alerts.some(({ state, labels }) => state === "firing" && severityTone(labels) !== "quiet");
   useEffect(() => {
-    document.title = `${here.title} · ${title}`;
-  }, [here, title]);
+    document.title = `${here.path === "alerts" && firing ? `(${firing}) ` : ""}${here.title} · ${title}`;
+  }, [here, title, firing]);
   const blocked = obstacle(session(), here.needs);
   const offered = PAGES.filter((page) => page === here || !lacksRole(page));
   const sections = [...new Set(offered.map((page) => page.section))];
@@ -41,7 +50,9 @@ export function Shell({ title }: { title: string }) {
       <nav aria-label="Sections">
         {sections.map((section) => {
           const first = offered.find((page) => page.section === section);
-          return <a key={section} href={first?.path} aria-current={section === here.section ? "true" : undefined}>{section}</a>;
+          return <a key={section} href={first?.path} aria-current={section === here.section ? "true" : undefined}>
+            {section}{section === "Alerts" && firing && <span class={`badge ${isUrgent ? "urgent" : ""}`} title="Firing alerts that are not muted">{firing}</span>}
+          </a>;
         })}
       </nav>
       <button type="button" class="choose" onClick={toggleUtc} title={`Times are ${isUtc() ? "in UTC. Change to this computer's time zone" : "in this computer's time zone. Change to UTC"}.`}>
@@ -53,12 +64,15 @@ export function Shell({ title }: { title: string }) {
     {siblings.length > 1 && <nav class="subpages" aria-label={here.section}>
       {siblings.map((page) => <a key={page.path} href={page.path} aria-current={page === here ? "page" : undefined}>{page.title}</a>)}
     </nav>}
-    <main id="page" tabindex={-1}>
-      {/* The cluster page lists the same problems in detail and polls more often, so a banner there could contradict it. */}
-      {here.path !== "cluster" && may("operator") && <HealthBanner />}
-      <Notices />
-      {blocked ? <><PageHead title={here.title} /><Unavailable obstacle={blocked} /></> : <here.component />}
-    </main>
+    <KnownNodes.Provider value={health.nodes}><AlertOverview.Provider value={overview}>
+      <main id="page" tabindex={-1}>
+        {/* The cluster page lists the same problems in detail and polls more often, so a banner there could contradict it. */}
+        {here.path !== "cluster" && health.banner && <HealthBanner {...health.banner} />}
+        <ReceiverBanner />
+        <Notices />
+        {blocked ? <><PageHead title={here.title} /><Unavailable obstacle={blocked} /></> : <here.component />}
+      </main>
+    </AlertOverview.Provider></KnownNodes.Provider>
   </>;
 }
 

@@ -1,0 +1,38 @@
+/** Everything about one alert: its labels, annotations, notifications, rule and graph. */
+import { readable } from "../lib/numbers";
+import { parseValue, selector } from "../lib/series";
+import { ago, shownTime } from "../lib/time";
+import { ExpressionLink } from "../parts/expression_link";
+import { Note } from "../parts/notes";
+import { Pill } from "../parts/pill";
+import { AlertGraph } from "./alert_graph";
+import { Annotations } from "./annotations";
+import type { Listed } from "./listed";
+import { matcherText } from "./matchers";
+import { waits } from "./waits";
+
+const TONES = { delivered: "good", waiting: "warn", failed: "bad" } as const;
+
+export function AlertDetails({ alert: { labels, annotations, since, state, source, received }, onFilter }: { alert: Listed; onFilter: (matcher: string) => void }) {
+  return <div class="alert-details">
+    <div>{Object.entries(labels).map(([name, value]) =>
+      <button type="button" key={name} class="label mono" title="Show only alerts with this label" onClick={() => onFilter(matcherText({ name, value, isRegex: false }))}>
+        <span class="label-name">{name}</span>="{value}"
+      </button>)}</div>
+    <div><Annotations annotations={annotations} /></div>
+    <div class="soft">
+      Active since {shownTime(Date.parse(since) / 1000)}
+      {source && `, with the value ${readable(parseValue(source.alert.value))}`}
+      {source?.alert.keepFiringSince && `. The condition cleared ${ago(source.alert.keepFiringSince)}`}.{" "}
+      <a href={`alert-history?${new URLSearchParams({ filter: selector(source?.alert.labels ?? labels) })}`}>History</a>
+    </div>
+    {received?.deliveries.filter((one) => state !== "muted" || one.state === "delivered").map(({ receiver, integration, state: delivery, error }) => <div key={`${receiver} ${integration}`}>
+      <Pill tone={TONES[delivery]}>{delivery}</Pill> <b>{receiver}</b> <span class="soft">{integration}</span> {error && <span class="failed annotation">{error}</span>}
+    </div>)}
+    {source && <>
+      <div><ExpressionLink expr={source.rule.query} /> <span class="soft">{waits(source.rule)}, in {source.group.name} of {source.group.file}</span></div>
+      {source.rule.lastError && <Note kind="error">{source.rule.lastError}</Note>}
+      <AlertGraph {...source} />
+    </>}
+  </div>;
+}

@@ -1,0 +1,60 @@
+/** The line of one alert: severity, summary, age, delivery and actions. It expands to the details and the graph. */
+import { useContext, useState } from "preact/hooks";
+import { KnownNodes, withNodeNames } from "../cluster/names";
+import type { Labels } from "../lib/series";
+import { age } from "../lib/time";
+import { Pill } from "../parts/pill";
+import { AlertDetails } from "./alert_details";
+import { linkTarget } from "./annotations";
+import { summaryOf, type Listed } from "./listed";
+import { AlertOverview, isCurrent } from "./overview";
+import { severityTone } from "./severity";
+import { SilenceLink } from "./silence_link";
+
+const OUTSIDE = { target: "_blank", rel: "noreferrer" };
+
+/** Lists the labels that the rest of the line does not show, because they may be all that tells two alerts apart. */
+function unmentioned({ alertname: _name, severity: _severity, ...labels }: Labels, summary: string): string {
+  const words = new Set(summary.split(/\s+/).map((word) => word.replace(/[.,:;]$/, "")));
+  return Object.entries(labels).filter(([, value]) => !words.has(value)).map(([name, value]) => `${name}=${value}`).join(" ");
+}
+
+export function AlertRow({ alert, isLinked, onFilter }: { alert: Listed; isLinked: boolean; onFilter: (matcher: string) => void }) {
+  const [chosen, setChosen] = useState<boolean>();
+  const isOpen = chosen ?? isLinked;
+  const { labels: { alertname = "(no name)", severity }, annotations, state, source, received } = alert;
+  const nodes = useContext(KnownNodes);
+  const summary = summaryOf(alert);
+  const runbook = linkTarget(annotations.runbook_url ?? annotations.runbook ?? "");
+  const generator = linkTarget(received?.generatorURL ?? "");
+  return <div class={`alert ${state}`}>
+    <div class="alert-line">
+      <Pill tone={state === "firing" ? severityTone(alert.labels) : "quiet"}>{severity ?? "alert"}</Pill>
+      <button type="button" class="plain alert-text" aria-expanded={isOpen} title={summary} onClick={() => setChosen(!isOpen)}>
+        <b>{alertname}</b> <span>{withNodeNames(summary, nodes)} <span class="soft">{unmentioned(source?.alert.labels ?? alert.labels, summary)}</span></span>
+      </button>
+      <span class="age soft" title={`Active since ${alert.since}`}>{age(alert.since)}</span>
+      <span class="delivery"><DeliveryState alert={alert} /></span>
+      <span class="alert-actions">
+        {runbook && <a class="button" href={runbook} {...OUTSIDE}>Runbook</a>}
+        {source ? <button type="button" aria-expanded={isOpen} onClick={() => setChosen(!isOpen)}>Graph</button> : generator && <a class="button" href={generator} {...OUTSIDE}>Graph</a>}
+        {!received?.status.silencedBy.length && <SilenceLink labels={alert.labels} />}
+      </span>
+    </div>
+    {isOpen && <AlertDetails alert={alert} onFilter={onFilter} />}
+  </div>;
+}
+
+/** Shows the worst state among the alert's receivers, or why none is notified. */
+function DeliveryState({ alert: { state, received } }: { alert: Listed }) {
+  const { alertmanager } = useContext(AlertOverview);
+  if (state === "pending") return <span class="soft">pending</span>;
+  if (!received) return <span class="soft">{isCurrent(alertmanager) && alertmanager.data?.isConfigured ? "not sent yet" : "delivery unknown"}</span>;
+  const { status: { silencedBy: [silence], inhibitedBy }, deliveries } = received;
+  if (silence) return <a href={`silences#${silence}`}>silenced</a>;
+  if (state === "muted") return <a href="notifications">{inhibitedBy.length ? "inhibited" : "muted"}</a>;
+  const receivers = (wanted: string) => [...new Set(deliveries.filter((one) => one.state === wanted).map(({ receiver }) => receiver))].join(", ");
+  if (receivers("failed")) return <span class="failed">✖ failed: {receivers("failed")}</span>;
+  if (receivers("waiting")) return <span class="waiting">▲ not yet sent: {receivers("waiting")}</span>;
+  return deliveries.length ? <span class="delivered">✓ sent: {receivers("delivered")}</span> : <span class="soft">notifies nobody</span>;
+}

@@ -1,0 +1,45 @@
+/** The alerts and notifications of the built-in Alertmanager. The serving node knows them without a quorum. */
+import { alertmanager, get } from "../api/client";
+import type { Labels } from "../lib/series";
+
+export interface Received {
+  labels: Labels;
+  annotations: Labels;
+  startsAt: string;
+  generatorURL?: string;
+  receivers: { name: string }[];
+  status: { silencedBy: string[]; inhibitedBy: string[] };
+}
+
+/** One integration of a receiver, such as `webhook[0]`, in one alert group. */
+export interface Integration {
+  receiver: string;
+  integration: string;
+  state: "idle" | "waiting" | "sending";
+  lastChange?: string | null;
+  /** The alerts that the receiver believes to be firing. */
+  told: { labels: Labels; startsAt: string }[];
+  /** Only the node that made the attempt knows its error. */
+  lastError?: string | null;
+}
+
+export interface AlertGroup {
+  key: string;
+  labels: Labels;
+  nextFlush?: string | null;
+  /** The time intervals that mute the group. */
+  quietBy: string[];
+  receivers: Integration[];
+  muted: { labels: Labels; silencedBy: string[]; inhibitedBy?: Labels | null }[];
+}
+
+export interface AlertmanagerState {
+  isConfigured: boolean;
+  alerts: Received[];
+  groups: AlertGroup[];
+}
+
+export async function alertmanagerState(): Promise<AlertmanagerState> {
+  const { data: { configured, groups } } = await get<{ configured: boolean; groups: AlertGroup[] }>("status/notifications");
+  return { isConfigured: configured, groups, alerts: configured ? await alertmanager<Received[]>("alerts") : [] };
+}

@@ -29,8 +29,9 @@ let builtOf = await written();
 let built = await files();
 
 createServer(async (incoming, reply) => {
-  const path = new URL(incoming.url, "http://localhost").pathname.slice(1);
-  if (path === "") return reply.writeHead(302, { location: "/query" }).end();
+  const { pathname, search } = new URL(incoming.url, "http://localhost");
+  const path = pathname.slice(1);
+  if (path === "") return reply.writeHead(302, { location: `/query${search}` }).end();
   const isPage = built.get("pages.txt").split("\n").includes(path);
   const name = isPage ? "index.html" : path.startsWith("assets/") && path.slice("assets/".length);
   if (!name) return toNode(incoming, reply);

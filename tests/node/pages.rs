@@ -5,7 +5,7 @@ use std::process::Command;
 
 use pharos_test_skip::{installed, skip};
 
-use crate::harness::{NO_SCRAPES, Node, exchange, now_ms};
+use crate::harness::{BINARY, NO_SCRAPES, Node, exchange, now_ms};
 use crate::import::{import, kept_block};
 
 /// Returns the DOM of a page after its scripts have run.
@@ -68,10 +68,12 @@ fn every_page_shows_what_the_node_has() {
             ("graph?g0.expr=sum(drawn)&g0.tab=explain", &["Aggregate", "Result series"]),
             ("sql?query=SELECT DISTINCT job FROM drawn", &["<b>a</b>", "1 row"]),
             ("tenants", &["1 tenant", "All limits"]),
-            ("alerts", &["received by the Alertmanager", "alertname=\"Down\""]),
+            ("alerts", &["firing 1", "Down job=api", "notifies nobody"]),
             ("alert-history", &["--alerts.history"]),
             ("backtest?expr=drawn&since=1h", &["Time firing", "job=\"<b>a</b>\""]),
             ("rules", &["Add rule files to rule_files in the configuration."]),
+            ("rules?view=backfills", &["No backfills"]),
+            ("notifications", &["Next check"]),
             ("runbooks#pharosdown", &["PharosDown", "PharosAlertsDropped"]),
             ("targets", &["http://127.0.0.1:1/metrics", "nobody", "scraped by node"]),
             ("cluster", &["All partitions have a leader and all of their replicas.", "Free disk"]),
@@ -80,12 +82,13 @@ fn every_page_shows_what_the_node_has() {
             ("status", &["Configuration loaded"]),
             ("config", &["job_name: nobody", "receiver: night-shift"]),
             ("flags", &["--storage.path"]),
+            ("explore", &["drawn", "average"]),
             ("explore?metric=drawn", &["1 series", "Not used by any rule", "Queried by 1 client"]),
             ("tsdb-status", &["Metrics with the most series", "drawn"]),
             ("service-discovery", &["nobody", "1 target, 0 dropped"]),
             // These are the URLs that Alertmanager emails link to.
             ("#/silences/new?filter=%7Bjob%3D%22api%22%7D", &["Matches 1 firing alert:", "alertname=\"Down\""]),
-            ("#/alerts?receiver=", &["Next check"]),
+            ("#/alerts?receiver=night-shift", &["alertname=\"Down\"", "Active since"]),
         ],
     );
 }
@@ -116,6 +119,16 @@ fn the_pages_obey_keyboard_mouse_and_touch() {
 
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/test/interaction.mjs");
     let output = Command::new("node").arg(script).arg(node.url("/")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn every_page_reports_a_failing_receiver_a_failing_bucket_and_a_lost_quorum() {
+    if !can_look() {
+        return;
+    }
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/test/outages.mjs");
+    let output = Command::new("node").arg(script).arg(BINARY).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -2,6 +2,7 @@
 //   node test/interaction.mjs http://localhost:9090 [part of a test name]
 // The node must have `drawn{job="api"}`, `drawn{job="db"}` and `waits_bucket`, with samples in the last hour.
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { chromium } from "playwright-core";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -142,6 +143,38 @@ const WIDE = {
     await open(page, "query?g0.expr=vector(1/3)&g0.tab=graph");
     await page.locator(".u-over").hover();
     await shows(page, ".hint b", /^0\.333333$/);
+  },
+  async "queries share their time range, and refresh"(page) {
+    await page.clock.install();
+    await open(page, "query?g0.expr=drawn&g0.tab=graph&g1.expr=drawn&refresh=5m");
+    await spanAfter(page, () => page.getByLabel("Recent range").selectOption("3h"));
+    assert.deepEqual([await address(page, "g1.range_input"), await address(page, "refresh")], ["3h", "5m"]);
+    let isRefreshed = false;
+    page.on("request", (request) => { isRefreshed ||= request.url().endsWith("query_range"); });
+    // The timer starts with the next frame after a response.
+    for (let turn = 0; turn < 1000; turn++) if (!isRefreshed) await page.clock.fastForward(300_000);
+    assert.ok(isRefreshed);
+  },
+  async "a metric is found, broken down and filtered without PromQL"(page) {
+    await open(page, "explore");
+    await page.locator(".metric-tile:has(svg)", { hasText: "drawn" }).click();
+    await page.getByLabel("Break down by").selectOption("job");
+    await shows(page, '.chart[aria-label="Graph of 2 series"]');
+    await page.getByLabel("Filter by label").selectOption("job");
+    await page.getByLabel("Value", { exact: true }).selectOption("db");
+    await shows(page, '.chart[aria-label="Graph of 1 series"]');
+    await button(page, "‹ All metrics").click();
+    await shows(page, ".page-head", "1 metric");
+  },
+  async "SQL is completed, drawn and downloaded"(page) {
+    await open(page, "sql");
+    await page.getByRole("textbox", { name: "SQL statement" }).click();
+    await complete(page, "SELECT * FROM dra", "drawn", "FROM drawn");
+    await complete(page, " ORDER BY jo", "job", "BY job");
+    await button(page, "Graph").click();
+    await shows(page, '.chart[aria-label="Graph of 2 series"]');
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
+    assert.match(await readFile(await download.path(), "utf8"), /^ts,value,job\r?\n.*,api/);
   },
   async "a runbook link scrolls to its alert"(page) {
     const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);

@@ -1,5 +1,5 @@
-// Measures the web UI with large data sets, in Chromium against a mock server: autocompletion among 100,000 metrics, and a graph of 1,000
-// series with 1,000 points each. Fails if a limit is exceeded.
+// Measures the web UI with large data sets, in Chromium against a mock server: autocompletion among 100,000 metrics, a graph of 1,000
+// series with 1,000 points each, and a list of 10,000 alerts. Fails if a limit is exceeded.
 //   node test/speed.mjs
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
@@ -9,9 +9,10 @@ import { files } from "../build.mjs";
 const METRICS = 100_000;
 const SERIES = 1000;
 const POINTS = 1000;
+const ALERTS = 10_000;
 /** The latency that is recorded if the completion list never appears. */
 const TIMEOUT_MS = 10_000;
-const LIMITS_MS = { completion: 100, redraw: 250, pan: 250, hover: 100 };
+const LIMITS_MS = { completion: 100, redraw: 250, pan: 250, hover: 100, "filter alerts": 250, "regroup alerts": 250 };
 
 const names = Array.from({ length: METRICS }, (_, at) => `${["http", "node", "go", "container", "kube"][at % 5]}_part_${at}_total`);
 const metadata = Object.fromEntries(names.slice(0, 10_000).map((name) => [name, [{ type: "counter", help: `What ${name} counts.`, unit: "" }]]));
@@ -22,8 +23,20 @@ function series(start, step) {
   }));
 }
 
-async function answer(path, parameters) {
+const since = new Date().toISOString();
+const alerts = Array.from({ length: ALERTS }, (_, at) => ({
+  labels: { alertname: `Rule${at % 50}`, instance: `host-${at}:9100`, severity: at % 7 ? "warning" : "critical" }, annotations: { summary: `host-${at} is unwell.` },
+  state: "firing", value: "1", activeAt: since, startsAt: since, receivers: [{ name: "pager" }], status: { silencedBy: [], inhibitedBy: [] },
+}));
+const rules = [...new Set(alerts.map(({ labels }) => labels.alertname))]
+  .map((name) => ({ name, query: "up == 0", health: "ok", alerts: alerts.filter(({ labels }) => labels.alertname === name) }));
+const alertGroups = rules.map(({ name, alerts: told }) => ({ labels: { alertname: name }, quietBy: [], muted: [], receivers: [{ receiver: "pager", integration: "webhook[0]", told }] }));
+
+async function answer(path, parameters, hasAlerts) {
+  if (path.endsWith("rules")) return { groups: hasAlerts ? [{ name: "all", file: "all.yml", rules }] : [] };
+  if (path.endsWith("status/notifications")) return { configured: hasAlerts, groups: hasAlerts ? alertGroups : [] };
   if (path.endsWith("label/__name__/values")) return names;
+  if (path.endsWith("status/cluster")) return { cluster: null, nodes: [] };
   if (path.endsWith("metadata")) return metadata;
   if (path.endsWith("query_range")) return { resultType: "matrix", result: series(Number(parameters.get("start")), Number(parameters.get("step"))) };
   return [];
@@ -32,15 +45,16 @@ async function answer(path, parameters) {
 const built = await files();
 const server = createServer(async (request, response) => {
   const { pathname: path, searchParams } = new URL(request.url, "http://localhost");
-  const file = path === "/query" ? "index.html" : path.replace("/assets/", "");
+  const file = ["/query", "/alerts"].includes(path) ? "index.html" : path.replace("/assets/", "");
   const text = built.get(file)?.replace("BASE_HREF", "/").replace("PAGE_TITLE", "Speed");
   if (text !== undefined) {
     const type = { js: "text/javascript", css: "text/css", html: "text/html", svg: "image/svg+xml" }[file.split(".").pop()];
     return response.writeHead(200, { "content-type": type }).end(text);
   }
+  if (path === "/api/v2/alerts") return response.end(JSON.stringify(alerts));
   let body = "";
   for await (const chunk of request) body += chunk;
-  const data = await answer(path, body ? new URLSearchParams(body) : searchParams);
+  const data = await answer(path, body ? new URLSearchParams(body) : searchParams, request.headers.referer?.includes("/alerts"));
   return response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify({ status: "success", data }));
 });
 await new Promise((done) => server.listen(0, "127.0.0.1", done));
@@ -140,14 +154,51 @@ async function graph() {
   return { redraw, pan, hover };
 }
 
+async function alertList() {
+  const started = performance.now();
+  await page.goto(`${node}/alerts`);
+  await page.waitForSelector(".delivered");
+  const loadedMs = performance.now() - started;
+  const filter = await measured(10, async (times) => {
+    const field = document.querySelector(".filter");
+    const waits = [];
+    for (let turn = 0; turn < times; turn++) {
+      const begun = performance.now();
+      field.value = turn % 2 ? "" : `severity=critical host-${turn}`;
+      field.dispatchEvent(new Event("input"));
+      await new Promise(requestAnimationFrame);
+      await new Promise(requestAnimationFrame);
+      waits.push(performance.now() - begun);
+    }
+    return waits;
+  });
+  const regroup = await measured(10, async (times) => {
+    const menu = document.querySelector("[aria-label='Group by']");
+    const waits = [];
+    for (let turn = 0; turn < times; turn++) {
+      const begun = performance.now();
+      menu.value = turn % 2 ? "alertname" : "instance";
+      menu.dispatchEvent(new Event("change"));
+      await new Promise(requestAnimationFrame);
+      await new Promise(requestAnimationFrame);
+      waits.push(performance.now() - begun);
+    }
+    return waits;
+  });
+  return { loadedMs, "filter alerts": filter, "regroup alerts": regroup };
+}
+
 const typed = await completion();
 const drawn = await graph();
+const { loadedMs, ...listed } = await alertList();
 console.log(`completion among ${METRICS} metrics: median ${median(typed).toFixed(0)} ms, longest ${Math.max(...typed).toFixed(0)} ms`);
-console.log(`a graph of ${SERIES} series with ${POINTS} points:`);
-for (const [name, { waits, processor }] of Object.entries(drawn)) {
-  console.log(`  ${name}: ${processor.toFixed(0)} ms of processor time; median ${median(waits).toFixed(0)} ms, longest ${Math.max(...waits).toFixed(0)} ms`);
+for (const [title, figures] of [[`a graph of ${SERIES} series with ${POINTS} points`, drawn], [`${ALERTS} alerts, shown after ${loadedMs.toFixed(0)} ms`, listed]]) {
+  console.log(`${title}:`);
+  for (const [name, { waits, processor }] of Object.entries(figures)) {
+    console.log(`  ${name}: ${processor.toFixed(0)} ms of processor time; median ${median(waits).toFixed(0)} ms, longest ${Math.max(...waits).toFixed(0)} ms`);
+  }
 }
 await browser.close();
 server.close();
-const isSlow = Object.entries(drawn).some(([name, { processor }]) => processor > LIMITS_MS[name]);
+const isSlow = Object.entries({ ...drawn, ...listed }).some(([name, { processor }]) => processor > LIMITS_MS[name]);
 if (median(typed) > LIMITS_MS.completion || isSlow) process.exitCode = 1;

@@ -1,0 +1,85 @@
+// Runs a cluster of three nodes on loopback, with alerts, two receivers and a folder as its bucket. Each of them can be made to fail.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { rmSync } from "node:fs";
+import { mkdir, mkdtemp, open, rename, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+
+const WAIT_MS = 180_000;
+
+const RULES = [
+  { alert: "Busy", expr: 'label_replace(vector(7), "host", "web-1", "", "") > 5', labels: { severity: "critical" }, annotations: { summary: "{{ $labels.host }} is busy." } },
+  { alert: "Soon", expr: "vector(1)", for: "1d", labels: { severity: "warning" } },
+];
+
+export async function eventually(what, check) {
+  for (const deadline = Date.now() + WAIT_MS; !await check().catch(() => false); await sleep(500)) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting until ${what}`);
+  }
+}
+
+async function listen(handler) {
+  const server = createServer(handler).listen(0, "127.0.0.1").unref();
+  await once(server, "listening");
+  return { server, address: `127.0.0.1:${server.address().port}` };
+}
+
+async function freeAddresses(count) {
+  const all = await Promise.all(Array.from({ length: count }, () => listen()));
+  await Promise.all(all.map(({ server }) => once(server.close(), "close")));
+  return all.map(({ address }) => address);
+}
+
+/** JSON is valid YAML. Alerts with the label `team="db"` go to the receiver `pager`, which rejects them. */
+const configurations = (targets, hook) => ({
+  "prometheus.yml": { global: { scrape_interval: "10s", evaluation_interval: "5s" }, rule_files: ["rules*.yml"], scrape_configs: [{ job_name: "pharos", static_configs: [{ targets }] }] },
+  "rules.yml": { groups: [{ name: "tested", rules: RULES }] },
+  "alertmanager.yml": {
+    route: { receiver: "chat", group_by: ["alertname"], group_wait: "1s", group_interval: "10s", routes: [{ receiver: "pager", matchers: ['team="db"'] }] },
+    receivers: ["chat", "pager"].map((name) => ({ name, webhook_configs: [{ url: `http://${hook}/${name}` }] })),
+  },
+});
+
+export async function startCluster(binary) {
+  const folder = await mkdtemp(join(tmpdir(), "pharos-outages-"));
+  const bucket = join(folder, "bucket");
+  await mkdir(bucket);
+  const hook = await listen((request, response) => response.writeHead(request.url === "/pager" ? 500 : 200).end());
+  const addresses = await freeAddresses(6);
+  const [web, peers] = [addresses.slice(0, 3), addresses.slice(3)];
+  for (const [name, content] of Object.entries(configurations(web, hook.address))) await writeFile(join(folder, name), JSON.stringify(content));
+  const nodes = await Promise.all(web.map(async (address, at) => {
+    const log = await open(join(folder, `${at}.log`), "w");
+    const child = spawn(binary, [
+      "server", "--config.file=prometheus.yml", "--alertmanager.config.file=alertmanager.yml", "--alerts.history", `--storage.path=${at}`,
+      `--object-store=file://${bucket}`, "--object-store.ship-interval=10s", `--web.listen-address=${address}`, `--web.external-url=http://${address}`,
+      "--cluster.name=outages", "--cluster.partitions=3", `--cluster.listen-address=${peers[at]}`, `--cluster.initial-nodes=${peers}`,
+    ], { cwd: folder, stdio: ["ignore", "ignore", log.fd] });
+    await log.close();
+    child.unref();
+    return { address, url: `http://${address}/`, child };
+  }));
+  process.on("exit", () => {
+    for (const { child } of nodes) child.kill("SIGKILL");
+    rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  });
+  for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+  for (const { url } of nodes) await eventually(`${url} is ready`, async () => (await fetch(`${url}-/ready`)).ok);
+  return {
+    nodes,
+    folder,
+    /** A file in place of the folder fails every request, also for root. */
+    async breakBucket() {
+      await rename(bucket, `${bucket}.away`);
+      // A node may create the folder again in between.
+      await eventually("the bucket is a file", async () => {
+        rmSync(bucket, { recursive: true, force: true });
+        await writeFile(bucket, "");
+        return true;
+      });
+    },
+  };
+}

@@ -8,11 +8,13 @@ use std::path::Path;
 
 /// The top-level folders from the lowest layer to the highest. A crate may use the crates of its own folder and of
 /// lower layers. Folders of the same layer do not use each other.
-const LAYERS: [&[&str]; 4] = [&["common"], &["cluster", "ingest", "storage"], &["query"], &["alerting", "jepsen"]];
+const LAYERS: [&[&str]; 6] =
+    [&["common"], &["cluster", "ingest", "storage"], &["query"], &["alerting", "jepsen"], &["node"], &["src"]];
 
 /// The directory of each crate, with the other crates of the workspace that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("common/model", &[]),
+    ("common/memory", &[]),
     ("common/append", &["model"]),
     ("common/fs", &["model"]),
     ("common/yaml", &["model"]),
@@ -32,11 +34,131 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("storage/remote-write", &["config", "http-client", "model"]),
     ("storage", &["append", "fs", "http-client", "model"]),
     ("query/promql", &["model"]),
-    ("query", &["model", "promql", "storage"]),
+    ("query", &["memory", "model", "promql", "storage"]),
     ("alerting/template", &["model"]),
     ("alerting", &["config", "discovery", "fs", "http-client", "model"]),
     ("alerting/rules", &["alerting", "model", "promql", "template", "yaml"]),
     ("alerting/alertmanager", &["alerting", "config", "fs", "http-client", "model", "template", "yaml"]),
+    ("node/auth", &["cluster", "config", "fs", "http-client", "model", "promql"]),
+    (
+        "node/replica",
+        &["cluster", "fs", "ingest", "memory", "model", "pushgateway", "remote-write", "rpc", "rules", "storage"],
+    ),
+    (
+        "node/write",
+        &[
+            "append",
+            "cluster",
+            "config",
+            "http-client",
+            "ingest",
+            "memory",
+            "model",
+            "pushgateway",
+            "remote-write",
+            "replica",
+            "rpc",
+            "storage",
+        ],
+    ),
+    (
+        "node/maintenance",
+        &[
+            "auth",
+            "cluster",
+            "config",
+            "fs",
+            "gossip",
+            "memory",
+            "model",
+            "promql",
+            "replica",
+            "rpc",
+            "storage",
+            "tsdb-block",
+            "write",
+        ],
+    ),
+    (
+        "node",
+        &[
+            "alerting",
+            "alertmanager",
+            "append",
+            "auth",
+            "cluster",
+            "config",
+            "discovery",
+            "fs",
+            "gossip",
+            "http-client",
+            "ingest",
+            "maintenance",
+            "memory",
+            "model",
+            "promql",
+            "query",
+            "remote-read",
+            "remote-write",
+            "replica",
+            "rpc",
+            "rules",
+            "storage",
+            "template",
+            "wal",
+            "write",
+        ],
+    ),
+    (
+        "src/http",
+        &[
+            "alertmanager",
+            "auth",
+            "cluster",
+            "config",
+            "fs",
+            "ingest",
+            "maintenance",
+            "memory",
+            "model",
+            "node",
+            "promql",
+            "pushgateway",
+            "query",
+            "remote-read",
+            "remote-write",
+            "replica",
+            "rpc",
+            "rules",
+            "storage",
+            "tsdb-block",
+            "write",
+        ],
+    ),
+    (
+        "src/cli",
+        &[
+            "alertmanager",
+            "auth",
+            "cluster",
+            "config",
+            "discovery",
+            "fs",
+            "http",
+            "http-client",
+            "ingest",
+            "maintenance",
+            "model",
+            "node",
+            "promql",
+            "query",
+            "rules",
+            "storage",
+            "template",
+            "tsdb-block",
+            "write",
+        ],
+    ),
     ("jepsen", &["test-server", "test-skip"]),
 ];
 
@@ -92,6 +214,13 @@ fn only_query_names_datafusion() {
         assert!(!names.iter().any(|name| name.starts_with("datafusion")), "{folder} names datafusion");
     }
     assert!(dependencies("query").contains("datafusion"), "this test reads the manifests wrongly");
+}
+
+#[test]
+fn the_crates_below_node_build_without_the_query_engine() {
+    for (folder, allowed) in ALLOWED.iter().filter(|(folder, _)| folder.starts_with("node/")) {
+        assert!(!allowed.contains(&"query") && !allowed.contains(&"node"), "{folder}");
+    }
 }
 
 #[test]

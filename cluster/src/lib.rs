@@ -36,6 +36,7 @@ pub mod liveness;
 pub mod member;
 pub mod placement;
 pub mod status;
+pub mod tenant_ids;
 
 pub mod service;
 

@@ -9,14 +9,14 @@ pub mod summary;
 
 use std::collections::BTreeMap;
 
+use pharos_memory::{Account, MemoryError};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::sample::is_stale;
 use pharos_model::{LabelSet, Sample, TimestampMs};
 
 use self::events::{Notification, SilenceVersion};
 use self::periods::{Period, Periods};
-use crate::error::{MemoryError, QueryError};
-use crate::memory::Account;
+use crate::error::QueryError;
 use crate::value::Value;
 
 /// The metric that rules write for pending and firing alerts.

@@ -31,9 +31,7 @@ mod transport;
 mod worker;
 mod worker_request;
 
-pub use crate::placement::{
-    FixedPlacement, NoReplica, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions,
-};
+pub use crate::placement::{FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions};
 pub(crate) use channel::WithWorkerName;
 pub use channel::{Channels, WorkerChannel};
 pub(crate) use codec::PlanCodec;

@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
@@ -50,7 +51,7 @@ use crate::error::QueryError;
 use crate::exec::SharedScans;
 use crate::exec::context::PHASE_EVALUATION;
 use crate::functions::Grid;
-use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
+use crate::memory::{MEMORY_WAIT_MAX, MemoryWaits};
 use crate::resolution::Resolution;
 use crate::session::Session;
 use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};

@@ -1,11 +1,13 @@
 //! Query errors. Their messages and error types match those of the Prometheus API.
 
 use datafusion::common::DataFusionError;
+use pharos_memory::MemoryError;
+use pharos_model::partition::NoReplica;
 use pharos_storage::select::ReadError;
 
 use crate::fetch_limits::FetchLimitError;
 use crate::functions::FunctionError;
-use crate::placement::{NoReplica, WorkerId};
+use crate::placement::WorkerId;
 
 /// The reason why a query failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -46,19 +48,6 @@ pub enum QueryError {
     /// A bug in the engine, not a problem with the query or the data. API error type `internal`.
     #[error("unexpected error: {0}")]
     Internal(String),
-}
-
-/// The reason why a memory reservation was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MemoryError {
-    /// The request exceeds the limit for a single request, so waiting cannot help.
-    #[error(
-        "the request needs more than {limit_bytes} bytes of memory, the limit for a single request (half of --query.max-total-memory)"
-    )]
-    TooMuch { limit_bytes: usize },
-    /// Other requests are currently using the memory.
-    #[error("the query memory budget of {limit_bytes} bytes is exhausted (--query.max-total-memory); try again later")]
-    Busy { limit_bytes: usize },
 }
 
 /// Failures travel between nodes as text, so this text identifies the failure.

@@ -4,14 +4,7 @@
 //! coordinator, which checks the sum.
 
 use parking_lot::Mutex;
-use pharos_model::scope::ReadLimits;
-
-/// A limit of `limits.yml` on what one query fetches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchLimit {
-    Series,
-    ChunkBytes,
-}
+use pharos_model::scope::{FetchLimit, ReadLimits};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -42,17 +35,8 @@ struct Counts {
     unreported: Fetched,
 }
 
-impl FetchLimit {
-    pub const fn key(self) -> &'static str {
-        match self {
-            Self::Series => "max_fetched_series_per_query",
-            Self::ChunkBytes => "max_fetched_chunk_bytes_per_query",
-        }
-    }
-
-    fn check(self, max: Option<u64>, used: u64) -> Result<(), FetchLimitError> {
-        max.filter(|max| used > *max).map_or(Ok(()), |max| Err(FetchLimitError { limit: self, max, used }))
-    }
+fn check(limit: FetchLimit, max: Option<u64>, used: u64) -> Result<(), FetchLimitError> {
+    max.filter(|max| used > *max).map_or(Ok(()), |max| Err(FetchLimitError { limit, max, used }))
 }
 
 impl FetchCounter {
@@ -74,8 +58,8 @@ impl FetchCounter {
             count.series = count.series.saturating_add(more.series);
             count.chunk_bytes = count.chunk_bytes.saturating_add(more.chunk_bytes);
         }
-        FetchLimit::Series.check(self.limits.series_max, counts.total.series)?;
-        FetchLimit::ChunkBytes.check(self.limits.chunk_bytes_max, counts.total.chunk_bytes)
+        check(FetchLimit::Series, self.limits.series_max, counts.total.series)?;
+        check(FetchLimit::ChunkBytes, self.limits.chunk_bytes_max, counts.total.chunk_bytes)
     }
 
     /// Returns what has been added since the last call.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use pharos_model::partition::NoReplica;
 use pharos_model::{TenantId, TimestampMs};
 use url::Url;
 
@@ -36,13 +37,6 @@ pub struct PlacementSnapshot {
     shares: Arc<[WorkerPartitions]>,
     /// The workers that have replicas, if `shares` names query nodes. Only a replica can track changes.
     replicas: Option<Arc<[WorkerPartitions]>>,
-}
-
-/// The error for a partition that has no reachable replica.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no reachable node has a replica of partition {partition}")]
-pub struct NoReplica {
-    pub partition: usize,
 }
 
 /// A source of partition locations: [`FixedPlacement`], or a component that watches the replicas of a cluster.

@@ -18,12 +18,14 @@ use pharos_model::{Layout, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
-pub use pharos_storage::select::{Estimate, PastRawSpan, ReadError, ResolutionRead, SampleColumns, SelectRequest};
+pub use pharos_storage::select::{
+    Estimate, PastRawSpan, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
+};
 
 pub use self::across_eras::AllPartitions;
 pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
-pub use self::local::{Local, Readers};
+pub use self::local::Local;
 pub use self::overlay::SeriesOverlay;
 pub(crate) use self::overlay::hide_replaced;
 pub use self::remote_scope::RemoteScope;

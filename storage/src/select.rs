@@ -12,6 +12,7 @@ mod in_order;
 mod overlap;
 mod prefetch;
 mod reader;
+mod readers;
 mod resolution;
 mod rows;
 mod series_sources;
@@ -29,4 +30,5 @@ pub use reader::{
     BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, MergedPart, MergedReader, PartitionReader, PartitionVersion,
     Selection,
 };
+pub use readers::Readers;
 pub use resolution::{PastRawSpan, ResolutionRead};

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 const WRITES: &str = "PHAROS_WRITE_PAGES";
 
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/manual").join(name)
+    // Crates at different depths include this file.
+    let mut manuals = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|folder| folder.join("docs/manual"));
+    manuals.find(|manual| manual.is_dir()).expect("the project has a manual").join(name)
 }
 
 /// Returns the text of a manual page.

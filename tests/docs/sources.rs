@@ -32,7 +32,7 @@ pub fn code() -> Vec<String> {
             .map(|part| part.to_string_lossy())
             .any(|part| part.starts_with("test") || part.ends_with("_tests.rs") || part == "examples")
     };
-    let folders = ["src", "alerting", "cluster", "common", "ingest", "query", "storage"];
+    let folders = ["src", "alerting", "cluster", "common", "ingest", "node", "query", "storage"];
     let files = folders.into_iter().flat_map(|folder| files(&root().join(folder), "rs"));
     files.filter(|path| !is_test(path)).map(|path| read(&path)).collect()
 }

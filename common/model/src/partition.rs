@@ -93,6 +93,13 @@ pub(crate) fn pick(key: u64, partitions: u16) -> PartitionId {
     PartitionId(((u128::from(key) * u128::from(partitions)) >> 64) as u16)
 }
 
+/// The error for a partition that has no reachable replica.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no reachable node has a replica of partition {partition}")]
+pub struct NoReplica {
+    pub partition: usize,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

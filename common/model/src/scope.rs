@@ -162,6 +162,22 @@ fn is_reserved(name: &str) -> bool {
     name.trim_start_matches(ORIGINAL) == TENANT_LABEL
 }
 
+/// A limit of `limits.yml` on what one query fetches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchLimit {
+    Series,
+    ChunkBytes,
+}
+
+impl FetchLimit {
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Series => "max_fetched_series_per_query",
+            Self::ChunkBytes => "max_fetched_chunk_bytes_per_query",
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

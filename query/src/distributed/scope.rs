@@ -1,8 +1,8 @@
 //! The wire format of a query's scope, and of what it has fetched. Added in protocol version 7.
 
-use pharos_model::scope::{ReadLimits, ReadScope, TenantScope};
+use pharos_model::scope::{FetchLimit, ReadLimits, ReadScope, TenantScope};
 
-use crate::fetch_limits::{FetchLimit, FetchLimitError, Fetched};
+use crate::fetch_limits::{FetchLimitError, Fetched};
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
 wire_struct!(TenantScope { tenant, matchers });

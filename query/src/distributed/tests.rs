@@ -21,6 +21,7 @@ use datafusion_proto::physical_plan::{DefaultPhysicalProtoConverter, PhysicalExt
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use http::HeaderMap;
+use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, LabelSet, Sample, TenantId};
 use pharos_promql::script::{CommandKind, EvalTime, Script};
@@ -34,7 +35,6 @@ use crate::exec::operator_exec::OperatorExec;
 use crate::exec::{Limits, QueryContext, logical};
 use crate::functions::Grid;
 use crate::lower::{Settings, lower};
-use crate::memory::{MemoryBudget, MemoryKind};
 use crate::memory_source::MemorySource;
 use crate::plan::{Op, Plan, Query, passes};
 use crate::session::Session;

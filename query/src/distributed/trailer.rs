@@ -1,10 +1,11 @@
 //! The trailer that a fragment sends at the end of each stream: its outcome, annotations and statistics.
 
+use pharos_memory::MemoryError;
+
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
 use crate::exec::{OperatorStats, OperatorTotals, QueryReport};
 use crate::fetch_limits::{FetchLimitError, Fetched};
-use crate::memory::MemoryError;
 use crate::placement::{WorkerId, WorkerPartitions};
 use crate::plan::PlanEstimate;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};

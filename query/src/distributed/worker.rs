@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion_distributed::{DistributedExt, WorkerQueryContext};
+use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, TimeRange};
 
 use super::codec::PlanCodec;
@@ -12,7 +13,6 @@ use super::trailer::Failure;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::error::QueryError;
 use crate::exec::check_units;
-use crate::memory::MemoryBudget;
 use crate::source::{ChangesSince, SeriesSource, estimate};
 
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.

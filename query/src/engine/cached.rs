@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_memory::{Account, MemoryBudget, MemoryKind, Reclaimable};
 use pharos_model::{TimeRange, TimestampMs};
 use pharos_promql::Expr;
 
 use super::run::QueryRun;
 use crate::error::QueryError;
 use crate::exec::QueryContext;
-use crate::memory::{Account, MemoryBudget, MemoryKind, Reclaimable};
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
 use crate::results_cache::lru::{extent_bytes, retained_range};

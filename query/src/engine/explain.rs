@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use pharos_memory::MemoryKind;
 use pharos_model::duration::format_ms;
 use pharos_model::{TenantId, TimestampMs};
 
@@ -16,7 +17,6 @@ use crate::distributed::{PlacementSnapshot, WorkerId, estimate_on_worker};
 use crate::error::QueryError;
 use crate::exec::{OperatorTotals, QueryContext, raw_request};
 use crate::lower::Lowered;
-use crate::memory::MemoryKind;
 use crate::plan::PlanEstimate;
 use crate::source::{Estimate, SelectRequest, estimate, partitions_of, scoped_requests};
 use crate::value::{Series, Value};

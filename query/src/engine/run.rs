@@ -8,6 +8,7 @@ use std::time::Duration;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use pharos_memory::Account;
 use pharos_model::{ReadScope, TenantId};
 use pharos_promql::{Expr, Span};
 
@@ -20,7 +21,6 @@ use crate::error::QueryError;
 use crate::exec::{Limits, QueryContext, logical, unpack_raw};
 use crate::functions::Grid;
 use crate::lower::{Lowered, Settings, lower};
-use crate::memory::Account;
 use crate::plan::{Op, Plan, Query, RawRange, Selector, passes};
 use crate::value::{QueryOutcome, QueryStats, Value};
 

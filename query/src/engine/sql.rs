@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
+use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, StringList, TenantId, TimeRange};
 use tokio::runtime::Handle;
@@ -22,7 +23,7 @@ use super::{EndedQuery, Engine, Expression, QueryOptions, RegisteredQuery, Times
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::PHASE_EVALUATION;
-use crate::memory::{Account, MemoryKind, MemoryWaits};
+use crate::memory::MemoryWaits;
 use crate::resolution::Resolution;
 use crate::sql::{Catalog, Host, PromqlCall, SqlContext, SqlRows, SqlSession};
 use crate::value::{QueryOutcome, QueryStats};

@@ -10,6 +10,7 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
+use pharos_memory::Account;
 use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
 use super::inline;
@@ -19,7 +20,7 @@ use crate::annotation::Annotations;
 use crate::error::{QueryError, fail};
 use crate::fetch_limits::{FetchCounter, Fetched};
 use crate::functions::Grid;
-use crate::memory::{Account, AnswerMemory, QueryPool};
+use crate::memory::{AnswerMemory, QueryPool};
 use crate::placement::PlacementSnapshot;
 use crate::resolution::Resolution;
 use crate::source::{ScopedSource, Selection, SeriesSource};

@@ -15,13 +15,14 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
 use futures::{StreamExt, TryStreamExt};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use pharos_memory::Account;
 use pharos_model::{TenantId, TenantScope};
 use prometheus::IntCounterVec;
 
 use super::RowStream;
 use crate::batch::RowBuffer;
 use crate::functions::Grid;
-use crate::memory::{Account, QueryPool};
+use crate::memory::QueryPool;
 use crate::plan::Op;
 use crate::source::SeriesSource;
 

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_memory::{Account, MemoryBudget, MemoryError, MemoryKind};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Account, MemoryBudget, MemoryError, MemoryKind};
 use crate::error::QueryError;
 
 /// Maximum time that a request waits for memory, over all attempts. It is half of Grafana's request timeout.

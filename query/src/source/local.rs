@@ -1,12 +1,11 @@
 //! The source over this node's partitions, which combines each partition's head and data files.
 
-use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{Layout, Layouts, Schedule, TenantId, TimeRange, TimestampMs};
-use pharos_storage::select::{self, PartitionReader, PartitionVersion, SampleSlices};
+use pharos_model::{Layout, TenantId, TimeRange, TimestampMs};
+use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, SampleSlices};
 
 use super::across_eras::{AllPartitions, select_merged};
 use super::kept_readers::KeptReaders;
@@ -16,57 +15,6 @@ use super::{
     partitions_of,
 };
 use crate::partition_set::{era_of, partition_of};
-
-/// A provider of partition readers: either a node whose replicas change over time, or a list of all partitions in ID
-/// order.
-#[async_trait]
-pub trait Readers: fmt::Debug + Send + Sync {
-    /// Returns the eras that this node knows.
-    fn schedule(&self) -> Schedule;
-
-    /// Returns the layouts of a tenant as this node knows them, or `None` if its series may be in any partition.
-    fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
-        Some(self.schedule().of_wide_tenant(tenant))
-    }
-
-    /// Returns whether a tenant may have samples although its layouts are unknown.
-    fn awaits_census(&self, _tenant: &TenantId) -> bool {
-        false
-    }
-
-    /// See [`SeriesSource::layout_epoch`].
-    fn layout_epoch(&self) -> u64 {
-        0
-    }
-
-    /// See [`SeriesSource::refresh_layouts`].
-    async fn refresh_layouts(&self) -> Result<(), ReadError> {
-        Ok(())
-    }
-    /// Returns a reader for each partition that sees all writes acknowledged before this call. Fails with
-    /// [`ReadError::Elsewhere`] if this node cannot guarantee that for a partition.
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError>;
-    /// Returns readers like [`Self::readers`] that also know the tenant's current manifests.
-    async fn readers_for(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        PartitionReader::with_current_manifests(self.readers(partitions).await?, tenant).await
-    }
-}
-
-#[async_trait]
-impl Readers for Vec<PartitionReader> {
-    fn schedule(&self) -> Schedule {
-        Schedule::fixed(self.len() as u16)
-    }
-
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        Ok(partitions.iter().map(|partition| self[*partition].clone()).collect())
-    }
-
-    /// The readers look up manifests themselves, unless they already know them.
-    async fn readers_for(&self, _: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        self.readers(partitions).await
-    }
-}
 
 /// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
 #[derive(Clone, Debug)]

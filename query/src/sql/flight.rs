@@ -21,12 +21,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use pharos_memory::MemoryError;
 use prost::Message;
 use tonic::codegen::{Body, Service, StdError};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::rows::SqlRows;
-use crate::error::{MemoryError, QueryError};
+use crate::error::QueryError;
 
 const PREPARE: &str = "CreatePreparedStatement";
 const CLOSE: &str = "ClosePreparedStatement";

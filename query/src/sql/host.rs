@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use pharos_memory::Account;
 use pharos_model::{StringList, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
 
 use crate::distributed::{Placement, Transport};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
-use crate::memory::Account;
 use crate::value::QueryOutcome;
 
 /// The index and the tenant limits, as one caller sees them. The node implements it.

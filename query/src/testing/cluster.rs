@@ -20,11 +20,12 @@ use futures::stream::{self, BoxStream};
 use http::HeaderMap;
 use parking_lot::Mutex;
 use pharos_model::Clock;
+use pharos_model::partition::NoReplica;
 
 use super::{SplitSource, random};
 use crate::distributed::{
-    ByteStream, Channels, FixedPlacement, InProcess, NoReplica, Placement, PlacementSnapshot, Remote, Transport,
-    Worker, WorkerChannel, WorkerId,
+    ByteStream, Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Remote, Transport, Worker,
+    WorkerChannel, WorkerId,
 };
 use crate::engine::{Engine, EngineOptions};
 use crate::error::QueryError;

@@ -1,10 +1,11 @@
 //! Tests that all work stops when the client disconnects, in any phase of the query.
 
+use pharos_memory::Account;
+
 use super::*;
 use crate::batch::{BatchBuilder, Row, RowBuffer};
 use crate::engine::result::{self, ResultForm};
 use crate::functions::Grid;
-use crate::memory::Account;
 use crate::testing::blocking_source::{self, gated};
 
 fn account() -> Arc<Account> {

@@ -1,10 +1,10 @@
 //! Tests of queries that share one memory budget.
 
 use futures::FutureExt;
+use pharos_memory::{Account, MemoryError};
 use prometheus::core::Collector;
 
 use super::*;
-use crate::memory::{Account, MemoryError};
 
 const LIMIT: usize = 4 << 20;
 /// The most memory that one account may use.

@@ -1,11 +1,12 @@
 //! Tests of caching results that were read by workers.
 
 use async_trait::async_trait;
+use pharos_model::partition::NoReplica;
 
 use super::*;
 use crate::QueryError;
 use crate::distributed::{
-    Channels, FixedPlacement, InProcess, NoReplica, Placement, PlacementSnapshot, Worker, WorkerChannel, WorkerId,
+    Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Worker, WorkerChannel, WorkerId,
 };
 use crate::source::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange};
 use crate::testing::Cluster;

@@ -1,0 +1,184 @@
+//! Brings the manifest pointers in the metadata up to date with the object store: all of them for a cluster that is
+//! being restored, and the outdated ones for a cluster that was started from old copies of its disks.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_cluster::meta::{ManifestRow, TenantDeletions};
+use pharos_cluster::node::RaftNode;
+use pharos_model::causes::with_causes;
+use pharos_model::{Clock, PartitionId, TenantId};
+use pharos_replica::deletion_markers;
+use pharos_replica::manifest_pointers::MetaPointers;
+use pharos_storage::manifest::Catalog;
+use pharos_storage::object::{Bucket, ObjectError};
+use pharos_storage::restore::{Adoption, newer_version, stored_partitions, stored_tenants};
+use pharos_storage::seal::HeadLog;
+
+use crate::replay::replay_shipped;
+use crate::restore_error::RestoreError;
+
+/// Maximum number of manifests that are listed or adopted concurrently.
+const MANIFESTS_AT_ONCE: usize = 16;
+
+/// A manifest of which the store has a newer version than the metadata.
+#[derive(Clone, Debug)]
+pub struct Outdated {
+    pub tenant: TenantId,
+    pub partition: PartitionId,
+    pub stored: u64,
+    pub known: u64,
+}
+
+/// Adopts manifests on behalf of the whole cluster. Any node may do so, and of two that race one succeeds.
+#[derive(Clone, Debug)]
+pub struct Adopter {
+    pub cluster: Arc<RaftNode>,
+    pub bucket: Bucket,
+    pub log: Arc<dyn HeadLog>,
+    pub clock: Arc<dyn Clock>,
+    /// The width of a sealed block.
+    pub block_ms: i64,
+    pub storage_path: PathBuf,
+}
+
+impl Adopter {
+    /// Creates the empty groups of the partitions that restored eras have placed on this node. The task that usually does
+    /// so is not running yet.
+    pub(crate) async fn create_partitions(&self) -> Result<(), RestoreError> {
+        for partition in self.cluster.pending_restarts() {
+            let created = self.cluster.restart_replica(partition, |_| std::future::ready(Ok(()))).await;
+            created.map_err(|error| RestoreError::Partition(with_causes(&error)))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the deletions of tenants that the store records. This must precede adoptions and replays.
+    pub(crate) async fn apply_deletions(&self) -> Result<(), RestoreError> {
+        let stored = deletion_markers::read(&self.bucket).await?;
+        for (tenant, deletion) in deletion_markers::newer(&stored, &TenantDeletions::default()) {
+            Box::pin(deletion_markers::apply(&self.cluster, &tenant, deletion)).await?;
+        }
+        Ok(())
+    }
+
+    /// Adopts every manifest in the store that the metadata has no pointer for, and returns how many there were.
+    pub(crate) async fn adopt_missing(&self) -> Result<usize, RestoreError> {
+        let known = Versions::of(self.cluster.meta().manifests().await?);
+        let mut missing = stored_partitions(&self.bucket).await?;
+        missing.retain(|(tenant, partition)| known.get(tenant, *partition) == 0);
+        let count = missing.len();
+        self.adopt_all(missing.into_iter().map(|(tenant, partition)| (tenant, partition, 0)).collect()).await?;
+        Ok(count)
+    }
+
+    /// Replays the shipped WAL of every partition, one at a time so that only one is in memory twice.
+    pub(crate) async fn replay_shipped(&self) -> Result<(), RestoreError> {
+        self.apply_deletions().await?;
+        for partition in self.partitions() {
+            self.replay_partition(partition).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
+        Box::pin(replay_shipped(&self.cluster, Arc::new(self.catalog(partition)), &self.storage_path)).await?;
+        Ok(())
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.cluster.partitions()).map(PartitionId)
+    }
+
+    /// Replays the shipped WAL, and adopts the store's version of each of these manifests unless it has changed since.
+    pub(crate) async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
+        // The replay comes first, because only outdated manifests make a node repeat this after a crash. The adoption
+        // drops the samples that the newer data files cover.
+        self.replay_shipped().await?;
+        self.adopt_all(outdated.into_iter().map(|of| (of.tenant, of.partition, of.known)).collect()).await
+    }
+
+    async fn adopt_all(&self, manifests: Vec<(TenantId, PartitionId, u64)>) -> Result<(), RestoreError> {
+        let adopt = |(tenant, partition, expected)| self.adopt(tenant, partition, expected);
+        stream::iter(manifests).map(adopt).buffer_unordered(MANIFESTS_AT_ONCE).try_collect().await
+    }
+
+    /// Makes the store's newest manifest current and closes the head for its blocks, if the metadata is still at
+    /// version `expected` (0 for none). The new version does not fence leaders of lower terms.
+    pub(crate) async fn adopt(
+        &self,
+        tenant: TenantId,
+        partition: PartitionId,
+        expected: u64,
+    ) -> Result<(), RestoreError> {
+        // The store may have leftovers of a deleted tenant.
+        let floor = self.cluster.meta().deletions().version_floor(tenant.as_str());
+        if floor > 0 && newer_version(&self.bucket, &tenant, partition, floor).await?.is_none() {
+            return Ok(());
+        }
+        let catalog = self.catalog(partition);
+        let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
+        let adoption = Adoption { log: &*self.log, node, expected, block_ms: self.block_ms, now_ms };
+        catalog.begin_change(&tenant).await.adopt(adoption).await?;
+        Ok(())
+    }
+
+    fn catalog(&self, partition: PartitionId) -> Catalog {
+        Catalog::new(partition, self.bucket.clone(), Arc::new(MetaPointers(self.cluster.meta().clone())), i64::MAX)
+    }
+
+    /// Compares about `manifests_max` manifests with this node's replica of the metadata, which needs no quorum. The
+    /// replica may merely lag, so the result must be [confirmed](Self::confirm).
+    pub(crate) async fn find_outdated(&self, manifests_max: usize) -> Result<Vec<Outdated>, ObjectError> {
+        let (known, partitions) = (Versions::of(self.cluster.meta().local_manifests()), self.cluster.partitions());
+        let mut tenants = stored_tenants(&self.bucket).await?;
+        // Tenants that the metadata lacks are the most likely to be outdated, followed by those that change most.
+        tenants.sort_by_cached_key(|tenant| known.changes(tenant).map(Reverse));
+        tenants.truncate(manifests_max.div_ceil(partitions.into()));
+        let mut manifests = Vec::new();
+        for tenant in tenants {
+            let of = |partition| (tenant.clone(), partition, known.get(&tenant, partition));
+            manifests.extend((0..partitions).map(PartitionId).map(of));
+        }
+        let compare = |(tenant, partition, known): (TenantId, PartitionId, u64)| async move {
+            let stored = newer_version(&self.bucket, &tenant, partition, known).await?;
+            Ok::<_, ObjectError>(stored.map(|stored| Outdated { tenant, partition, stored, known }))
+        };
+        let found: Vec<_> = stream::iter(manifests).map(compare).buffered(MANIFESTS_AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Returns those of `suspects` that are outdated according to a linearizable read. A pointer object is written only
+    /// after its commit, so metadata that lacks its version has been rolled back.
+    pub async fn confirm(&self, mut suspects: Vec<Outdated>) -> Result<Vec<Outdated>, RestoreError> {
+        let known = Versions::of(self.cluster.meta().manifests().await?);
+        suspects.iter_mut().for_each(|of| of.known = known.get(&of.tenant, of.partition));
+        let deletions = self.cluster.meta().deletions();
+        suspects.retain(|of| of.known.max(deletions.version_floor(of.tenant.as_str())) < of.stored);
+        Ok(suspects)
+    }
+}
+
+/// The manifest versions in the metadata, by tenant and partition.
+struct Versions(HashMap<String, HashMap<u16, u64>>);
+
+impl Versions {
+    fn of(rows: Vec<ManifestRow>) -> Self {
+        let mut tenants = HashMap::<String, HashMap<u16, u64>>::new();
+        for row in rows {
+            tenants.entry(row.tenant).or_default().insert(row.partition, row.pointer.version);
+        }
+        Self(tenants)
+    }
+
+    fn get(&self, tenant: &TenantId, partition: PartitionId) -> u64 {
+        self.0.get(tenant.as_str()).and_then(|of| of.get(&partition.0)).copied().unwrap_or_default()
+    }
+
+    fn changes(&self, tenant: &TenantId) -> Option<u64> {
+        self.0.get(tenant.as_str()).map(|of| of.values().sum())
+    }
+}

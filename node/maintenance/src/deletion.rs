@@ -1,0 +1,142 @@
+//! Deletes series. Each partition's leader performs the deletion in that partition, because only the leader changes
+//! data files.
+
+use std::time::Duration;
+
+use pharos_cluster::tenant_ids;
+use pharos_model::causes::with_causes;
+use pharos_model::{Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::client::{self, method};
+use pharos_rpc::peers::CallError;
+use pharos_storage::deletion::{DeleteError, Deletion};
+use pharos_storage::manifest::MatcherText;
+use pharos_storage::seal::HeadLogError;
+use pharos_storage::shipping::record_deletion;
+use serde::{Deserialize, Serialize};
+
+use crate::Admin;
+use crate::tasks::RaftHeadLog;
+
+/// Maximum time to search for a partition's leader.
+const LEADER_MAX: Duration = Duration::from_secs(10);
+/// Maximum time to wait until a deletion has been shipped. It is below the timeout of a call between nodes.
+const SHIP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A request to a partition's leader to delete series.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DeleteQuestion {
+    partition: u16,
+    tenant: String,
+    matchers: Vec<MatcherText>,
+    start_ms: i64,
+    end_ms: i64,
+    /// The time of the request, in Unix milliseconds.
+    now_ms: i64,
+}
+
+/// The response to a deletion request.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeleteAnswer {
+    Done,
+    /// The node is not the partition's leader.
+    Elsewhere,
+    Failed(String),
+}
+
+impl Admin {
+    /// Hides the samples in `range` of all series that match. The head is changed through the Raft log, and data files
+    /// through a tombstone in the manifest. The call can be repeated after a partial failure.
+    pub async fn delete_series(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<(), DeleteError> {
+        tenant_ids::check(tenant, self.local.cluster.protocol()).map_err(HeadLogError)?;
+        self.local.cluster.meta().refresh_layouts().await.map_err(|error| HeadLogError(with_causes(&error)))?;
+        let layout = self
+            .local
+            .cluster
+            .meta()
+            .layouts_of(tenant)
+            .map_or(Layout::all(self.local.cluster.partitions()), |it| it.newest());
+        for partition in layout.partitions() {
+            self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the deletion on the partition's leader, which may be another node.
+    async fn delete_in(&self, partition: PartitionId, deletion: Deletion<'_>) -> Result<(), DeleteError> {
+        let question = DeleteQuestion {
+            partition: partition.0,
+            tenant: deletion.tenant.as_str().to_owned(),
+            matchers: deletion.matchers.iter().map(MatcherText::from).collect(),
+            start_ms: deletion.range.start_ms,
+            end_ms: deletion.range.end_ms,
+            now_ms: self.clock.now_ms(),
+        };
+        let (local, question) = (&*self.local, &question);
+        let ask = |node: NodeId| async move {
+            if node == self.local.cluster.node_id() {
+                return run(local, partition, deletion, question.now_ms).await;
+            }
+            match client::call(&**self.local.locator.peers(), node, method::DELETE, question).await {
+                Ok(DeleteAnswer::Done) => Some(Ok(())),
+                Ok(DeleteAnswer::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
+                Ok(DeleteAnswer::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
+                Err(error @ CallError::NoAnswer { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
+            }
+        };
+        let done = self.local.cluster.call_leader(partition, LEADER_MAX, ask).await;
+        done.unwrap_or_else(
+            || Err(HeadLogError(format!("partition {partition} has no leader now, retry later")).into()),
+        )
+    }
+}
+
+/// Runs the deletion locally. Returns `None` if this node does not lead the partition.
+async fn run(
+    local: &LocalPartitions,
+    partition: PartitionId,
+    deletion: Deletion<'_>,
+    now_ms: i64,
+) -> Option<Result<(), DeleteError>> {
+    let (reader, owner) = local.led_partition(partition)?;
+    let log = RaftHeadLog(local.cluster.clone());
+    if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
+        return Some(Err(error));
+    }
+    // Until the deletion is shipped, a restore would bring the series back.
+    let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;
+    // A node that was deposed meanwhile may not have shipped the deletion, so the new leader must repeat it.
+    local.owner(partition).filter(|now| *now == owner)?;
+    if let Err(reason) = shipped {
+        let message = format!("the deletion in partition {partition} is not in the object store yet, retry: {reason}");
+        return Some(Err(HeadLogError(message).into()));
+    }
+    // A recovery may start from a replica that has missed the deletion.
+    Some(match reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some()) {
+        Some(extent) => record_deletion(reader.catalog(), deletion, extent.max_ts, now_ms).await,
+        None => Ok(()),
+    })
+}
+
+/// Handles a deletion request from a peer.
+pub async fn answer(local: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
+    let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
+    let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {
+        (Ok(tenant), Ok(matchers)) => (tenant, matchers),
+        (Err(error), _) => return DeleteAnswer::Failed(error.to_string()),
+        (_, Err(error)) => return DeleteAnswer::Failed(error.to_string()),
+    };
+    let range = TimeRange::new(question.start_ms, question.end_ms);
+    let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
+    match run(local, PartitionId(question.partition), deletion, question.now_ms).await {
+        None => DeleteAnswer::Elsewhere,
+        Some(Ok(())) => DeleteAnswer::Done,
+        Some(Err(error)) => DeleteAnswer::Failed(error.to_string()),
+    }
+}

@@ -1,0 +1,148 @@
+//! Takes a requested era to the point where it routes samples. The leader of the metadata group does this, and every
+//! step can be repeated.
+//!
+//! 1. All partitions in use get a fence, which refuses samples from the era's start on unless their router knows it.
+//! 2. The new partitions get their replicas.
+//! 3. The era reaches the state backup, because a restore could not find its samples otherwise.
+//! 4. The era becomes active.
+//!
+//! Fences would stop writes at the start, so the start is postponed whenever it comes near before all that is done.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::meta::{EraChange, MetaError, NextEra, Topology};
+use pharos_cluster::node::RestartError;
+use pharos_cluster::placement::are_new_partitions_replicated;
+use pharos_cluster::proposer::ProposeError;
+use pharos_model::causes::with_causes;
+use pharos_model::{PartitionId, TimestampMs};
+use pharos_replica::fence::{self, EraEnd};
+use pharos_storage::manifest::CommitError;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::Eras;
+
+/// Timeout of each step. Writes may be waiting for the era meanwhile, so it is short.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for reading all manifests.
+const MANIFESTS_TIMEOUT: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, thiserror::Error)]
+enum PreparationError {
+    #[error("partition {0}")]
+    Partition(PartitionId, #[source] ProposeError),
+    #[error("partition {0} already has samples after the planned start")]
+    HasLaterSamples(PartitionId),
+    #[error("cannot read the manifests")]
+    Manifests(#[from] CommitError),
+    #[error("the manifests were not read within {MANIFESTS_TIMEOUT:?}")]
+    ManifestsTimeout,
+    #[error("the change is not backed up to the object store yet")]
+    Backup,
+    #[error("cannot restart a new partition whose node is lost")]
+    Restart(#[from] RestartError),
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+}
+
+/// The fences that this node has set, with the value of [`Topology::restarts`] before that.
+type Fenced = Option<(EraEnd, u64)>;
+
+impl Eras {
+    pub(super) async fn prepare_eras(&self) {
+        let (cluster, mut fenced, mut last_error) = (&self.local.cluster, None, String::new());
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let topology = cluster.meta().topology().borrow().clone();
+            let Some(next) = topology.next_era.as_ref().filter(|_| cluster.meta_group().status().is_leader) else {
+                continue;
+            };
+            let Err(error) = self.advance(&topology, next, &mut fenced).await else { continue };
+            let error = with_causes(&error);
+            if std::mem::replace(&mut last_error, error.clone()) != error {
+                warn!(error, "cannot prepare the change of the partitions yet, retrying");
+            }
+            // Partitions may be fenced at a start that has passed. A failure here is noticed in the next round.
+            if next.is_exact || self.is_near(next) {
+                drop(self.postpone(&topology).await);
+            }
+        }
+    }
+
+    async fn advance(&self, topology: &Topology, next: &NextEra, fenced: &mut Fenced) -> Result<(), PreparationError> {
+        let (number, from_ms, restarts) = (topology.eras.len() + 1, next.era.from_ms, topology.restarts());
+        if !next.is_exact && self.is_near(next) {
+            return Ok(self.postpone(topology).await?);
+        }
+        // A chosen start may be past, so the fences wait until the era can follow them at once.
+        let is_replicated = are_new_partitions_replicated(topology) && self.are_new_partitions_led(topology).await;
+        let end = EraEnd { era: topology.eras.len() as u64, at_ms: from_ms };
+        if *fenced != Some((end, restarts)) && (is_replicated || !next.is_exact) {
+            self.set_fences(end).await?;
+            *fenced = Some((end, restarts));
+        }
+        if !is_replicated {
+            return Ok(self.local.cluster.restart_unused_partitions(topology).await?);
+        }
+        let limit = if self.is_near(next) { STEP_TIMEOUT } else { MANIFESTS_TIMEOUT.min(self.time_left(next)) };
+        timeout(limit, self.check_files(from_ms)).await.map_err(|_| PreparationError::ManifestsTimeout)??;
+        let (meta, mut backed_up) = (self.local.cluster.meta(), self.backed_up.clone());
+        meta.change_eras(EraChange::Fence { number, from_ms, restarts }).await?;
+        let saved = backed_up.wait_for(|saved| saved.as_ref().is_some_and(|it| it.is_fenced && it.era == next.era));
+        if !timeout(STEP_TIMEOUT, saved).await.is_ok_and(|saved| saved.is_ok()) {
+            return Err(PreparationError::Backup);
+        }
+        meta.change_eras(EraChange::Activate { number, from_ms }).await?;
+        info!(era = number, from_ms, partitions = next.era.partitions, "the change of the partitions is scheduled");
+        Ok(())
+    }
+
+    /// On a single node, a new partition has all its replicas in the placement before the node has created it.
+    async fn are_new_partitions_led(&self, topology: &Topology) -> bool {
+        let added = (topology.partitions_in_use()..topology.placement.len() as u16).map(PartitionId);
+        self.local.cluster.read_indexes(added, STEP_TIMEOUT).await.values().all(Result::is_ok)
+    }
+
+    /// Returns how long the preparation may still take. Half of the lead is kept for postponing the start.
+    fn time_left(&self, next: &NextEra) -> Duration {
+        let left_ms = next.era.from_ms.saturating_sub(self.clock.now_ms() + self.lead_ms() / 2);
+        Duration::from_millis(left_ms.try_into().unwrap_or(0))
+    }
+
+    fn is_near(&self, next: &NextEra) -> bool {
+        self.time_left(next).is_zero()
+    }
+
+    async fn postpone(&self, topology: &Topology) -> Result<(), MetaError> {
+        let change = EraChange::Postpone { number: topology.eras.len() + 1, from_ms: self.regular_start() };
+        self.local.cluster.meta().change_eras(change).await
+    }
+
+    /// Waits for all partitions even after an error, so that those which respond follow a postponed start.
+    async fn set_fences(&self, end: EraEnd) -> Result<(), PreparationError> {
+        let sending = SendOptions { linger: Duration::ZERO, timeout: STEP_TIMEOUT, repeat: OnUnknownOutcome::Retry };
+        let set = |partition| async move {
+            let response = self.local.cluster.propose(partition, fence::end_era(end), sending).await;
+            let response = response.map_err(|error| PreparationError::Partition(partition, error))?;
+            if response.is_empty() { Ok(()) } else { Err(PreparationError::HasLaterSamples(partition)) }
+        };
+        join_all(self.local.partitions().map(set)).await.into_iter().collect()
+    }
+
+    /// Imported samples bypass the heads, so the fences do not see them.
+    async fn check_files(&self, from_ms: TimestampMs) -> Result<(), PreparationError> {
+        for catalog in self.local.all_catalogs() {
+            for manifest in catalog.all_manifests().await.map_err(CommitError::from)? {
+                let manifest = manifest?;
+                if manifest.files.iter().chain(&manifest.downsampled).any(|file| file.max_ts >= from_ms) {
+                    return Err(PreparationError::HasLaterSamples(catalog.partition()));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,257 @@
+//! Imports TSDB blocks. Each part is written by the leader of its partition, regardless of which node received it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use pharos_cluster::tenant_ids;
+use pharos_model::causes::with_causes;
+use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
+use pharos_replica::file_sizes;
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::client::{self, method, rejected};
+use pharos_rpc::peers::{ByteStream, CallError};
+use pharos_storage::import::Importer;
+use pharos_storage::manifest::{CommitError, Manifest};
+use serde::{Deserialize, Serialize};
+
+use crate::Admin;
+use crate::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
+
+/// Maximum time to search for a partition's leader.
+const LEADER_MAX: Duration = Duration::from_secs(10);
+/// Timeout for another node to import a part.
+const UPLOAD_MAX: Duration = Duration::from_secs(300);
+/// Timeout for probing whether a node supports imports.
+const PROBE_MAX: Duration = Duration::from_secs(5);
+
+/// The import progress of a block, and the time from which its samples would be retained.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ImportState {
+    /// The position in each partition, in partition order.
+    #[serde(rename = "places")]
+    pub positions: Vec<Option<ResumePosition>>,
+    /// Samples before this time are past the retention, which `retention` describes.
+    pub keep_from_ms: Option<TimestampMs>,
+    pub retention: String,
+    /// The partitions of the tenant, unless it uses all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shard: Option<Vec<u16>>,
+    /// The number of partitions that the cluster was created with, and its later eras, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    schedule: Option<(u16, Arc<[Era]>)>,
+}
+
+impl ImportState {
+    /// Returns the layouts of the tenant, or `None` if the state is invalid.
+    pub fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
+        let count = u16::try_from(self.positions.len()).ok()?;
+        let schedule =
+            self.schedule.clone().map_or(Schedule::fixed(count), |(first, later)| Schedule::new(first, later));
+        let registered = Layout::new(count, self.shard.as_deref().map(Arc::from))?;
+        (schedule.partitions() <= count).then(|| schedule.of_tenant(tenant, registered))
+    }
+}
+
+/// The error for a part that was not imported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{reason}")]
+pub struct ImportRefused {
+    pub reason: String,
+    /// Whether a retry with the same part may succeed.
+    pub is_temporary: bool,
+}
+
+/// The request header that accompanies a part to the leader.
+#[derive(Debug, Serialize, Deserialize)]
+struct ImportQuestion {
+    tenant: String,
+    now_ms: TimestampMs,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum ImportAnswer {
+    Done {
+        samples: u64,
+    },
+    /// The node is not the partition's leader.
+    Elsewhere,
+    Failed(ImportRefused),
+}
+
+fn temporary(reason: impl Into<String>) -> ImportRefused {
+    ImportRefused { reason: reason.into(), is_temporary: true }
+}
+
+impl Admin {
+    /// Returns the import state of a block. `newest_ms` is the newest sample of the whole import, and `bytes` is the
+    /// size of the data to import.
+    pub async fn import_state(
+        &self,
+        tenant: &TenantId,
+        block: &str,
+        newest_ms: TimestampMs,
+        bytes: u64,
+    ) -> Result<ImportState, ImportRefused> {
+        self.check_others_know_imports().await?;
+        let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+        let (shard, later) = (layouts.newest().shard().map(<[u16]>::to_vec), layouts.schedule().later());
+        let schedule = (!later.is_empty()).then(|| (self.local.cluster.cluster().partitions, Arc::clone(later)));
+        let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
+        let positions =
+            manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
+        let keep_from_ms = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
+        let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
+        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text(), shard, schedule })
+    }
+
+    /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
+    /// imported data.
+    async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
+        let topology = self.local.cluster.meta().topology().borrow().clone();
+        let others = topology
+            .current_members()
+            .map(|member| member.spec.id)
+            .filter(|node| *node != self.local.cluster.node_id());
+        for node in self.local.locator.liveness.filter_alive(others) {
+            match self.local.locator.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
+                Ok(_) => {}
+                Err(CallError::Rejected { .. }) => {
+                    let reason = format!(
+                        "node {node} runs a release that does not support imports: upgrade all nodes, then import"
+                    );
+                    return Err(ImportRefused { reason, is_temporary: false });
+                }
+                Err(error) => return Err(temporary(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time from which samples are retained. Retention would delete older samples at its next check.
+    async fn kept_from(
+        &self,
+        tenant: &TenantId,
+        manifests: &[Arc<Manifest>],
+        newest_ms: TimestampMs,
+        bytes: u64,
+    ) -> Result<Option<TimestampMs>, CommitError> {
+        let rule = self.retention.rule();
+        let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
+        let stores = self.local.stores.all();
+        let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
+        let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
+        let time_ms = self.retention.of_series(tenant).map_or(rule.time_ms, |rules| rules.longest_ms());
+        let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
+        let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
+        let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness)).await?;
+        let excess = sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes));
+        Ok(by_time.max(excess.map(|excess| excess.until_ms)))
+    }
+
+    /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
+    pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
+        tenant_ids::check(tenant, self.local.cluster.protocol())
+            .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
+        let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
+        let question = ImportQuestion { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
+        let (question, part) = (&question, &part);
+        let ask = |node: NodeId| async move {
+            let answer = if node == self.local.cluster.node_id() {
+                run(&self.local, question, part.clone()).await
+            } else {
+                self.send_part(node, question, part.clone()).await?
+            };
+            match answer {
+                ImportAnswer::Done { samples } => Some(Ok(samples)),
+                ImportAnswer::Elsewhere => None,
+                ImportAnswer::Failed(rejected) => Some(Err(rejected)),
+            }
+        };
+        self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+        if partition >= self.local.cluster.partitions() {
+            return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
+        }
+        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
+        done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
+    }
+
+    /// Sends a part to another node. Returns `None` if the node has certainly not imported anything.
+    async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
+        let pieces = client::to_stream(part);
+        let sent = self.local.locator.peers().upload(node, method::IMPORT, client::encode(question), pieces);
+        let answer = match tokio::time::timeout(UPLOAD_MAX, sent).await {
+            Ok(Ok(answer)) => client::decode(&answer).map_err(|error| error.to_string()),
+            Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("node {node} did not import the part within {UPLOAD_MAX:?}")),
+        };
+        Some(answer.unwrap_or_else(|reason| ImportAnswer::Failed(temporary(reason))))
+    }
+}
+
+fn unreadable(error: &PartError) -> ImportRefused {
+    ImportRefused { reason: with_causes(error), is_temporary: matches!(error, PartError::Checksum) }
+}
+
+/// Imports a part if this node leads its partition. The work continues even if the caller is cancelled, so that every
+/// object it writes is either added to the manifest or deleted.
+async fn run(local: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
+    let tenant = match TenantId::new(&question.tenant) {
+        Ok(tenant) => tenant,
+        Err(error) => return ImportAnswer::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
+    };
+    let (local, now_ms) = (Arc::clone(local), question.now_ms);
+    let taken = tokio::spawn(async move { take(&local, &tenant, part, now_ms).await }).await;
+    taken.unwrap_or_else(|panicked| ImportAnswer::Failed(temporary(panicked.to_string())))
+}
+
+async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportAnswer {
+    let decoded = tokio::task::spawn_blocking(move || Part::decode(part)).await;
+    let part = match decoded {
+        Ok(Ok(part)) => part,
+        Ok(Err(error)) => return ImportAnswer::Failed(unreadable(&error)),
+        Err(panicked) => return ImportAnswer::Failed(temporary(panicked.to_string())),
+    };
+    let (id, meta) = (PartitionId(part.header.partition), local.cluster.meta());
+    if let Err(error) = meta.refresh_layouts().await {
+        return ImportAnswer::Failed(temporary(with_causes(&error)));
+    }
+    let times = TimeRange::new(part.header.start_ms, part.header.end_ms - 1);
+    if meta.topology().borrow().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
+        return ImportAnswer::Failed(temporary("a change of the partitions is being prepared"));
+    }
+    let Some(layouts) = meta.layouts_of(tenant) else {
+        return ImportAnswer::Failed(temporary(format!("tenant {tenant} is not registered yet")));
+    };
+    let used: Vec<Layout> = layouts.schedule().eras_in(times).map(|era| layouts.in_era(era)).collect();
+    if let Some(labels) = part.labels().find(|labels| used.iter().any(|it| it.of_series(tenant, labels) != id)) {
+        let advice = "run `pharos import` of the server's release again";
+        let reason = format!("series {labels} does not belong to partition {id}: {advice}");
+        return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });
+    }
+    let Some((reader, owner)) = local.led_partition(id) else { return ImportAnswer::Elsewhere };
+    let importer = Importer { catalog: reader.catalog().clone(), metrics: local.metrics.clone() };
+    match importer.run(tenant, part.into_import(), owner, now_ms).await {
+        Ok(samples) => ImportAnswer::Done { samples },
+        Err(error) => {
+            let (reason, is_temporary) = (with_causes(&error), error.is_temporary());
+            ImportAnswer::Failed(ImportRefused { reason, is_temporary })
+        }
+    }
+}
+
+/// Handles an import request from a peer.
+pub async fn answer(local: &Arc<LocalPartitions>, header: &[u8], mut pieces: ByteStream) -> Result<Bytes, CallError> {
+    let question: ImportQuestion = client::decode(header)?;
+    let mut part = Vec::new();
+    while let Some(piece) = pieces.try_next().await? {
+        if part.len() + piece.len() > PART_BYTES_MAX {
+            return Err(rejected(format!("the block part exceeds {PART_BYTES_MAX} bytes")));
+        }
+        part.extend_from_slice(&piece);
+    }
+    Ok(client::encode(&run(local, &question, part.into()).await))
+}

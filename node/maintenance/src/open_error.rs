@@ -1,0 +1,48 @@
+//! The errors that keep a node from opening its storage or joining its cluster.
+
+use pharos_cluster::member::MemberError;
+use pharos_cluster::node::{DirError, NodeError};
+use pharos_gossip::SecretError;
+use pharos_storage::object::{ClaimError, UrlError};
+
+use crate::restore_error::RestoreError;
+
+/// The reason why the node could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Member(#[from] MemberError),
+    #[error(transparent)]
+    ObjectStore(#[from] UrlError),
+    #[error(transparent)]
+    Claim(#[from] ClaimError),
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error(
+        "this node uses a different object store than the other nodes: set the same --object-store on all nodes, either a bucket or a directory on a shared file system"
+    )]
+    OtherStore,
+    #[error("--cluster.role=query: the storage path belongs to a node that stores data: use another --storage.path")]
+    NotQueryNode,
+    #[error("cannot read {path}")]
+    Path { path: String, source: std::io::Error },
+    #[error("--cluster.gossip-secret-file={path}: {source}")]
+    GossipSecret { path: String, source: SecretError },
+    #[error("cannot listen for gossip: UDP port of --cluster.listen-address={address}: {source}")]
+    Gossip { address: String, source: std::io::Error },
+    #[error("cannot get random numbers: {0}")]
+    Entropy(getrandom::Error),
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+}
+
+/// Returns random bytes from the operating system.
+pub fn random_bytes<const N: usize>() -> Result<[u8; N], OpenError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(OpenError::Entropy)?;
+    Ok(bytes)
+}

@@ -1,0 +1,128 @@
+//! Checks the data files of the whole cluster, and repairs single files. A repair runs on the partition's leader,
+//! because only the leader changes the manifest.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_model::causes::with_causes;
+use pharos_model::{NodeId, PartitionId, TenantId};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::client::{self, method};
+use pharos_rpc::peers::CallError;
+use pharos_storage::inspect::{CheckDepth, Finding, Repaired, check_file, repair_file};
+use pharos_storage::manifest::{CommitError, FileEntry, Manifest};
+use serde::{Deserialize, Serialize};
+
+use crate::Admin;
+
+/// Maximum time to search for a partition's leader.
+const LEADER_MAX: Duration = Duration::from_secs(10);
+const FILES_AT_ONCE: usize = 8;
+
+/// A problem with a file, and the tenant and partition that the file belongs to.
+#[derive(Debug, Serialize)]
+pub struct FileProblem {
+    pub tenant: String,
+    pub partition: u16,
+    #[serde(flatten)]
+    pub finding: Finding,
+}
+
+/// The result of checking all files.
+#[derive(Debug, Serialize)]
+pub struct StoreCheck {
+    pub files: usize,
+    pub problems: Vec<FileProblem>,
+}
+
+/// A request to a partition's leader to repair a file.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RepairQuestion {
+    partition: u16,
+    tenant: String,
+    key: String,
+    /// The time of the request, in Unix milliseconds.
+    now_ms: i64,
+}
+
+/// The response to a repair request.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RepairAnswer {
+    Done(Repaired),
+    /// The node is not the partition's leader.
+    Elsewhere,
+    Failed(String),
+}
+
+impl Admin {
+    /// Checks the data files of all tenants.
+    pub async fn check_files(&self, depth: CheckDepth) -> Result<StoreCheck, CommitError> {
+        let mut manifests = Vec::new();
+        for tenant in self.local.tenants_with_files().await? {
+            manifests.extend(self.local.manifests(&tenant).await?);
+        }
+        // The entries are cloned, because a closure over borrowed entries yields a future that cannot be boxed as
+        // `Send`.
+        let of_manifest = |manifest: Arc<Manifest>| {
+            let (tenant, partition) = (manifest.tenant.clone(), manifest.partition);
+            let files: Vec<FileEntry> = manifest.all_files().cloned().collect();
+            files.into_iter().map(move |file| (tenant.clone(), partition, file))
+        };
+        let files: Vec<_> = manifests.into_iter().flat_map(of_manifest).collect();
+        let count = files.len();
+        let bucket = self.local.catalogs.bucket();
+        let checks = files.into_iter().map(|(tenant, partition, file)| {
+            let bucket = bucket.clone();
+            async move {
+                let finding = check_file(&bucket, &file, depth).await?;
+                Ok::<_, CommitError>(finding.map(|finding| FileProblem { tenant, partition, finding }))
+            }
+        });
+        let found: Vec<_> = stream::iter(checks).buffered(FILES_AT_ONCE).try_collect().await?;
+        Ok(StoreCheck { files: count, problems: found.into_iter().flatten().collect() })
+    }
+
+    /// Repairs a file on the partition's leader, which may be another node. `key` is the key of the data file or of its
+    /// index.
+    pub async fn repair_file(&self, tenant: &TenantId, partition: u16, key: &str) -> Result<Repaired, String> {
+        if partition >= self.local.cluster.partitions() {
+            return Err(format!("there is no partition {partition}"));
+        }
+        let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
+        let question = &RepairQuestion { partition, tenant, key: key.to_owned(), now_ms };
+        let ask = |node: NodeId| async move {
+            let answer = if node == self.local.cluster.node_id() {
+                answer(&self.local, question).await
+            } else {
+                match client::call(&**self.local.locator.peers(), node, method::REPAIR, question).await {
+                    Ok(answer) => answer,
+                    Err(CallError::Unreachable { .. }) => RepairAnswer::Elsewhere,
+                    Err(error) => RepairAnswer::Failed(error.to_string()),
+                }
+            };
+            match answer {
+                RepairAnswer::Done(done) => Some(Ok(done)),
+                RepairAnswer::Failed(reason) => Some(Err(reason)),
+                RepairAnswer::Elsewhere => None,
+            }
+        };
+        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
+        done.unwrap_or_else(|| Err(format!("partition {partition} has no leader now, retry later")))
+    }
+}
+
+/// Repairs a file if this node leads its partition.
+pub async fn answer(local: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
+    let RepairQuestion { partition, tenant, key, now_ms } = question;
+    let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };
+    let tenant = match TenantId::new(tenant) {
+        Ok(tenant) => tenant,
+        Err(error) => return RepairAnswer::Failed(error.to_string()),
+    };
+    match repair_file(reader.catalog(), &local.cache, &tenant, key, owner, *now_ms).await {
+        Ok(done) => RepairAnswer::Done(done),
+        Err(error) => RepairAnswer::Failed(with_causes(&error)),
+    }
+}

@@ -1,0 +1,50 @@
+//! Checks that a restore with this node's flags would neither hide nor delete data. Nothing is written.
+
+use pharos_replica::config::{NodeConfig, PARTITIONS_MAX};
+use pharos_storage::object::Bucket;
+use pharos_storage::restore::{StateObjects, possible_partition_counts, stored_tenants};
+
+use crate::restore_error::RestoreError;
+use crate::state_backup::{SavedState, StateKeys, retention_flags};
+
+/// Maximum number of partition counts that an error suggests.
+const SUGGESTIONS_MAX: usize = 5;
+
+/// Returns the state to restore, and the keys that decrypt it. `partitions` is the count of the new cluster.
+pub(super) async fn check(
+    config: &NodeConfig,
+    partitions: u16,
+    bucket: &Bucket,
+) -> Result<(SavedState, StateKeys), RestoreError> {
+    let keys = StateKeys::read(config.state_key_file.as_deref())?;
+    let Some(saved) = SavedState::newest(&StateObjects::list(bucket).await?).await? else {
+        if bucket.read_claim().await?.is_none() && stored_tenants(bucket).await?.is_empty() {
+            return Err(RestoreError::Empty);
+        }
+        check_partitions(partitions, &possible_partition_counts(bucket, PARTITIONS_MAX).await?)?;
+        return Ok((SavedState::unknown(), keys));
+    };
+    // Without a claim, only the backup says whose store this is.
+    if let (None, Some(wanted)) = (bucket.read_claim().await?, &config.restore_from)
+        && *wanted != saved.cluster
+    {
+        return Err(RestoreError::OtherCluster { wanted: wanted.clone(), found: saved.cluster });
+    }
+    check_partitions(partitions, &[saved.partitions])?;
+    if !saved.retention_flags.is_empty() && retention_flags(config).is_empty() {
+        return Err(RestoreError::Retention { flags: saved.retention_flags });
+    }
+    // An empty key file says that the operator has given up on the encrypted documents.
+    if let Some(document) = saved.undecryptable(&keys).filter(|_| config.state_key_file.is_none() || !keys.is_empty()) {
+        return Err(RestoreError::MissingKey { document });
+    }
+    Ok((saved.awaiting_missing_documents(&keys), keys))
+}
+
+fn check_partitions(given: u16, possible: &[u16]) -> Result<(), RestoreError> {
+    if possible.contains(&given) {
+        return Ok(());
+    }
+    let possible: Vec<String> = possible.iter().take(SUGGESTIONS_MAX).map(u16::to_string).collect();
+    Err(RestoreError::Partitions { given, possible: possible.join(" or ") })
+}

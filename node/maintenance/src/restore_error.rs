@@ -1,0 +1,95 @@
+//! The errors of backing up the cluster's state to the object store, and of restoring from it.
+
+use pharos_cluster::meta::{DocumentError, MetaError, SilenceError};
+use pharos_storage::manifest::CommitError;
+use pharos_storage::object::{ClaimError, ObjectError};
+use pharos_storage::restore::StateObjectError;
+use pharos_storage::seal::SealError;
+use pharos_storage::select::ReadError;
+use pharos_storage::shipping::ReplayError;
+
+/// The reason why a backup or a restore stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(
+        "--object-store.restore-from={wanted}, but the object store belongs to cluster {found}: check --object-store. \
+         If cluster {found} is gone for good, pass its id"
+    )]
+    OtherCluster { wanted: String, found: String },
+    #[error("--object-store.restore-from is set, but the object store is empty: check --object-store")]
+    Empty,
+    #[error("--object-store.restore-from needs an empty --storage.path, and this one has the data of another cluster")]
+    NotNew,
+    #[error(
+        "the data in the object store is not divided into {given} partitions: start all nodes with a new \
+         --storage.path, the same object store and --cluster.partitions={possible}"
+    )]
+    Partitions { given: u16, possible: String },
+    #[error(
+        "the cluster ran with {flags}, and this node has no retention flag, so the default of 15 days would delete \
+         older samples: set the retention explicitly"
+    )]
+    Retention { flags: String },
+    #[error(
+        "the backup of {document} is encrypted with a key that is not in --object-store.state-key-file. If the key is \
+         lost, pass an empty file to restore without the encrypted documents"
+    )]
+    MissingKey { document: String },
+    #[error("--object-store.state-key-file={path}: {reason}")]
+    KeyFile { path: String, reason: String },
+    #[error("cannot decode the backup of documents and silences")]
+    Decode(#[from] serde_json::Error),
+    #[error(
+        "the object store is newer than --storage.path, which is probably an old backup: {evidence}. Serving \
+         would hide data. If other nodes of the cluster have kept their disks, start this one with an empty storage \
+         path. Otherwise make sure that the original nodes are stopped, and start with \
+         --object-store.restore-from={cluster} to take over the newer data"
+    )]
+    StoreIsNewer { evidence: String, cluster: String },
+    #[error("another node has changed the claim on the object store")]
+    ClaimChanged,
+    #[error("cannot create a partition that was added to the cluster: {0}")]
+    Partition(String),
+    #[error("cannot get random numbers for encryption")]
+    Entropy,
+    #[error(transparent)]
+    State(#[from] StateObjectError),
+    #[error(transparent)]
+    Claim(#[from] ClaimError),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Adopt(#[from] SealError),
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    #[error(transparent)]
+    Silence(#[from] SilenceError),
+}
+
+impl RestoreError {
+    /// Returns whether the same step may succeed later without a change of flags or of the release.
+    pub fn is_temporary(&self) -> bool {
+        if let Self::Replay(error) = self {
+            return error.is_temporary();
+        }
+        matches!(
+            self,
+            Self::State(StateObjectError::Object(_))
+                | Self::Claim(ClaimError::Object(_))
+                | Self::ClaimChanged
+                | Self::Partition(_)
+                | Self::Object(_)
+                | Self::Read(_)
+                | Self::Adopt(_)
+                | Self::Meta(_)
+                | Self::Document(_)
+                | Self::Silence(_)
+        ) && !matches!(self, Self::Adopt(SealError::Commit(CommitError::Manifest { .. })))
+    }
+}

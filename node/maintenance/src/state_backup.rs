@@ -1,0 +1,210 @@
+//! Backs up the partition count, the eras, the documents and the silences to the object store whenever they change, so that the
+//! store alone is enough to restore the cluster. The leader of the metadata group does this.
+
+mod content;
+mod keys;
+mod saved_state;
+mod saved_tenants;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_cluster::lineage::supersedes;
+use pharos_cluster::meta::{Documents, EraChange, NextEra, RegistryStatus, Silences};
+use pharos_cluster::node::RaftNode;
+use pharos_config::{ByteSize, PromDuration};
+use pharos_model::causes::with_causes;
+use pharos_model::{Clock, Era, metrics};
+use pharos_replica::config::NodeConfig;
+use pharos_replica::off_thread;
+use pharos_storage::object::Bucket;
+use pharos_storage::restore::StateObjects;
+use prometheus::{IntCounter, IntGauge, Registry};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::census;
+use crate::open_error::OpenError;
+use crate::restore_error::RestoreError;
+pub(crate) use keys::StateKeys;
+pub(crate) use saved_state::SavedState;
+
+/// The interval between checks for changes, which also limits the rate of backups.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The additional pause after a failed backup.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// What a backup holds, in a form that is cheap to compare.
+#[derive(PartialEq)]
+struct Contents {
+    documents: Arc<Documents>,
+    silences: Arc<Silences>,
+    tenants_revision: u64,
+    registry: RegistryStatus,
+    eras: usize,
+    next_era: Option<NextEra>,
+}
+
+#[derive(Clone, Debug)]
+pub struct StateBackup {
+    cluster: Arc<RaftNode>,
+    clock: Arc<dyn Clock>,
+    key_file: Option<PathBuf>,
+    retention_flags: String,
+    next_era: watch::Sender<Option<NextEra>>,
+    failures: IntCounter,
+    left_out: IntGauge,
+}
+
+impl StateBackup {
+    /// Fails if the key file is unusable, which would otherwise go unnoticed until a restore.
+    pub fn new(
+        config: &NodeConfig,
+        cluster: Arc<RaftNode>,
+        clock: Arc<dyn Clock>,
+        registry: &Registry,
+    ) -> Result<Self, OpenError> {
+        StateKeys::read(config.state_key_file.as_deref())?;
+        Ok(Self {
+            cluster,
+            clock,
+            key_file: config.state_key_file.clone(),
+            retention_flags: retention_flags(config),
+            next_era: watch::Sender::default(),
+            failures: metrics::counter(
+                registry,
+                "pharos_state_backup_failures_total",
+                "Failed attempts to back up documents and silences to the object store.",
+            )?,
+            left_out: metrics::gauge(
+                registry,
+                "pharos_state_backup_documents_left_out",
+                "Documents that this node left out of its last backup because they may hold secrets and it has no key.",
+            )?,
+        })
+    }
+
+    /// Returns a watch on the next era in the newest backup that this node has written.
+    pub fn backed_up_era(&self) -> watch::Receiver<Option<NextEra>> {
+        self.next_era.subscribe()
+    }
+
+    /// Keeps the backup in `bucket` up to date until `stop` is cancelled. The census runs here, because it waits for it.
+    pub async fn run(self, bucket: Bucket, stop: CancellationToken) {
+        let (registry, backed_up) = watch::channel(RegistryStatus::default());
+        let backups = async {
+            let (mut saved, mut is_failing) = (None, false);
+            loop {
+                sleep(CHECK_INTERVAL).await;
+                let current = self.local_contents();
+                if !self.cluster.meta_group().status().is_leader {
+                    saved = None;
+                    self.next_era.send_replace(None);
+                    self.left_out.set(0);
+                } else if saved != Some(current) {
+                    match self.back_up(&bucket, saved.is_none()).await {
+                        Ok(contents) => {
+                            registry.send_replace(contents.registry);
+                            self.next_era.send_replace(contents.next_era.clone());
+                            (saved, is_failing) = (Some(contents), false);
+                        }
+                        Err(error) => {
+                            self.failures.inc();
+                            if !std::mem::replace(&mut is_failing, true) {
+                                let error = with_causes(&error);
+                                warn!(error, "cannot back up documents and silences to the object store, retrying");
+                            }
+                            sleep(RETRY_PAUSE).await;
+                        }
+                    }
+                }
+            }
+        };
+        stop.run_until_cancelled(futures::future::join(backups, census::run(&self.cluster, backed_up))).await;
+    }
+
+    fn local_contents(&self) -> Contents {
+        let meta = self.cluster.meta();
+        let topology = meta.topology().borrow().clone();
+        Contents {
+            documents: meta.documents().borrow().clone(),
+            silences: meta.silences().borrow().clone(),
+            tenants_revision: meta.tenant_configs().borrow().revision,
+            registry: meta.registry_status(),
+            eras: topology.eras.len(),
+            next_era: topology.next_era.clone(),
+        }
+    }
+
+    /// Writes one backup to an empty store, for a snapshot.
+    pub(crate) async fn write_to(&self, target: &Bucket) -> Result<(), RestoreError> {
+        let (state, _) = self.capture(&StateKeys::read(self.key_file.as_deref())?).await?;
+        Ok(StateObjects::list(target).await?.add(&state.encode()).await?)
+    }
+
+    /// Writes one backup. `is_first` says whether it is the first of this leadership.
+    async fn back_up(&self, bucket: &Bucket, is_first: bool) -> Result<Contents, RestoreError> {
+        // The file is read each time, so that keys can be rotated without a restart.
+        let keys = StateKeys::read(self.key_file.as_deref())?;
+        let objects = StateObjects::list(bucket).await?;
+        // If the nodes were started from old copies of their disks, or the cluster was recovered from a node that
+        // lagged, the backup has changes that they lack.
+        let own = &self.cluster.cluster().id;
+        if is_first
+            && let Some(saved) = SavedState::newest(&objects).await?
+            && (saved.cluster == *own || supersedes(own, &saved.cluster))
+        {
+            restore_eras(&self.cluster, Arc::clone(&saved.eras)).await?;
+            let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
+            if changes > 0 {
+                info!(changes, "took over documents and silences that are newer in the object store than on disk");
+            }
+        }
+        let (state, contents) = self.capture(&keys).await?;
+        let left_out = state.left_out();
+        objects.add(&off_thread(move || state.encode()).await).await?;
+        if left_out.len() as i64 > self.left_out.get() {
+            warn!(
+                documents = left_out.join(","),
+                "documents that may hold secrets are not backed up to the object store: set --object-store.state-key-file on all nodes, or keep your own copies"
+            );
+        }
+        self.left_out.set(left_out.len() as i64);
+        Ok(contents)
+    }
+
+    async fn capture(&self, keys: &StateKeys) -> Result<(SavedState, Contents), RestoreError> {
+        let meta = self.cluster.meta();
+        let (documents, silences) = (meta.read_documents().await?, meta.read_silences().await?);
+        let mut state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
+        state.tenant_layouts = meta.read_layouts().await?;
+        let registry = state.tenant_layouts.status();
+        let tenants = meta.read_tenant_configs().await?;
+        // The eras are read last, so that they have all partitions that the registry names.
+        let topology = meta.read_topology().await?;
+        let (eras, next_era) = (topology.eras.len(), topology.next_era.clone());
+        state.eras = Arc::clone(&topology.eras);
+        state.fenced_era = next_era.clone().filter(|next| next.is_fenced).map(|next| next.era);
+        let contents = Contents { documents, silences, tenants_revision: tenants.revision, registry, eras, next_era };
+        Ok((state.with_tenants(&tenants, keys)?, contents))
+    }
+}
+
+/// Adds the eras that the metadata lacks, and places their partitions on this node.
+pub(crate) async fn restore_eras(cluster: &RaftNode, eras: Arc<[Era]>) -> Result<(), RestoreError> {
+    if eras.len() > cluster.meta().schedule().newest_era() {
+        cluster.meta().change_eras(EraChange::Restore { eras, founder: cluster.node_id() }).await?;
+    }
+    Ok(())
+}
+
+/// Returns the node's retention flags as they would be typed, or nothing if it uses the default.
+pub(crate) fn retention_flags(config: &NodeConfig) -> String {
+    let time = config.retention_time.map(|time| PromDuration(time.as_millis() as i64));
+    let time = time.map(|time| format!("--storage.tsdb.retention.time={time}"));
+    let size = config.retention_bytes.map(|bytes| format!("--storage.tsdb.retention.size={}", ByteSize(bytes)));
+    time.into_iter().chain(size).collect::<Vec<_>>().join(" ")
+}

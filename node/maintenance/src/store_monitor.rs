@@ -1,0 +1,309 @@
+//! Opens the object store, verifies that it belongs to this cluster and is not newer than the metadata, and keeps
+//! checking that it works.
+//!
+//! A member of an existing cluster starts even if its bucket is down, so that ingestion and alerting survive a restart
+//! during an outage. Invariant: nothing else uses the store until it has been verified.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use pharos_cluster::node::RaftNode;
+use pharos_fs::Disk;
+use pharos_model::causes::with_causes;
+use pharos_replica::config::NodeConfig;
+use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics, UnverifiedBucket};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::disk_counter::DiskCounter;
+use super::state_backup::{SavedState, restore_eras};
+use crate::adoption::{Adopter, Outdated};
+use crate::open_error::{OpenError, random_bytes};
+use crate::restore_error::RestoreError;
+
+/// The default store, below the storage path.
+const OBJECTS_DIR: &str = "objects";
+/// The timeout of a check. It bounds how long an unresponsive bucket delays a restart.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
+/// The interval at which the [`DiskCounter`] advances. A younger copy of the disk may go unnoticed.
+const COUNT_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of manifests that a starting node compares with the store. Each costs one listing.
+const COMPARED_MANIFESTS_MAX: usize = 2_048;
+/// The pause between attempts to reach the metadata quorum.
+const QUORUM_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum time that a starting node waits for the metadata quorum, if the store seems to be newer than its disk.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub struct StoreMonitor {
+    store: UnverifiedBucket,
+    cluster: Arc<RaftNode>,
+    adopter: Adopter,
+    /// False for a node that is only an Alertmanager, which has no data files to share.
+    is_shared: bool,
+    /// Whether the operator allows this cluster to take over newer manifests of its own.
+    may_catch_up: bool,
+    /// Whether the store is known not to be newer than the metadata.
+    is_compared: Arc<AtomicBool>,
+    /// The evidence that the store is newer, if it was found after the node had started.
+    evidence: watch::Sender<Option<String>>,
+    /// `None` if the store is inside the storage path, where it is copied together with the rest.
+    counter: Option<DiskCounter>,
+}
+
+impl StoreMonitor {
+    pub async fn open(config: &NodeConfig, adopter: Adopter) -> Result<Self, OpenError> {
+        let cluster = adopter.cluster.clone();
+        // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
+        let can_wait = config.has_bucket() && cluster.meta().store().is_some();
+        let monitor = Self {
+            store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
+            is_shared: !config.is_only_alertmanager,
+            may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
+            is_compared: Arc::default(),
+            evidence: watch::Sender::new(None),
+            counter: (config.object_store.is_some() && !config.is_only_alertmanager).then(|| {
+                let (path, bucket) = (config.storage_path.clone(), adopter.bucket.clone());
+                DiskCounter::new(path, &cluster.cluster().id, cluster.node_id(), bucket)
+            }),
+            cluster,
+            adopter,
+        };
+        match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
+            Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
+                monitor.report(Some(with_causes(&error)));
+                return Ok(monitor);
+            }
+            verified => verified?,
+        }
+        let suspects = monitor.find_outdated().await?;
+        // A node without a quorum must still start, because it sends notifications.
+        let wait = if monitor.may_catch_up { Duration::MAX } else { QUORUM_WAIT_MAX };
+        match timeout(wait, monitor.release_unless_outdated(suspects)).await {
+            Ok(released) => released?,
+            Err(_) => monitor.report(Some("waiting for a quorum, to check that the store is not newer".to_owned())),
+        }
+        Ok(monitor)
+    }
+
+    /// Returns the store. Its requests fail until it has been verified.
+    pub fn bucket(&self) -> &Bucket {
+        self.store.guarded()
+    }
+
+    /// Waits until a check finds that the store is newer than the metadata. The node must then stop.
+    pub async fn refusal(&self) -> OpenError {
+        let mut evidence = self.evidence.subscribe();
+        let found = evidence.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        self.store_is_newer(found.expect("the sender outlives this call")).into()
+    }
+
+    /// Checks the store periodically until `stop` is cancelled, and then ends the retries of other tasks' requests.
+    pub async fn run(self, stop: CancellationToken) {
+        let checks = async {
+            if !self.store.is_released() {
+                self.report(self.check().await.err());
+            }
+            loop {
+                let is_failing = self.cluster.health().object_store_error.is_some();
+                sleep(if is_failing { CHECK_INTERVAL_WHILE_FAILING } else { CHECK_INTERVAL }).await;
+                self.report(self.check().await.err());
+            }
+        };
+        stop.run_until_cancelled(futures::future::join(checks, self.count())).await;
+        self.bucket().begin_shutdown();
+    }
+
+    /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.
+    async fn count(&self) {
+        let Some(counter) = &self.counter else { return };
+        loop {
+            let may_advance = self.store.is_released() && self.is_compared.load(Ordering::Relaxed);
+            // A full disk and a failing store are reported elsewhere.
+            let is_advanced = may_advance && matches!(timeout(CHECK_TIMEOUT, counter.advance()).await, Ok(Ok(())));
+            sleep(if is_advanced { COUNT_INTERVAL } else { CHECK_INTERVAL_WHILE_FAILING }).await;
+        }
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        if !self.store.is_released() {
+            self.verify_claim(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error))?;
+        }
+        if !self.store.is_released() || !self.is_compared.load(Ordering::Relaxed) {
+            let suspects = self.find_outdated().await.map_err(|error| with_causes(&error))?;
+            self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
+        }
+        let checked = timeout(CHECK_TIMEOUT, self.bucket().for_health_checks().ensure_claimed_and_owned()).await;
+        checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))?.map_err(|error| with_causes(&error))
+    }
+
+    async fn verify_claim(&self, timeout: Duration) -> Result<(), OpenError> {
+        let id = &self.cluster.cluster().id;
+        let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
+        let mark = match (self.store.claim(id, &fresh_mark, timeout).await, self.cluster.meta().store()) {
+            // The metadata says that the restore has ended, so a delayed write of a former leader has undone its end.
+            (Err(ClaimError::Restoring), Some(mark)) => {
+                self.adopter
+                    .bucket
+                    .replace_claim(&Claim::new(id, &mark, Vec::new()))
+                    .await
+                    .map_err(ClaimError::from)?;
+                mark
+            }
+            (claimed, _) => claimed?,
+        };
+        if self.is_shared {
+            self.compare_with_cluster(mark).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
+    /// this node's disk is an old copy.
+    async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
+        let (manifests_max, wait) =
+            if self.may_catch_up { (usize::MAX, Duration::MAX) } else { (COMPARED_MANIFESTS_MAX, CHECK_TIMEOUT) };
+        let compare = async {
+            match &self.counter {
+                Some(counter) if !self.may_catch_up && counter.is_behind().await? => Ok(None),
+                _ => self.adopter.find_outdated(manifests_max).await.map(Some),
+            }
+        };
+        let error = match timeout(wait, compare).await {
+            Ok(Ok(Some(suspects))) => return Ok(Some(suspects)),
+            Ok(Ok(None)) => return Err(self.refuse("this node kept running after its disk was copied".to_owned())),
+            Ok(Err(error)) => with_causes(&error),
+            Err(_) => format!("no result within {wait:?}"),
+        };
+        warn!(error, "cannot check that the object store is not newer than --storage.path, retrying");
+        Ok(None)
+    }
+
+    /// Lets the node use the store, unless the metadata has been rolled back. If there are suspects, it waits for a
+    /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
+    async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
+        let is_compared = suspects.is_some();
+        let (mut suspects, mut has_replayed) = (suspects.unwrap_or_default(), false);
+        while self.may_catch_up && !has_succeeded(self.take_over_eras(&mut suspects).await).await? {}
+        while !suspects.is_empty() {
+            let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
+                sleep(QUORUM_PAUSE).await;
+                continue;
+            };
+            suspects = confirmed;
+            let Some(Outdated { tenant, partition, stored, known }) = suspects.first() else { break };
+            if !self.may_catch_up {
+                return Err(self.refuse(format!(
+                    "tenant {tenant} has manifest version {stored} in partition {partition}, and the cluster knows only version {known}"
+                )));
+            }
+            info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
+            has_replayed |= has_succeeded(self.catch_up(suspects.clone()).await).await?;
+        }
+        while self.may_catch_up && !has_replayed {
+            has_replayed = has_succeeded(self.replay_if_behind().await).await?;
+        }
+        self.is_compared.store(is_compared, Ordering::Relaxed);
+        self.store.release();
+        Ok(())
+    }
+
+    /// Adds the eras that began after the disks were copied. The manifests of their partitions become suspects.
+    async fn take_over_eras(&self, suspects: &mut Vec<Outdated>) -> Result<(), RestoreError> {
+        let eras = SavedState::read(&self.adopter.bucket).await?.eras;
+        if !eras.is_empty() {
+            restore_eras(&self.cluster, eras).await?;
+            self.adopter.create_partitions().await?;
+            *suspects = self.adopter.find_outdated(usize::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// Replays the shipped WAL if this node's disk is an old copy. The WAL may be newer even if no manifest is.
+    async fn replay_if_behind(&self) -> Result<(), RestoreError> {
+        match &self.counter {
+            Some(counter) if counter.is_behind().await? => self.catch_up(Vec::new()).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
+        SavedState::restore_layouts(&self.adopter.bucket, self.cluster.meta()).await?;
+        self.adopter.catch_up(outdated).await
+    }
+
+    /// Makes the node stop, and returns the error.
+    fn refuse(&self, evidence: String) -> RestoreError {
+        self.evidence.send_replace(Some(evidence.clone()));
+        self.store_is_newer(evidence)
+    }
+
+    fn store_is_newer(&self, evidence: String) -> RestoreError {
+        RestoreError::StoreIsNewer { evidence, cluster: self.cluster.cluster().id.clone() }
+    }
+
+    /// Checks that the other nodes use the same store. They could not read data files in a folder that is not shared.
+    async fn compare_with_cluster(&self, mark: String) -> Result<(), OpenError> {
+        let meta = self.cluster.meta();
+        let agreed = match meta.store() {
+            Some(known) => Ok(known),
+            None => meta.mark_store(mark.clone()).await,
+        };
+        match agreed {
+            Ok(agreed) if agreed != mark => return Err(OpenError::OtherStore),
+            Ok(_) => {}
+            Err(error) => warn!(
+                error = &error as &dyn std::error::Error,
+                "could not check that all nodes use the same --object-store, the next start checks again"
+            ),
+        }
+        Ok(())
+    }
+
+    /// Publishes the result of a check in the cluster status, and logs it if it has changed.
+    fn report(&self, error: Option<String>) {
+        match (self.cluster.health().object_store_error, &error) {
+            (None, Some(error)) => warn!(
+                error,
+                "cannot use the object store, retrying: ingestion and alerting continue, queries for older samples fail"
+            ),
+            (Some(_), None) => info!("the object store works again"),
+            _ => {}
+        }
+        self.cluster.set_object_store_error(error);
+    }
+}
+
+/// Returns whether an attempt to take over newer data has succeeded. After a temporary error, it pauses before the retry.
+async fn has_succeeded(attempt: Result<(), RestoreError>) -> Result<bool, RestoreError> {
+    match attempt {
+        Err(error) if error.is_temporary() => {
+            warn!(error = with_causes(&error), "cannot take over the newer data in the object store yet, retrying");
+            sleep(CHECK_INTERVAL_WHILE_FAILING).await;
+            Ok(false)
+        }
+        done => done.map(|()| true),
+    }
+}
+
+/// Opens the store without any check.
+pub fn open_bucket(config: &NodeConfig, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
+    Ok(Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?)
+}
+
+/// Returns the URL from the flag, or that of a folder below the storage path.
+fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
+    config.object_store.clone().map_or_else(|| default_object_store_url(&config.storage_path), Ok)
+}
+
+pub fn default_object_store_url(storage_path: &std::path::Path) -> Result<String, OpenError> {
+    let path = storage_path.join(OBJECTS_DIR);
+    let absolute =
+        std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
+    Ok(format!("file://{}", absolute.display()))
+}

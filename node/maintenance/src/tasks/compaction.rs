@@ -1,0 +1,269 @@
+//! Compacts the data files of the partitions that this node leads. Each manifest has at most one merge at a time.
+//! Sealing runs concurrently and does not wait for them.
+
+use std::sync::Arc;
+
+use futures::{StreamExt, stream};
+use pharos_model::{TenantId, TimestampMs};
+use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
+use pharos_storage::downsample::RESOLUTIONS_MS;
+use pharos_storage::manifest::{CommitError, WriterTerm};
+use pharos_storage::retention::{
+    ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, SeriesRetention, newest_ms,
+};
+use pharos_storage::select::PartitionReader;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
+
+/// The first peer protocol version in which files are compacted. An older leader would not recognize that a block is
+/// part of a compacted file.
+const COMPACTED_FILES_SINCE: u32 = 5;
+/// The first peer protocol version with downsampled files. Older nodes cannot read a manifest that lists one.
+const DOWNSAMPLED_FILES_SINCE: u32 = 6;
+/// A data file is deleted as a whole, so it may cover at most this fraction of the retention. Prometheus has the same
+/// rule for its blocks.
+const RETENTION_PARTS: i64 = 10;
+
+/// A merge may use at most this fraction of the available disk space. Its data exists twice until no query reads the
+/// inputs any more, and so does the data of the previous merge.
+const SPACE_PARTS: u64 = 4;
+
+/// Each concurrent merge needs this many of the node's cores and this much of its memory, of which it uses the reserve.
+const CORES_PER_MERGE: usize = 4;
+const MEMORY_BYTES_PER_MERGE: u64 = 8 << 30;
+const MERGES_AT_ONCE_MAX: usize = 8;
+/// This many merges of small tenants run in place of one large merge.
+const SMALL_MERGES_PER_MERGE: usize = 4;
+/// A tenant with a larger data file is not small, however few series it has.
+const SMALL_FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Returns how many large merges a node may run at the same time.
+pub fn merges_at_once(cores: usize, memory_bytes: u64) -> usize {
+    (cores / CORES_PER_MERGE).min((memory_bytes / MEMORY_BYTES_PER_MERGE) as usize).clamp(1, MERGES_AT_ONCE_MAX)
+}
+
+/// A tenant of a partition that may have files to compact or to expire.
+struct Candidate {
+    reader: PartitionReader,
+    tenant: TenantId,
+    /// See [`merge_rule`].
+    shares: u64,
+}
+
+fn closed_until_ms(reader: &PartitionReader, tenant: &TenantId) -> TimestampMs {
+    reader.partition().extent(tenant).map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms)
+}
+
+/// Returns whether nodes with this protocol version support downsampled files.
+pub fn has_downsampled(protocol: u32) -> bool {
+    protocol >= DOWNSAMPLED_FILES_SINCE
+}
+
+/// Runs compaction until `stop` is cancelled. A merge in progress is abandoned, and the next leader starts it again.
+pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    let pause = look_pause(maintenance.seal_interval);
+    let work = async {
+        let mut had_space = true;
+        loop {
+            tokio::time::sleep(maintenance.local.pass_pause(pause)).await;
+            let has_space = maintenance.retention.available_bytes() != Some(0);
+            maintenance.metrics.compaction_paused.set(i64::from(!has_space));
+            if had_space && !has_space {
+                warn!(
+                    "compaction is paused: less than a tenth of the disk with the data files is free. No data is lost. Free disk space or shorten the retention"
+                );
+            }
+            had_space = has_space;
+            maintenance.compact().await;
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = work => {}
+    }
+}
+
+/// Returns the limits for merged files. `shares` is the number of manifests, because size-based retention deletes the
+/// oldest file of all of them at once. `available_bytes` is the free disk space.
+fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
+    let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
+    let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
+    MergeRule {
+        block_ms,
+        span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
+        bytes_max: available_bytes
+            .map_or(of_retention, |available_bytes| of_retention.min(available_bytes / SPACE_PARTS)),
+    }
+}
+
+impl Maintenance {
+    /// Compacts until no work is left, round-robin over all partitions and tenants. It sleeps for as long as it works,
+    /// because the backlog may span years of data.
+    pub(super) async fn compact(&self) {
+        self.expiry.retain(|partition| self.local.owner(partition).is_some(), &self.metrics);
+        while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
+            let began = self.clock.monotonic();
+            if self.compact_in_turn().await == 0 {
+                break;
+            }
+            tokio::time::sleep(self.clock.monotonic().saturating_sub(began)).await;
+        }
+    }
+
+    /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
+    async fn compact_in_turn(&self) -> usize {
+        let (mut large, mut small) = (Vec::new(), Vec::new());
+        let (retention, available_bytes) = (self.retention.rule(), self.retention.available_bytes());
+        for (reader, _) in self.local.led_partitions() {
+            // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
+            let versions = reader.catalog().versions().await.unwrap_or_default();
+            let tenants = versions.len().max(reader.partition().tenant_count());
+            let shares = tenants as u64 * u64::from(self.local.cluster.partitions());
+            let compactor = self.compactor(&reader, &retention, shares, available_bytes);
+            for (tenant, version) in versions {
+                tokio::task::coop::consume_budget().await;
+                let Ok(manifest) = reader.catalog().listed(&tenant, version).await else { continue };
+                // Retention by series is always evaluated, because it times the notice before a large deletion.
+                if self.retention.of_series(&tenant).is_some()
+                    || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
+                {
+                    let is_small = manifest
+                        .all_files()
+                        .all(|file| file.rows <= SMALL_SERIES_MAX as u64 && file.bytes <= SMALL_FILE_BYTES_MAX);
+                    let candidates = if is_small { &mut small } else { &mut large };
+                    candidates.push(Candidate { reader: reader.clone(), tenant, shares });
+                }
+            }
+        }
+        self.compact_all(large, self.merges_at_once).await
+            + self.compact_all(small, self.merges_at_once * SMALL_MERGES_PER_MERGE).await
+    }
+
+    async fn compact_all(&self, candidates: Vec<Candidate>, at_once: usize) -> usize {
+        let newest = NewestSamples::default();
+        let merges = stream::iter(candidates).map(|candidate| self.compact_one(candidate, &newest));
+        let merged: Vec<bool> = merges.buffer_unordered(at_once).collect().await;
+        merged.into_iter().map(usize::from).sum()
+    }
+
+    async fn compact_one(&self, candidate: Candidate, newest: &NewestSamples) -> bool {
+        let Candidate { reader, tenant, shares } = &candidate;
+        // Check leadership again, because the previous merge may have outlasted it.
+        let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
+        let (left_out, default_ms) = match self.retention.of_series(tenant) {
+            None => (None, self.retention.rule().time_ms),
+            Some(rules) => {
+                let default_ms = rules.default_ms;
+                let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
+                let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
+                (self.expire_series(reader, tenant, rules, owner, newest_sample_ms).await, default_ms)
+            }
+        };
+        let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
+        let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
+        compactor.retention = left_out;
+        // A failure has already been logged and is retried later.
+        matches!(compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await, Ok(Some(_)))
+    }
+
+    fn compactor(
+        &self,
+        reader: &PartitionReader,
+        retention: &RetentionRule,
+        shares: u64,
+        available_bytes: Option<u64>,
+    ) -> Compactor {
+        let block_ms = self.seal_interval.as_millis() as i64;
+        let available_bytes = available_bytes.map(|bytes| bytes / self.merges_at_once as u64);
+        let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some());
+        Compactor {
+            catalog: reader.catalog().clone(),
+            cache: self.local.cache.clone(),
+            metrics: self.metrics.clone(),
+            clock: self.clock.clone(),
+            rule: merge_rule(block_ms, retention, shares, available_bytes),
+            retention: None,
+            resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
+                true => RESOLUTIONS_MS.to_vec(),
+                false => Vec::new(),
+            },
+        }
+    }
+
+    /// Drops the files whose series have all expired. Returns the data to omit from newly written files, or `None` if
+    /// nothing is to be omitted for now.
+    async fn expire_series(
+        &self,
+        reader: &PartitionReader,
+        tenant: &TenantId,
+        rules: Arc<SeriesRetention>,
+        owner: WriterTerm,
+        newest_sample_ms: Option<TimestampMs>,
+    ) -> Option<LeftOut> {
+        let catalog = reader.catalog();
+        let context = ExpiryContext {
+            catalog: catalog.clone(),
+            cache: self.local.cache.clone(),
+            metrics: self.metrics.clone(),
+            clock: self.clock.clone(),
+            reads_max: READS_MAX,
+        };
+        let newest =
+            Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
+        let expired = async {
+            let newest_ms = newest_ms(&*catalog.current(tenant).await?, newest);
+            let cutoff = SeriesCutoff { rules, newest_ms, downsampled_ms: self.downsampling.keep_ms };
+            Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
+        };
+        match expired.await {
+            Ok((plan, cutoff)) => (!plan.is_on_notice).then_some(LeftOut { cutoff, rewrite: plan.rewrite }),
+            Err(error) => {
+                let (error, partition) = (&error as &dyn std::error::Error, catalog.partition());
+                warn!(error, %tenant, %partition, "cannot delete expired data, retrying");
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_model::TenantId;
+
+    use super::super::wrong_clock_tests::{Cluster, HOUR_MS};
+    use super::*;
+    use crate::retention::Retention;
+
+    #[test]
+    fn a_file_is_at_most_a_tenth_of_what_is_kept() {
+        let day_ms = 24 * HOUR_MS;
+        let rule = |time_ms, bytes| merge_rule(1, &RetentionRule { time_ms, bytes }, 24, None);
+        assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
+        assert_eq!(rule(Some(15 * day_ms), None).span_ms_max, 36 * HOUR_MS);
+        assert_eq!(rule(None, Some(240 << 30)).bytes_max, 1 << 30);
+        let available_bytes = |available_bytes| {
+            merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(available_bytes))
+        };
+        assert_eq!((available_bytes(400).bytes_max, available_bytes(1 << 40).bytes_max), (100, 1 << 30));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_compacts_the_files_of_a_day() {
+        let mut cluster = Cluster::of(1).await;
+        cluster.first.retention = Retention::of(None, None);
+        cluster.pass(54 * HOUR_MS).await;
+        let catalog = cluster.first.local.catalogs.get(pharos_model::PartitionId(0)).clone();
+        let manifest = catalog.current(&TenantId::anonymous()).await.unwrap();
+        let compacted = manifest.files.iter().filter(|file| file.level == 1).count();
+        assert!(compacted >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);
+        cluster.has_all("pushed", 50).await;
+    }
+
+    #[test]
+    fn concurrent_merges_need_both_cores_and_memory() {
+        let at_once = |(cores, gib): (usize, u64)| merges_at_once(cores, gib << 30);
+        assert_eq!([(2, 64), (64, 4), (16, 64), (16, 16), (128, 512)].map(at_once), [1, 1, 4, 2, 8]);
+    }
+}

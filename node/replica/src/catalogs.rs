@@ -1,0 +1,58 @@
+//! The catalog of each partition. A node needs them all, because it may get any replica and may read any data file.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use pharos_fs::Disk;
+use pharos_model::PartitionId;
+use pharos_model::schedule::PARTITIONS_MAX;
+use pharos_storage::manifest::{Catalog, ManifestPeers, PointerStore};
+use pharos_storage::object::Bucket;
+
+/// Creates each catalog when it is first used, because the cluster can grow at any time.
+#[derive(Debug)]
+pub struct Catalogs {
+    bucket: Bucket,
+    pointers: Arc<dyn PointerStore>,
+    retired_grace_ms: i64,
+    fallback: Option<Fallback>,
+    created: Vec<OnceLock<Arc<Catalog>>>,
+}
+
+/// Where manifests are found while a remote object store is unavailable.
+#[derive(Debug)]
+pub struct Fallback {
+    /// The parent of the directories in which this node caches them.
+    pub cache_dir: PathBuf,
+    pub peers: Arc<dyn ManifestPeers>,
+}
+
+impl Catalogs {
+    pub fn new(
+        bucket: Bucket,
+        pointers: Arc<dyn PointerStore>,
+        retired_grace_ms: i64,
+        fallback: Option<Fallback>,
+    ) -> Self {
+        Self { bucket, pointers, retired_grace_ms, fallback, created: vec![OnceLock::new(); PARTITIONS_MAX.into()] }
+    }
+
+    /// Returns the object store that all partitions share.
+    pub fn bucket(&self) -> &Bucket {
+        &self.bucket
+    }
+
+    /// # Panics
+    /// If no cluster can have this partition.
+    pub fn get(&self, id: PartitionId) -> &Arc<Catalog> {
+        self.created[usize::from(id.0)].get_or_init(|| {
+            let catalog = Catalog::new(id, self.bucket.clone(), Arc::clone(&self.pointers), self.retired_grace_ms);
+            Arc::new(match &self.fallback {
+                Some(Fallback { cache_dir, peers }) => catalog
+                    .with_local_cache(Arc::new(Disk), cache_dir.join(id.0.to_string()))
+                    .with_peers(Arc::clone(peers)),
+                None => catalog,
+            })
+        })
+    }
+}

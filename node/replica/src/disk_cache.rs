@@ -1,0 +1,80 @@
+//! Sizes and updates the cache of indexes and pages on this node's disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_fs::Disk;
+use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
+use pharos_storage::manifest::CommitError;
+use pharos_storage::select::ReadError;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::config::NodeConfig;
+use crate::disk_space::DiskSpace;
+use crate::local_partitions::LocalPartitions;
+
+/// The cache directory in `--storage.path`.
+const CACHE_DIR: &str = "cache";
+/// Without `--storage.cache.size`, the cache takes this fraction of the disk space that would be free without it, up to
+/// `DEFAULT_BYTES_MAX`.
+const DEFAULT_PARTS: u64 = 10;
+const DEFAULT_BYTES_MAX: u64 = 10 << 30;
+
+/// Opens the cache. Returns `None` if the data files are in a directory, or if the cache cannot be opened, in which
+/// case the node runs without it.
+pub fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
+    if !config.has_bucket() {
+        return None;
+    }
+    let dir = config.storage_path.join(CACHE_DIR);
+    let bytes_max = |cached| {
+        config.cache_bytes.unwrap_or_else(|| default_bytes(DiskSpace::of(&dir).map(|disk| disk.free_bytes), cached))
+    };
+    let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
+    let opened = opened.inspect_err(|error| {
+        warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read directly from the bucket, and no data is lost");
+    });
+    opened.ok().filter(|_| config.cache_bytes != Some(0)).map(Arc::new)
+}
+
+fn default_bytes(free: Option<u64>, cached: u64) -> u64 {
+    (free.unwrap_or(0).saturating_add(cached) / DEFAULT_PARTS).min(DEFAULT_BYTES_MAX)
+}
+
+/// Keeps the indexes of this node's replicas in the disk cache, starting when the node starts.
+pub async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
+    let work = async {
+        while local.cache.has_disk() {
+            if let Err(error) = follow(&local).await {
+                warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch indexes on demand");
+            }
+            tokio::time::sleep(local.pass_pause(pause)).await;
+        }
+        std::future::pending().await
+    };
+    stop.run_until_cancelled(work).await.unwrap_or(())
+}
+
+async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
+    let (readers, mut manifests) = (local.all(), Vec::new());
+    for catalog in readers.iter().map(|reader| reader.catalog()) {
+        for manifest in catalog.all_manifests().await.map_err(CommitError::from)? {
+            manifests.push(manifest?);
+        }
+    }
+    // A node that has just started may not have opened its replicas yet, and would empty the cache.
+    let Some(reader) = readers.first() else { return Ok(()) };
+    local.cache.follow_manifests(reader.catalog().bucket(), &manifests).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn by_default_it_takes_a_tenth_of_the_free_disk_however_full_it_is_itself() {
+        assert_eq!([default_bytes(Some(1000), 0), default_bytes(Some(900), 100)], [100, 100]);
+        assert_eq!(default_bytes(Some(u64::MAX), 1), DEFAULT_BYTES_MAX);
+    }
+}

@@ -1,0 +1,206 @@
+//! The fence of a partition, which refuses appends that were routed by an outdated tenant registry or without knowledge
+//! of a new era. The records are described in `docs/format/tenant-layouts.md` and `docs/format/eras.md`.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use pharos_cluster::meta::LAYOUTS_SINCE;
+use pharos_model::TimestampMs;
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_u64, put_varint};
+use pharos_storage::partition::Partition;
+use pharos_storage::record::Command;
+
+const KIND_ROUTED: u8 = 140;
+const KIND_CENSUS: u8 = 141;
+const KIND_ROUTED_IN_ERA: u8 = 143;
+const KIND_END_ERA: u8 = 144;
+const RESPONSE_HAS_LATER_SAMPLES: u8 = 250;
+const RESPONSE_ERA_ENDED: u8 = 251;
+const RESPONSE_TENANTS: u8 = 252;
+const RESPONSE_FENCED: u8 = 254;
+/// The epoch of samples that return to the partition which they came from, and so pass any fence.
+const ANY_EPOCH: u64 = u64::MAX;
+
+#[derive(Debug, Default)]
+pub struct Fence(Mutex<State>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct State {
+    /// The lowest epoch of the registry whose appends the partition accepts.
+    epoch: u64,
+    end: Option<EraEnd>,
+}
+
+/// The sample time at which an era ends, because the next one starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EraEnd {
+    pub era: u64,
+    pub at_ms: TimestampMs,
+}
+
+/// The reason why a fence has refused an append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The registry has reached this epoch.
+    Epoch(u64),
+    /// The append has a sample beyond the newest era that its router knew.
+    EraEnded,
+}
+
+impl Fence {
+    pub fn epoch(&self) -> u64 {
+        self.0.lock().epoch
+    }
+
+    /// Applies a command of the fence, or passes the command on to `next` unless it is refused.
+    pub(super) fn apply(&self, command: &Bytes, store: &Partition, next: impl FnOnce(&Bytes) -> Bytes) -> Bytes {
+        let state = *self.0.lock();
+        if let Some((epoch, era, inner)) = open_routed(command) {
+            state.refusal(epoch, era, inner).unwrap_or_else(|| next(&command.slice_ref(inner)))
+        } else if let Some((epoch, _)) = open(KIND_CENSUS, command) {
+            self.0.lock().epoch = state.epoch.max(epoch);
+            let tenants = store.tenants_with_series();
+            let mut response = header(RESPONSE_TENANTS, tenants.len() as u64);
+            tenants.iter().for_each(|tenant| put_prefixed(&mut response, tenant.as_str().as_bytes()));
+            response.into()
+        } else if let Some(end) = open_end(command) {
+            if store.extents().iter().any(|(_, head)| head.max_ts >= Some(end.at_ms)) {
+                return Bytes::from_static(&[RESPONSE_HAS_LATER_SAMPLES]);
+            }
+            // An end is only ever postponed, so a command that arrives late changes nothing.
+            self.0.lock().end = state.end.max(Some(end));
+            Bytes::new()
+        } else if *command == forget_end() {
+            self.0.lock().end = None;
+            Bytes::new()
+        } else if state != State::default() && is_append(command) {
+            state.refusal(0, 0, command).unwrap_or_else(|| next(command))
+        } else {
+            next(command)
+        }
+    }
+
+    /// Returns nothing for a fence that was never raised.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (state, mut out) = (*self.0.lock(), Vec::new());
+        if state != State::default() {
+            put_u64(&mut out, state.epoch);
+        }
+        if let Some(EraEnd { era, at_ms }) = state.end {
+            put_varint(&mut out, era);
+            put_signed(&mut out, at_ms);
+        }
+        out
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let (mut reader, mut state) = (Reader::new(bytes), State::default());
+        if !reader.is_empty() {
+            state.epoch = reader.u64("layout fence")?;
+        }
+        if !reader.is_empty() {
+            state.end = Some(EraEnd { era: reader.varint("era")?, at_ms: reader.signed("end of an era")? });
+        }
+        reader.end().map(|()| Self(Mutex::new(state)))
+    }
+
+    pub(super) fn replace(&self, other: &Self) {
+        let state = *other.0.lock();
+        *self.0.lock() = state;
+    }
+}
+
+impl State {
+    /// Returns the response to an append that is refused. `era` is the newest one that its router knew.
+    fn refusal(self, epoch: u64, era: u64, append: &[u8]) -> Option<Bytes> {
+        if epoch < self.epoch {
+            return Some(header(RESPONSE_FENCED, self.epoch).into());
+        }
+        let end = self.end.filter(|end| epoch != ANY_EPOCH && era <= end.era)?;
+        let Ok(Command::Append(record)) = Command::decode(append) else { return None };
+        let times = record.known_ts.iter().chain(record.fresh.iter().map(|fresh| &fresh.ts));
+        // The head rejects a sample that is too far ahead by itself, and the others of its record must not wait for it.
+        let is_beyond = |ts: &TimestampMs| (end.at_ms..=record.limits.max_timestamp_ms).contains(ts);
+        let is_beyond = times.chain(record.start_timestamps.zero_samples()).any(is_beyond);
+        // The ends of earlier eras are not kept, so a router that is further behind must update in any case.
+        (era < end.era || is_beyond).then(|| Bytes::from_static(&[RESPONSE_ERA_ENDED]))
+    }
+}
+
+/// Adds the epoch and the newest era by which an append was routed. While both are 0, the command stays as it is.
+pub fn routed(epoch: u64, era: usize, command: Bytes) -> Bytes {
+    if (epoch, era) == (0, 0) {
+        return command;
+    }
+    let mut out = header(if era == 0 { KIND_ROUTED } else { KIND_ROUTED_IN_ERA }, epoch);
+    if era > 0 {
+        put_varint(&mut out, era as u64);
+    }
+    [&out[..], &command[..]].concat().into()
+}
+
+/// Lets a command that restores the partition's own data pass the fence.
+pub fn exempt(protocol: u32, command: Bytes) -> Bytes {
+    if protocol >= LAYOUTS_SINCE && is_append(&command) { routed(ANY_EPOCH, 0, command) } else { command }
+}
+
+pub fn refusal(response: &[u8]) -> Option<Refusal> {
+    let by_epoch = open(RESPONSE_FENCED, response).map(|(epoch, _)| Refusal::Epoch(epoch));
+    by_epoch.or((response == [RESPONSE_ERA_ENDED]).then_some(Refusal::EraEnded))
+}
+
+/// Encodes a command that raises the fence and lists the tenants that have series.
+pub fn census(epoch: u64) -> Bytes {
+    header(KIND_CENSUS, epoch).into()
+}
+
+/// Decodes the response to [`census`].
+pub fn decode_tenants(response: &[u8]) -> Result<Vec<String>, Malformed> {
+    let (count, names) = open(RESPONSE_TENANTS, response).ok_or(Malformed("list of tenants"))?;
+    let mut reader = Reader::new(names);
+    (0..count).map(|_| reader.prefixed_str("tenant id").map(str::to_owned)).collect()
+}
+
+/// Encodes a command that ends an era, unless the partition already has a sample beyond that end. The response is empty
+/// if it has succeeded.
+pub fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
+    let mut out = header(KIND_END_ERA, era);
+    put_signed(&mut out, at_ms);
+    out.into()
+}
+
+/// Encodes a command that removes the end of an era. It is only for a partition that is being restarted, whose end may
+/// belong to an era that recovered metadata has lost. The preparation of an era sets it again after a restart.
+pub fn forget_end() -> Bytes {
+    Bytes::from_static(&[KIND_END_ERA])
+}
+
+fn is_append(command: &[u8]) -> bool {
+    matches!(Command::decode(command), Ok(Command::Append(_)))
+}
+
+fn header(kind: u8, number: u64) -> Vec<u8> {
+    let mut out = vec![kind];
+    put_varint(&mut out, number);
+    out
+}
+
+/// Returns the number and the remaining bytes of a record, if it is of this kind.
+fn open(kind: u8, bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let mut reader = Reader::new(bytes.strip_prefix(&[kind])?);
+    Some((reader.varint("header").ok()?, reader.rest()))
+}
+
+/// Returns the epoch, the era and the inner command.
+fn open_routed(command: &[u8]) -> Option<(u64, u64, &[u8])> {
+    if let Some((epoch, inner)) = open(KIND_ROUTED, command) {
+        return Some((epoch, 0, inner));
+    }
+    let (epoch, rest) = open(KIND_ROUTED_IN_ERA, command)?;
+    let mut reader = Reader::new(rest);
+    Some((epoch, reader.varint("era").ok()?, reader.rest()))
+}
+
+fn open_end(command: &[u8]) -> Option<EraEnd> {
+    let (era, rest) = open(KIND_END_ERA, command)?;
+    Some(EraEnd { era, at_ms: Reader::new(rest).signed("end of an era").ok()? })
+}

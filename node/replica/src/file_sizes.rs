@@ -1,0 +1,67 @@
+//! Collects the sizes of all data files for the retention size. The totals of a partition come from one of its
+//! replicas, so that a node need not hold the manifests of the whole cluster.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use pharos_cluster::liveness::Liveness;
+use pharos_model::PartitionId;
+use pharos_rpc::peers::CallError;
+use pharos_storage::manifest::PointerError;
+use pharos_storage::retention::FileSizes;
+use tracing::debug;
+
+use crate::local_partitions::LocalPartitions;
+use crate::peers::client::{decode, encode, method, rejected};
+
+/// The first peer protocol version in which nodes report the sizes of their files.
+const REPORTED_SINCE: u32 = 7;
+/// Timeout for a replica's totals. This node then reads the manifests itself.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const PARTITIONS_AT_ONCE: usize = 8;
+
+/// Returns the current totals of all partitions. Without `peers`, this node reads all manifests.
+pub async fn collect(local: &LocalPartitions, peers: Option<&Liveness>) -> Result<FileSizes, PointerError> {
+    let partitions: Vec<PartitionId> = local.partitions().collect();
+    let parts = stream::iter(partitions).map(|partition| of_partition(local, peers, partition));
+    let (mut parts, mut all) = (parts.buffer_unordered(PARTITIONS_AT_ONCE), FileSizes::default());
+    while let Some(part) = parts.next().await {
+        all.merge(part?);
+    }
+    Ok(all)
+}
+
+async fn of_partition(
+    local: &LocalPartitions,
+    peers: Option<&Liveness>,
+    partition: PartitionId,
+) -> Result<FileSizes, PointerError> {
+    if let Some(peers) = peers
+        && local.cluster.protocol() >= REPORTED_SINCE
+        && local.stores.get(partition).is_none()
+        && let Some(sizes) = ask_replica(local, peers, partition).await
+    {
+        return Ok(sizes);
+    }
+    FileSizes::of_partition(local.catalogs.get(partition)).await
+}
+
+async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: PartitionId) -> Option<FileSizes> {
+    let topology = local.cluster.meta().topology().borrow().clone();
+    let mut nodes = peers.filter_alive(topology.placement.get(usize::from(partition.0))?.replicas.iter().copied());
+    nodes.remove(&local.cluster.node_id());
+    // Different partitions choose different replicas, so that no node answers for all of them.
+    let node = *nodes.iter().nth(usize::from(partition.0).checked_rem(nodes.len())?)?;
+    let answer = peers.peers().call(node, method::FILE_SIZES, encode(&partition.0), REPORT_TIMEOUT).await;
+    let sizes = answer.and_then(|answer| decode::<FileSizes>(&answer));
+    sizes.inspect_err(|error| debug!(%error, %node, %partition, "no file sizes from a replica")).ok()
+}
+
+/// Responds to another node's request for the totals of a partition.
+pub async fn answer(local: &LocalPartitions, partition: u16) -> Result<Bytes, CallError> {
+    let catalog = (partition < local.cluster.partitions()).then(|| local.catalogs.get(PartitionId(partition)));
+    let catalog = catalog.ok_or_else(|| rejected(format!("partition {partition} does not exist")))?;
+    let sizes = FileSizes::of_partition(catalog).await.map_err(|error| rejected(error.to_string()))?;
+    Ok(encode(&sizes))
+}

@@ -1,0 +1,26 @@
+//! The replicas that this node holds: their state machines and stores, and which of them the node leads.
+//!
+//! A replica is read only after it has applied the Raft log up to its leader's read index.
+
+pub mod catalogs;
+pub mod deletion_markers;
+pub mod dropped_tenants;
+pub mod fence;
+pub mod local_partitions;
+pub mod manifest_pointers;
+pub mod ownership;
+pub mod series_labels;
+pub mod shippers;
+pub mod state_machine;
+pub mod stores;
+
+// What the crates above this one share.
+pub mod applied_version;
+pub mod config;
+pub mod disk_cache;
+pub mod disk_space;
+pub mod file_sizes;
+mod off_thread;
+pub mod peers;
+
+pub use off_thread::off_thread;

@@ -1,0 +1,244 @@
+//! The state machine of a partition's Raft group. It replicates the samples, the state of the partition's rule groups,
+//! the positions of remote write destinations, the elections of HA pairs and, in one partition, the metrics that batch
+//! jobs have pushed.
+
+mod auxiliary;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+use pharos_ingest::ha::{Elections, RECORD_KIND as HA_RECORD};
+use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
+use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
+use pharos_rules::record::RECORD_KIND as RULE_RECORD;
+use pharos_rules::snapshot::ReplicatedGroups;
+use pharos_storage::partition::{self, Partition};
+use pharos_storage::record;
+
+use super::dropped_tenants::{self, DroppedTenants, RECORD_KIND as DELETION_RECORD};
+use super::fence::Fence;
+use super::series_labels::{self, RECORD_KIND as LABELS_RECORD};
+pub use auxiliary::Malformed;
+use auxiliary::{AuxiliaryReader, AuxiliaryState};
+
+/// Dispatches each committed command by its first byte to the store or to a part of the auxiliary state.
+#[derive(Debug)]
+pub(crate) struct PartitionStateMachine {
+    partition: Arc<Partition>,
+    rules: Arc<ReplicatedGroups>,
+    sent: Arc<Positions>,
+    pushed: Arc<Groups>,
+    fence: Arc<Fence>,
+    elections: Elections,
+    dropped: DroppedTenants,
+}
+
+impl PartitionStateMachine {
+    /// Restores the state machine from a checkpoint. Also returns the Raft group's state from the checkpoint.
+    pub(crate) fn open(
+        partition: Arc<Partition>,
+        checkpoint: Option<Bytes>,
+    ) -> Result<(Self, Option<Bytes>), Malformed> {
+        let (AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, raft_state) = match checkpoint {
+            Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
+            None => (AuxiliaryState::default(), None),
+        };
+        let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
+        Ok((Self { partition, fence: Arc::new(fence), rules, sent, pushed, elections, dropped }, raft_state))
+    }
+
+    /// Returns a live handle to the state of the rule groups.
+    pub(crate) fn rules(&self) -> &Arc<ReplicatedGroups> {
+        &self.rules
+    }
+
+    /// Returns a live handle to the positions of the remote write destinations.
+    pub(crate) fn sent(&self) -> &Arc<Positions> {
+        &self.sent
+    }
+
+    /// Returns a live handle to the pushed metrics.
+    pub(crate) fn pushed(&self) -> &Arc<Groups> {
+        &self.pushed
+    }
+
+    pub(crate) fn fence(&self) -> &Arc<Fence> {
+        &self.fence
+    }
+
+    /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
+    fn apply_deletion(&self, command: &Bytes) -> Bytes {
+        if let Some(tenant) = self.dropped.apply(command) {
+            self.partition.apply(&record::drop_tenant(&tenant));
+            self.rules.drop_tenant(tenant.as_str());
+            self.elections.drop_tenant(&tenant);
+        }
+        Bytes::new()
+    }
+
+    /// Applies a sample command, and records the samples that are older than what remote write has already sent.
+    fn apply_samples(&self, command: &Bytes) -> Vec<u8> {
+        if self.dropped.refuses(command) {
+            return dropped_tenants::REFUSED.to_vec();
+        }
+        let Some(mut noting) = self.sent.noting() else { return self.partition.apply(command) };
+        let (answer, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
+        if let Some(behind) = behind {
+            noting.note(&behind.tenant, &behind.samples);
+        }
+        answer
+    }
+
+    /// Encodes the part of a checkpoint that is not samples.
+    fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
+        with_raft_state(
+            auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections, &self.dropped),
+            raft_state,
+        )
+    }
+}
+
+/// Returns whether the time to apply a command can be long regardless of its size.
+fn may_take_long(command: &Bytes) -> bool {
+    matches!(command.first(), Some(&(RULE_RECORD | PUSH_RECORD | DELETION_RECORD)))
+}
+
+fn with_raft_state(mut beside: Vec<u8>, raft_state: &Bytes) -> Vec<u8> {
+    beside.extend_from_slice(raft_state);
+    beside
+}
+
+impl StateMachine for PartitionStateMachine {
+    fn apply(&self, commands: &[Bytes]) -> Vec<Bytes> {
+        let apply = |command: &Bytes| match command.first() {
+            Some(&RULE_RECORD) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
+            Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
+            Some(&DELETION_RECORD) => self.apply_deletion(command),
+            Some(&LABELS_RECORD) => series_labels::apply(command, &self.partition),
+            Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
+            Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
+            _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
+        };
+        commands.iter().map(apply).collect()
+    }
+
+    fn applies_at_once(&self, commands: &[Bytes]) -> bool {
+        // A short record may copy or complete a large state.
+        !commands.iter().any(may_take_long) && self.partition.applies_at_once(commands)
+    }
+
+    fn does_without_lost_commands(&self) -> bool {
+        // Older samples are in data files, and new samples are unaffected. Rule groups resume from their state before
+        // the lost commands, and destinations receive some samples again.
+        true
+    }
+
+    fn checkpoint_bytes(&self) -> u64 {
+        self.partition.estimated_checkpoint_bytes() as u64
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.partition.charged_bytes()
+    }
+
+    fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
+        let state = self.beside_samples(&raft_state);
+        let capture = self.partition.begin_checkpoint(&state).map_err(store_error)?;
+        let partition = Arc::clone(&self.partition);
+        Ok(Box::new(move || partition.save_checkpoint(capture).map_err(store_error)))
+    }
+
+    fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
+        // The Raft group's own state is sent separately from the export.
+        Ok(Box::new(Outgoing {
+            beside: Bytes::from(auxiliary::encode(
+                &self.fence,
+                &self.rules,
+                &self.sent,
+                &self.pushed,
+                &self.elections,
+                &self.dropped,
+            )),
+            samples: self.partition.export(),
+        }))
+    }
+
+    fn import(self: Arc<Self>) -> Result<Box<dyn Import>, CheckpointError> {
+        let samples = self.partition.import()?;
+        Ok(Box::new(Incoming {
+            machine: self,
+            arriving: AuxiliaryReader::default(),
+            beside: AuxiliaryState::default(),
+            samples,
+        }))
+    }
+}
+
+/// A Raft snapshot that is being sent to another node.
+struct Outgoing {
+    beside: Bytes,
+    samples: partition::Export,
+}
+
+impl Export for Outgoing {
+    fn piece(&self, number: usize) -> Result<Option<Bytes>, CheckpointError> {
+        let is_beside = usize::from(!self.beside.is_empty());
+        Ok(match number.checked_sub(is_beside) {
+            None => Some(self.beside.clone()),
+            Some(number) => self.samples.piece(number),
+        })
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.samples.damage()
+    }
+}
+
+/// A Raft snapshot that is being received from another node.
+struct Incoming {
+    machine: Arc<PartitionStateMachine>,
+    arriving: AuxiliaryReader,
+    beside: AuxiliaryState,
+    samples: partition::Import,
+}
+
+impl Import for Incoming {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
+        match self.arriving.write(bytes)? {
+            Some(bytes) => Ok(self.samples.write(&bytes)?),
+            None => Ok(()),
+        }
+    }
+
+    fn finish(&mut self) -> Result<(), CheckpointError> {
+        self.beside = self.arriving.finish()?;
+        Ok(self.samples.finish()?)
+    }
+
+    fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
+        let Self {
+            machine, beside: AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, samples, ..
+        } = *self;
+        let state =
+            with_raft_state(auxiliary::encode(&fence, &rules, &sent, &pushed, &elections, &dropped), &raft_state);
+        machine.partition.install(samples, &state).map_err(store_error)?;
+        machine.rules.replace(rules);
+        machine.sent.replace(sent);
+        machine.pushed.replace(pushed);
+        machine.fence.replace(&fence);
+        machine.elections.replace(elections);
+        machine.dropped.replace(dropped);
+        Ok(())
+    }
+}
+
+fn store_error(error: partition::CheckpointError) -> CheckpointError {
+    match error {
+        partition::CheckpointError::Sync(_) => CheckpointError::Lost(Box::new(error)),
+        _ => CheckpointError::Store(Box::new(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,165 @@
+//! Runs this node's backfill jobs, one at a time and in turns.
+//!
+//! Invariant: progress is reported only after the samples before it have been acknowledged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillState};
+use pharos_model::causes::with_causes;
+use pharos_model::supervisor::{Need, catch_panic};
+use pharos_model::{ReadScope, TenantId, metrics};
+use pharos_query::QueryOptions;
+use pharos_replica::ownership::OwnedPartitions;
+use pharos_rules::manager::Leadership;
+use pharos_rules::replay::{Replay, ReplayError};
+use prometheus::{IntCounter, IntGauge};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::{plan, write};
+use crate::App;
+use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
+
+/// How long a job runs before it lets the job of another tenant run.
+const TURN: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Maximum length of an error in the metadata.
+const ERROR_CHARS_MAX: usize = 500;
+
+#[derive(Clone)]
+struct Worker {
+    app: Arc<App>,
+    led: Arc<OwnedPartitions>,
+    jobs: IntGauge,
+    samples: IntCounter,
+    errors: IntCounter,
+}
+
+/// Starts the worker, which runs until the node shuts down.
+pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Result<()> {
+    let registry = &app.registry;
+    let worker = Worker {
+        app: Arc::clone(app),
+        led,
+        jobs: metrics::gauge(registry, "pharos_backfill_jobs", "Backfill jobs that this node is running in turns.")?,
+        samples: metrics::counter(
+            registry,
+            "pharos_backfill_samples_total",
+            "Samples that backfill jobs have stored.",
+        )?,
+        errors: metrics::counter(
+            registry,
+            "pharos_backfill_errors_total",
+            "Errors after which a backfill job was retried or has failed.",
+        )?,
+    };
+    let task = app.node.supervisor().run("backfill", Need::Optional, move || worker.clone().run());
+    tokio::spawn(app.stop.clone().run_until_cancelled_owned(task));
+    Ok(())
+}
+
+impl Worker {
+    async fn run(self) {
+        for turn in 0_usize.. {
+            let jobs = self.wait_until(|jobs| !jobs.is_empty()).await;
+            let job = Arc::clone(&jobs[turn % jobs.len()]);
+            let (worker, id) = (self.clone(), job.id.clone());
+            tokio::select! {
+                _ = on_own_thread(&self.app, move |_| worker.take_turn(job)) => {}
+                _ = self.wait_until(|jobs| jobs.iter().all(|job| job.id != id)) => {}
+            }
+        }
+    }
+
+    /// Returns the jobs that this node must run now.
+    fn own_jobs(&self) -> Vec<Arc<Backfill>> {
+        let all = Arc::clone(&self.app.node.meta().backfills().borrow());
+        let is_led = |job: &Backfill| {
+            TenantId::new(&job.tenant).is_ok_and(|tenant| self.led.of_tenant(tenant).is_leader("backfill", &job.id))
+        };
+        all.iter().filter(|job| job.is_running() && all.is_current(job) && is_led(job)).cloned().collect()
+    }
+
+    async fn wait_until(&self, holds: impl Fn(&[Arc<Backfill>]) -> bool) -> Vec<Arc<Backfill>> {
+        let (mut stored, mut leadership) = (self.app.node.meta().backfills(), Leadership::changes(&*self.led));
+        loop {
+            let jobs = self.own_jobs();
+            self.jobs.set(jobs.len() as i64);
+            if holds(&jobs) {
+                return jobs;
+            }
+            // The node owns the first sender, so that outlives this task.
+            tokio::select! {
+                _ = stored.changed() => {}
+                Ok(()) = leadership.changed() => {}
+            }
+        }
+    }
+
+    async fn take_turn(self, job: Arc<Backfill>) {
+        let mut progress = job.progress.clone();
+        let result = catch_panic(self.fill(&job, &mut progress)).await;
+        let Err(error) = result.unwrap_or_else(|panic| Err(ReplayError::Failed(panic))) else { return };
+        self.errors.inc();
+        progress.error = shortened(&error.to_string());
+        let will_retry = matches!(error, ReplayError::Unavailable(_));
+        if !will_retry {
+            progress.state = BackfillState::Failed;
+        }
+        if progress != job.progress {
+            warn!(tenant = job.tenant, id = job.id, %error, will_retry, "a backfill cannot continue");
+            // If this fails too, the next turn meets the error again.
+            let _ = self.report(&job, &progress).await;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+
+    /// Stores slices until the job is done or its turn is over.
+    async fn fill(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
+        let app = &*self.app;
+        let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
+        let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
+        let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
+        let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
+        while let Some(slice) = replay.next_slice().await? {
+            let samples = write::store(app.node.router(), &tenant, &slice).await?;
+            self.samples.inc_by(samples);
+            (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
+            (progress.failed_evaluations, progress.error) = (job.progress.failed_evaluations, String::new());
+            for (planned, counts) in plan.rules.iter().zip(replay.counts()) {
+                let Some(error) = &counts.last_error else { continue };
+                progress.failed_evaluations += counts.failures;
+                progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
+            }
+            if let Some(warning) = history.warnings().first().filter(|_| progress.rule_error.is_empty()) {
+                progress.rule_error = shortened(&format!("warning: {warning}"));
+            }
+            self.report(job, progress).await?;
+            if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {
+                return Ok(());
+            }
+        }
+        info!(%tenant, id = job.id, samples = progress.samples, "finished a backfill");
+        self.report(job, &BackfillProgress { state: BackfillState::Done, error: String::new(), ..progress.clone() })
+            .await
+    }
+
+    async fn report(&self, job: &Backfill, progress: &BackfillProgress) -> Result<(), ReplayError> {
+        let change =
+            BackfillChange::Report { tenant: job.tenant.clone(), id: job.id.clone(), progress: progress.clone() };
+        let changed = self.app.node.meta().change_backfill(change).await;
+        changed.map(drop).map_err(|error| ReplayError::Unavailable(with_causes(&error)))
+    }
+}
+
+/// Applies the tenant's limits, except for its lookback: hiding samples from a rule would store wrong results.
+fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
+    let mut scope = app.node.limits().limit_reads(ReadScope::of(tenant.clone()));
+    scope.limits.oldest_ms = None;
+    QueryOptions { scope: Some(scope), ..QueryOptions::default() }
+}
+
+fn shortened(error: &str) -> String {
+    error.chars().take(ERROR_CHARS_MAX).collect()
+}

@@ -1,0 +1,210 @@
+//! Watches whether rules see current data, from sources that need neither a stored sample nor a quorum: the outcome of
+//! appends, the failure detector, and the reports of live peers. `docs/adr/0027-alerting-during-outages.md` has the
+//! reasons.
+
+mod built_in;
+mod stall;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
+use pharos_alertmanager::dispatch::StaleRules;
+use pharos_model::supervisor::Need;
+use pharos_model::{LabelSet, NodeId, TimestampMs, metrics};
+use pharos_replica::peers::client::{decode, encode, method};
+use pharos_rules::manager::RuleManager;
+use pharos_template::local_zone;
+use prometheus::{IntGauge, Registry};
+use serde::{Deserialize, Serialize};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{info, warn};
+
+use crate::Node;
+use crate::alerting::alertmanager::OwnAlertmanager;
+use crate::alerting::tenants::Tenants;
+use crate::alerting::transport::{AlertingRequest, REQUESTS_PROTOCOL};
+use built_in::BuiltInAlerts;
+pub(crate) use stall::Stall;
+
+/// The interval between checks, and the timeout for a peer's report.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How long a quorum must be lost, and how long appends must keep failing, before that is an outage.
+const QUORUM_LOST_FOR: Duration = Duration::from_secs(20);
+const APPENDS_FAIL_FOR: Duration = Duration::from_secs(60);
+/// A built-in alert is resolved when no node has raised it for this long.
+const ALERT_VALIDITY_MS: i64 = 30_000;
+/// The name under which built-in alerts are sent to external Alertmanagers.
+const GROUP: &str = "pharos;built-in";
+
+/// What a node tells its peers.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Report {
+    /// For how long the node's appends to some partition have been failing.
+    appends_failed_for_ms: Option<u64>,
+    /// The alerting rules that the node cannot evaluate, by group.
+    stale_rules: BTreeMap<String, BTreeSet<String>>,
+    time_zone: String,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct HealthMonitor {
+    pub node: Arc<Node>,
+    pub rules: Arc<RuleManager>,
+    pub alertmanager: Arc<OwnAlertmanager>,
+    pub tenants: Tenants,
+    pub external_alertmanagers: Arc<dyn Notifier>,
+    pub external_url: Arc<str>,
+    /// False for a node that is only an Alertmanager, which has no rules and raises no alerts.
+    pub has_rules: bool,
+}
+
+/// The state that is carried from one check to the next.
+#[derive(Debug, Default)]
+struct Previous {
+    quorum_lost_at: Option<Duration>,
+    alerts_since: BTreeMap<LabelSet, TimestampMs>,
+    /// The task that passes alerts to the built-in Alertmanager, which may wait for peers or for the disk.
+    raising: Option<AbortOnDropHandle<()>>,
+    /// The last time zone of each peer.
+    time_zones: BTreeMap<NodeId, String>,
+}
+
+impl HealthMonitor {
+    pub(crate) fn start(self, registry: &Registry) -> Result<AbortOnDropHandle<()>, prometheus::Error> {
+        let help = "Whether rules keep their firing alerts from being resolved, because recent samples may be missing.";
+        let held = metrics::register(registry, IntGauge::new("pharos_rule_alerts_held", help)?)?;
+        let supervisor = self.node.supervisor().clone();
+        let run = supervisor.run("alerting-health", Need::Optional, move || self.clone().run(held.clone()));
+        Ok(AbortOnDropHandle::new(tokio::spawn(run)))
+    }
+
+    async fn run(self, held: IntGauge) {
+        let mut previous = Previous::default();
+        loop {
+            self.check(&mut previous).await;
+            let is_held = self.has_rules && self.node.lacks_recent_samples();
+            match (held.get() == 1, is_held) {
+                (false, true) => warn!("samples cannot be stored: no alert of a rule is resolved until they can"),
+                (true, false) => info!("samples are being stored, and rules resolve their alerts again"),
+                _ => {}
+            }
+            held.set(i64::from(is_held));
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    async fn check(&self, previous: &mut Previous) {
+        let node = &self.node;
+        let topology = node.meta().topology().borrow().clone();
+        let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
+        let mut alive = node.local.locator.liveness.filter_alive(others);
+        let failure = node.router().health().longest_failure(node.clock().monotonic());
+        let own = Report {
+            appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
+            stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
+            time_zone: local_zone::description(),
+        };
+        node.peer_api.report_alerting(&own);
+        let mut reports = self.reports_of(&alive).await;
+        warn_of_time_zones(&own, &reports, previous);
+        if !self.has_rules {
+            return;
+        }
+        reports.push((node.id(), own));
+        alive.insert(node.id());
+
+        let now = node.clock().monotonic();
+        let lacks_quorum = built_in::partitions_without_quorum(&topology, &alive) > 0;
+        previous.quorum_lost_at = lacks_quorum.then(|| previous.quorum_lost_at.unwrap_or(now));
+        let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
+        node.stall.lock().observe(lacks_quorum || failed_for.is_some(), now);
+
+        let is_quorum_lost = previous.quorum_lost_at.is_some_and(|at| now >= at + QUORUM_LOST_FOR);
+        let stale = StaleRules {
+            all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
+            by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
+        };
+        self.tenants.set_stale_rules(&stale);
+        if let Some(alertmanager) = self.alertmanager.get() {
+            alertmanager.set_stale_rules(stale);
+        }
+        let mut alerts = if is_quorum_lost { built_in::missing_nodes(&topology, &alive) } else { BuiltInAlerts::new() };
+        // Missing nodes explain the failure.
+        if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR && alerts.is_empty())
+            && let Some(own) = topology.members.get(&node.id())
+        {
+            alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
+        }
+        alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
+        self.raise(alerts, previous);
+    }
+
+    /// Returns the reports of those peers that respond in time.
+    async fn reports_of(&self, peers: &BTreeSet<NodeId>) -> Vec<(NodeId, Report)> {
+        if self.node.cluster.protocol() < REQUESTS_PROTOCOL {
+            return Vec::new();
+        }
+        let ask = |peer: NodeId| async move {
+            let request = encode(&AlertingRequest::Health);
+            let response =
+                self.node.local.locator.peers().call(peer, method::ALERTING, request, INTERVAL).await.ok()?;
+            Some((peer, decode::<Report>(&response).ok()?))
+        };
+        let requests: Vec<_> = peers.iter().copied().map(ask).collect();
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    fn raise(&self, alerts: BuiltInAlerts, previous: &mut Previous) {
+        previous.alerts_since.retain(|labels, _| alerts.contains_key(labels));
+        if alerts.is_empty() {
+            return;
+        }
+        let now = self.node.clock().now_ms();
+        let alert = |(labels, summary): (LabelSet, String)| {
+            let runbook = format!("{}/runbooks#{}", self.external_url, labels.get_or_empty("alertname").to_lowercase());
+            Alert {
+                starts_at: *previous.alerts_since.entry(labels.clone()).or_insert(now),
+                labels,
+                annotations: [("summary".to_owned(), summary), ("runbook_url".to_owned(), runbook)].into(),
+                ends_at: Some(now + ALERT_VALIDITY_MS),
+                generator_url: format!("{}/cluster", self.external_url).into(),
+            }
+        };
+        let (alerts, interval_ms) = (alerts.into_iter().map(alert).collect(), INTERVAL.as_millis() as i64);
+        let batch =
+            Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
+        self.external_alertmanagers.notify(batch.clone());
+        if let Some(alertmanager) = self.alertmanager.get().cloned()
+            && previous.raising.as_ref().is_none_or(AbortOnDropHandle::is_finished)
+        {
+            let raise = tokio::spawn(async move { alertmanager.raise(&batch).await });
+            previous.raising = Some(AbortOnDropHandle::new(raise));
+        }
+    }
+}
+
+impl Node {
+    /// Returns whether ingestion is stalled anywhere in the cluster, or was until a moment ago.
+    pub(crate) fn lacks_recent_samples(&self) -> bool {
+        self.stall.lock().lacks_recent_samples(self.clock.monotonic())
+    }
+}
+
+/// Warns once for each peer whose time zone differs.
+fn warn_of_time_zones(own: &Report, peers: &[(NodeId, Report)], previous: &mut Previous) {
+    for (node, Report { time_zone, .. }) in peers {
+        let is_new = previous.time_zones.insert(*node, time_zone.clone()).as_ref() != Some(time_zone);
+        if is_new && *time_zone != own.time_zone {
+            warn!(
+                %node,
+                its_zone = time_zone,
+                own_zone = own.time_zone,
+                "nodes have different time zones, so local times in templates and time intervals depend on the node: set the same TZ on all nodes"
+            );
+        }
+    }
+}

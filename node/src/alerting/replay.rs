@@ -1,0 +1,43 @@
+//! What backtests and backfills share: access to a tenant's history, and the thread on which a replay runs.
+
+mod error;
+mod groups;
+mod history;
+
+use std::sync::Arc;
+
+use pharos_model::tenant::ANONYMOUS;
+use pharos_model::{LabelSet, TenantId};
+use pharos_replica::off_thread;
+use pharos_rules::replay::{Context, Plan, ReplayError};
+use pharos_write::tenant_limits::LimitError;
+use tokio::runtime::Handle;
+
+pub use self::error::ReplayRefused;
+pub use self::groups::RuleSet;
+pub(super) use self::groups::parse;
+pub(super) use self::history::{ClusterHistory, replay_error};
+use crate::App;
+
+/// Runs `work` on a thread of its own, because a replay computes for long between its queries. The work is canceled
+/// when the future is dropped, and when the node shuts down.
+pub(super) async fn on_own_thread<T: Send + 'static, F: Future<Output = T> + 'static>(
+    app: &Arc<App>,
+    work: impl FnOnce(Arc<App>) -> F + Send + 'static,
+) -> Result<T, ReplayError> {
+    let (stop, app, runtime) = (app.stop.child_token(), Arc::clone(app), Handle::current());
+    let _cancel = stop.clone().drop_guard();
+    let done = off_thread(move || runtime.block_on(stop.run_until_cancelled(Box::pin(work(app))))).await;
+    done.ok_or_else(|| ReplayError::Unavailable("the node is shutting down".to_owned()))
+}
+
+pub(super) fn context<'a>(app: &'a App, tenant: &TenantId, history: &'a ClusterHistory) -> Context<'a> {
+    let external_labels = if tenant.as_str() == ANONYMOUS { app.external_labels() } else { LabelSet::empty() };
+    Context { history, clock: &*app.clock, external_labels, external_url: Arc::clone(&app.rules.external_url) }
+}
+
+/// Checks each rule as if it were one range query.
+pub(super) fn check_limits(app: &App, tenant: &TenantId, plan: &Plan) -> Result<(), LimitError> {
+    let length_ms = plan.range.end_ms - plan.range.start_ms;
+    plan.rules.iter().try_for_each(|planned| app.node.limits().check_query(tenant, planned.rule().source(), length_ms))
+}

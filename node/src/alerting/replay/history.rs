@@ -1,0 +1,197 @@
+//! Runs the queries of a replay on the engine. They queue with the tenant's requests, so they never delay live rules.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use pharos_memory::{Account, MemoryError, MemoryKind};
+use pharos_model::vector::Point;
+use pharos_model::{CounterResetHint, LabelSet, Sample, TenantId, TimestampMs};
+use pharos_query::annotation::{is_about_lost_file, is_about_remote_store};
+use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
+use pharos_query::{Engine, HistogramSample, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value};
+use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps};
+
+use crate::App;
+use crate::alerting::rules::elements;
+
+/// Maximum number of samples that a query of several steps holds. A larger query is split.
+const RANGE_SAMPLES_MAX: u64 = 8_000_000;
+const WARNINGS_MAX: usize = 20;
+/// Memory is reserved in multiples of this size.
+const RESERVATION_BYTES: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(crate) struct ClusterHistory {
+    engine: Arc<Engine>,
+    tenant: TenantId,
+    options: QueryOptions,
+    memory: Account,
+    reserved_bytes: Mutex<usize>,
+    warnings: Mutex<BTreeSet<String>>,
+    is_backfill: bool,
+}
+
+impl ClusterHistory {
+    pub(crate) fn new(app: &App, tenant: TenantId, options: QueryOptions) -> Self {
+        Self {
+            engine: Arc::clone(&app.engine),
+            tenant,
+            // A replay reads each range once, and would only evict the results of dashboards.
+            options: QueryOptions { bypass_cache: true, ..options },
+            memory: app.memory.account(MemoryKind::Query),
+            reserved_bytes: Mutex::default(),
+            warnings: Mutex::default(),
+            is_backfill: false,
+        }
+    }
+
+    /// Makes queries read every stored sample or fail, because a second backfill does not correct a stored result.
+    pub(crate) fn for_backfill(self) -> Self {
+        Self { is_backfill: true, ..self }
+    }
+
+    /// Returns the warnings of the queries so far.
+    pub(crate) fn warnings(&self) -> BTreeSet<String> {
+        self.warnings.lock().clone()
+    }
+
+    async fn evaluate(&self, text: &str, steps: Steps, overlay: Overlay) -> Result<QueryOutcome, ReplayError> {
+        let mut options = self.options.clone();
+        if !overlay.is_empty() {
+            options.overlay = Some(Arc::new(RuleOverlay { outputs: overlay, hides_stored: !self.is_backfill }));
+        }
+        if steps.count == 1 {
+            return self.engine.instant(&self.tenant, text, steps.start_ms, options).await.map_err(replay_error);
+        }
+        options.max_samples = Some(self.engine.options().max_samples.min(RANGE_SAMPLES_MAX));
+        let step = Duration::from_millis(steps.interval_ms.unsigned_abs());
+        let range = QueryRange { start_ms: steps.start_ms, end_ms: steps.end_ms(), step };
+        self.engine.range(&self.tenant, text, range, options).await.map_err(|error| match error {
+            QueryError::Timeout { .. } | QueryError::Memory(_) => ReplayError::TooLarge(error.to_string()),
+            error => replay_error(error),
+        })
+    }
+}
+
+impl History for ClusterHistory {
+    fn inputs(&self, expression: &str) -> Result<Inputs, String> {
+        let inputs = self.engine.inputs(expression).map_err(|error| error.to_string())?;
+        Ok(Inputs { selectors: inputs.selectors, needs_instant_queries: inputs.depends_on_range })
+    }
+
+    fn query<'a>(
+        &'a self,
+        expression: &'a str,
+        steps: Steps,
+        overlay: Overlay,
+    ) -> BoxFuture<'a, Result<RangeResult, ReplayError>> {
+        Box::pin(async move {
+            let mut outcome = self.evaluate(expression, steps, overlay).await?;
+            if self.is_backfill {
+                check_complete(&outcome.warnings)?;
+            }
+            let mut warnings = self.warnings.lock();
+            outcome.warnings.truncate(WARNINGS_MAX - warnings.len());
+            warnings.extend(outcome.warnings.drain(..));
+            by_step(outcome, steps)
+        })
+    }
+
+    fn memory_bytes_max(&self) -> usize {
+        self.memory.limit()
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<(), ReplayError> {
+        let (mut reserved, bytes) = (self.reserved_bytes.lock(), bytes.next_multiple_of(RESERVATION_BYTES));
+        if bytes > *reserved {
+            self.memory.try_grow(bytes - *reserved).map_err(|error| replay_error(error.into()))?;
+        } else if bytes < *reserved {
+            self.memory.shrink(*reserved - bytes);
+        }
+        *reserved = bytes;
+        Ok(())
+    }
+}
+
+fn check_complete(warnings: &[String]) -> Result<(), ReplayError> {
+    if let Some(failure) = warnings.iter().find(|warning| is_about_remote_store(warning)) {
+        return Err(ReplayError::Unavailable(failure.clone()));
+    }
+    warnings
+        .iter()
+        .find(|warning| is_about_lost_file(warning))
+        .map_or(Ok(()), |lost| Err(ReplayError::Failed(lost.clone())))
+}
+
+pub(crate) fn replay_error(error: QueryError) -> ReplayError {
+    match error {
+        QueryError::Execution(text) if is_about_remote_store(&text) => ReplayError::Unavailable(text),
+        QueryError::Parse(_) | QueryError::Execution(_) => ReplayError::Failed(error.to_string()),
+        QueryError::TooManySamples { .. }
+        | QueryError::MemoryLimit { .. }
+        | QueryError::FetchLimit(_)
+        | QueryError::Memory(MemoryError::TooMuch { .. }) => ReplayError::TooLarge(error.to_string()),
+        _ => ReplayError::Unavailable(error.to_string()),
+    }
+}
+
+fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayError> {
+    let (mut series, mut at_steps) = (Vec::new(), vec![Vec::new(); steps.count]);
+    match outcome.value {
+        Value::Matrix(matrix) if steps.count > 1 => {
+            for Series { labels, samples, histograms } in matrix {
+                let floats = samples.into_iter().map(|sample| (sample.ts, Point::Float(sample.value)));
+                let histograms = histograms.into_iter().map(|sample| (sample.ts, Point::Histogram(sample.histogram)));
+                for (ts, point) in floats.chain(histograms) {
+                    at_steps[((ts - steps.start_ms) / steps.interval_ms) as usize].push((series.len(), point));
+                }
+                series.push(labels);
+            }
+        }
+        value => {
+            for element in elements(value).map_err(ReplayError::Failed)? {
+                at_steps[0].push((series.len(), element.point));
+                series.push(element.labels);
+            }
+        }
+    }
+    Ok(RangeResult { series, steps: at_steps, memory: Box::new(outcome.memory) })
+}
+
+#[derive(Debug)]
+struct RuleOverlay {
+    outputs: Overlay,
+    hides_stored: bool,
+}
+
+impl SeriesOverlay for RuleOverlay {
+    fn select(&self, selector: &RemoteSelector, memory: &RemoteMemory) -> Result<Vec<Series>, QueryError> {
+        let parts = self.outputs.select(&selector.matchers, selector.range);
+        memory.try_grow(parts.iter().map(|(_, samples)| size_of::<Series>() + size_of_val(*samples)).sum())?;
+        Ok(parts.into_iter().map(|(labels, samples)| as_stored(labels, samples)).collect())
+    }
+
+    fn replaces_from(&self, labels: &LabelSet) -> Option<TimestampMs> {
+        self.outputs.replaces_from(labels).filter(|_| self.hides_stored)
+    }
+}
+
+fn as_stored(labels: &LabelSet, samples: &[(TimestampMs, Point)]) -> Series {
+    let mut series = Series { labels: labels.clone(), ..Series::default() };
+    for (ts, point) in samples.iter().cloned() {
+        match point {
+            Point::Float(value) => series.samples.push(Sample { ts, value }),
+            Point::Histogram(mut histogram) => {
+                // The hint was about the previous sample of the rule's input, not about the rule's previous result.
+                if histogram.counter_reset_hint == CounterResetHint::NotCounterReset {
+                    Arc::make_mut(&mut histogram).counter_reset_hint = CounterResetHint::Unknown;
+                }
+                series.histograms.push(HistogramSample { ts, histogram });
+            }
+        }
+    }
+    series
+}

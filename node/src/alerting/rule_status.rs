@@ -1,0 +1,147 @@
+//! Gathers the status of rule groups from the nodes that evaluate them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_memory::Account;
+use pharos_model::TenantId;
+use pharos_replica::peers::client::method;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use pharos_rules::status::GroupStatus;
+use tokio::time::{Instant, sleep};
+
+use crate::Node;
+use crate::read::workers::worker_of;
+
+/// Maximum time to wait for some node to evaluate a group that has no leader. An election takes 1 to 3 s.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Delay before all nodes are queried again.
+const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// The error for a group that no node reports. It also lists the nodes that did not respond.
+#[derive(Debug, thiserror::Error)]
+#[error("no node evaluates rule group {group} of {file} at the moment{silent}")]
+pub struct UnreportedGroup {
+    group: String,
+    file: String,
+    silent: String,
+}
+
+impl Node {
+    /// Starts serving the status of this node's rules to its peers.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub fn serve_rules(&self, rules: Arc<RuleManager>) {
+        self.peer_api.serve_rules(rules);
+    }
+
+    /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
+    /// group is missing, because clients would take its alerts to be resolved. `tenant` is `None` for rule files.
+    pub async fn rule_groups(
+        &self,
+        rules: &RuleManager,
+        tenant: Option<&TenantId>,
+        memory: &Account,
+    ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
+        let until = Instant::now() + LEADER_WAIT_MAX;
+        loop {
+            let (evaluated, silent) = self.ask_for_rules(rules, tenant, memory).await;
+            match merge(&rules.configured(), evaluated) {
+                Ok(groups) => return Ok(groups),
+                Err(untold) if Instant::now() > until => {
+                    let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
+                    return Err(UnreportedGroup {
+                        group: untold.group.name.clone(),
+                        file: untold.file.clone(),
+                        silent,
+                    });
+                }
+                Err(_) => sleep(ASK_AGAIN).await,
+            }
+        }
+    }
+
+    /// Returns the groups that all nodes report, and an error message for each node that did not respond.
+    async fn ask_for_rules(
+        &self,
+        rules: &RuleManager,
+        tenant: Option<&TenantId>,
+        memory: &Account,
+    ) -> (Vec<EvaluatedGroup>, Vec<String>) {
+        let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
+        let method = if tenant.is_some() { method::TENANT_RULES } else { method::RULES };
+        for (node, answer) in
+            self.local.locator.ask_others::<Vec<EvaluatedGroup>>(method, &tenant.map(TenantId::as_str), memory).await
+        {
+            match answer {
+                Ok(groups) => evaluated.extend(groups),
+                Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),
+            }
+        }
+        (evaluated, silent)
+    }
+}
+
+/// Returns the latest evaluation of each configured group, or a group that no node evaluates as the error.
+fn merge(
+    configured: &[Arc<ConfiguredGroup>],
+    evaluated: Vec<EvaluatedGroup>,
+) -> Result<Vec<GroupStatus>, Arc<ConfiguredGroup>> {
+    let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
+    for EvaluatedGroup { file_key, status } in evaluated {
+        let known = newest.entry((file_key, status.name.clone())).or_insert_with(|| status.clone());
+        // The timestamps have the same format, so they compare correctly as strings.
+        if known.last_evaluation < status.last_evaluation {
+            *known = status;
+        }
+    }
+    let status_of = |group: &Arc<ConfiguredGroup>| {
+        let status = newest.remove(&(group.file_key.clone(), group.group.name.clone()));
+        // Nodes may have the same file in different directories.
+        status.map(|status| GroupStatus { file: group.file.clone(), ..status }).ok_or_else(|| Arc::clone(group))
+    };
+    let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect::<Result<_, _>>()?;
+    merged.sort_by(|one, other| (&one.file, &one.name).cmp(&(&other.file, &other.name)));
+    Ok(merged)
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_rules::group::Group;
+    use pharos_rules::state::GroupState;
+
+    use super::*;
+
+    fn group(file: &str, name: &str) -> Arc<ConfiguredGroup> {
+        let group = Group {
+            name: name.to_owned(),
+            interval_ms: None,
+            query_offset_ms: None,
+            limit: 0,
+            source_tenants: Vec::new(),
+            rules: Vec::new(),
+        };
+        Arc::new(ConfiguredGroup { file: format!("/here/{file}"), file_key: file.to_owned(), group, interval_ms: 1000 })
+    }
+
+    fn seen(file: &str, name: &str, evaluated_at: Option<i64>) -> EvaluatedGroup {
+        let configured = ConfiguredGroup { file: format!("/there/{file}"), ..(*group(file, name)).clone() };
+        let mut state = GroupState::new(&configured.group);
+        state.evaluated_at = evaluated_at;
+        EvaluatedGroup { file_key: file.to_owned(), status: GroupStatus::new(&configured, &state) }
+    }
+
+    #[test]
+    fn groups_are_shown_as_they_were_evaluated_last() {
+        let configured = [group("b", "x"), group("a", "y")];
+        let evaluated =
+            vec![seen("b", "x", None), seen("b", "x", Some(2000)), seen("b", "x", Some(1000)), seen("a", "y", None)];
+        let merged = merge(&configured, evaluated).unwrap();
+        let shown: Vec<_> = merged.iter().map(|group| (group.file.as_str(), group.last_evaluation.as_str())).collect();
+        assert_eq!(shown, [("/here/a", "0001-01-01T00:00:00Z"), ("/here/b", "1970-01-01T00:00:02.000Z")]);
+        assert_eq!(merge(&configured, vec![seen("b", "x", None)]).unwrap_err().file, "/here/a");
+    }
+}

@@ -1,0 +1,186 @@
+//! The store through which rules query and write the cluster's data.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink};
+use pharos_memory::{MemoryBudget, MemoryKind};
+use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::tenant::ANONYMOUS;
+use pharos_model::vector::{Element, Point};
+use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_promql::{Expr, parse_expr};
+use pharos_query::engine::QueryOrigin;
+use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_rules::group::{Group, Rule};
+use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
+
+use crate::{IndexRequest, Newest, NewestValue, Node};
+
+/// Maximum size of the labels and annotations of all alerts of a rule that a tenant has uploaded.
+const UPLOADED_EXPANDED_BYTES_MAX: usize = 16 << 20;
+
+/// The rules' view of one tenant's series.
+#[derive(Clone, Debug)]
+pub struct ClusterStore {
+    pub engine: Arc<Engine>,
+    pub node: Arc<Node>,
+    pub tenant: TenantId,
+    /// The tenants that the group's queries read instead of `tenant`.
+    pub sources: Option<ReadScope>,
+    /// The memory budget that reads of earlier samples are charged to.
+    pub memory: MemoryBudget,
+    /// The scans that are shared by rules which are evaluated together.
+    pub shared_scans: Option<Arc<SharedScans>>,
+    /// The rule group that issues the queries.
+    pub origin: Option<Arc<QueryOrigin>>,
+    /// The expressions of the group's rules by their source, in canonical form and parsed. They are cached because each
+    /// is evaluated repeatedly and compiling regular expressions is slow.
+    pub parsed: Arc<HashMap<String, (String, Expr)>>,
+}
+
+impl Store for ClusterStore {
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+        Box::pin(async move {
+            let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
+            let options = QueryOptions { shared_scans, origin, scope: self.scope(), ..QueryOptions::default() };
+            let outcome = match self.parsed.get(expression) {
+                Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
+                None => self.engine.instant(&self.tenant, expression, at, options).await,
+            };
+            elements(outcome.map_err(|error| self.node.counted(error).to_string())?.value)
+        })
+    }
+
+    fn together(&self) -> Option<Box<dyn Store>> {
+        Some(Box::new(Self { shared_scans: Some(self.engine.shared_scans()), ..self.clone() }))
+    }
+
+    fn of_group(&self, file: &str, group: &Group) -> Option<Arc<dyn Store>> {
+        let origin = QueryOrigin::RuleGroup { file: file.to_owned(), name: group.name.clone() };
+        let parser = &self.engine.options().parser;
+        // An expression that does not parse reports its error when it is evaluated.
+        let parse = |rule: &Rule| {
+            Some((rule.source().to_owned(), (rule.query().to_owned(), parse_expr(rule.source(), parser).ok()?)))
+        };
+        // Cached patterns are in no memory budget, so uploaded rules are parsed for each evaluation.
+        let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
+        let sources = ReadScope::new(group.source_tenants.iter().cloned().map(Into::into).collect());
+        Some(Arc::new(Self {
+            sources,
+            origin: Some(Arc::new(origin)),
+            parsed: Arc::new(parsed.collect()),
+            ..self.clone()
+        }))
+    }
+
+    fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
+        Box::pin(async move { self.append(samples, false).await })
+    }
+
+    fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move {
+            let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
+            let matcher_sets = vec![matchers];
+            let asked = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
+            let found = self.node.newest(asked).await.map_err(|error| error.to_string())?;
+            let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
+                labels,
+                ts: newest.ts,
+                point: match newest.value {
+                    NewestValue::Float(value) => Point::Float(value),
+                    NewestValue::Histogram(histogram) => Point::Histogram(histogram),
+                },
+            };
+            Ok(found.into_iter().map(sample).collect())
+        })
+    }
+
+    fn expanded_bytes_max(&self) -> usize {
+        if self.has_uploaded_rules() { UPLOADED_EXPANDED_BYTES_MAX } else { usize::MAX }
+    }
+
+    fn lacks_recent_samples(&self) -> bool {
+        self.node.lacks_recent_samples()
+    }
+
+    fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {
+        // The markers of a removed group are written after a delay, and would recreate the series of a deleted tenant.
+        let is_deleted = self.node.meta().deletions().get(self.tenant.as_str()).is_some_and(|it| ts < it.id as i64);
+        Box::pin(
+            async move { if is_deleted { Ok(()) } else { self.append(markers(series, ts), true).await.map(drop) } },
+        )
+    }
+}
+
+impl ClusterStore {
+    /// Rule files belong to the operator, so the limits of tenants apply only to uploaded rules.
+    fn scope(&self) -> Option<ReadScope> {
+        let scope = || self.sources.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
+        self.has_uploaded_rules().then(|| self.node.limits().limit_reads(scope()))
+    }
+
+    fn has_uploaded_rules(&self) -> bool {
+        self.tenant.as_str() != ANONYMOUS
+    }
+
+    async fn append(&self, samples: Vec<NewSample>, in_order_only: bool) -> Result<Vec<RejectedSample>, String> {
+        let mut batch = SampleBatch {
+            tenant: self.tenant.clone(),
+            in_order_only,
+            linger: Duration::ZERO,
+            ..SampleBatch::default()
+        };
+        // The index in `samples` of each sample in the batch.
+        let mut indices = Vec::with_capacity(samples.len());
+        let mut rejected = Vec::new();
+        for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+            let value = match point {
+                Point::Float(value) => value,
+                Point::Histogram(histogram) => match PackedHistogram::try_from(&*histogram) {
+                    Ok(packed) => {
+                        batch.histograms.fresh.push((indices.len(), packed));
+                        0.0
+                    }
+                    // The difference of two histograms may have negative buckets, which cannot be stored.
+                    Err(error) => {
+                        rejected.push(RejectedSample { position: index, reason: error.to_string() });
+                        continue;
+                    }
+                },
+            };
+            indices.push(index);
+            batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
+        }
+        let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        let stored = indices.len().saturating_sub(outcome.rejected.len());
+        self.node.usage.rates.of_rules.add(&self.tenant, stored, self.node.clock().monotonic());
+        rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {
+            SamplePosition::Fresh(index) => {
+                let limit = outcome.limit_refusal.clone().filter(|_| refusal == RejectReason::SeriesLimit);
+                Some(RejectedSample { position: indices[index], reason: limit.unwrap_or_else(|| refusal.to_string()) })
+            }
+            SamplePosition::Known(_) => None,
+        }));
+        Ok(rejected)
+    }
+}
+
+/// Converts a query result to the elements that a rule works with.
+pub fn elements(value: Value) -> Result<Vec<Element>, String> {
+    match value {
+        Value::Vector(elements) => Ok(elements.into_iter().map(element).collect()),
+        Value::Scalar(scalar) => Ok(vec![Element { labels: LabelSet::empty(), point: Point::Float(scalar.value) }]),
+        Value::String { .. } | Value::Matrix(_) => Err("rule result is not a vector or scalar".to_owned()),
+    }
+}
+
+fn element(VectorElement { labels, point, .. }: VectorElement) -> Element {
+    let point = match point {
+        pharos_query::Point::Float(value) => Point::Float(value),
+        pharos_query::Point::Histogram(histogram) => Point::Histogram(histogram),
+    };
+    Element { labels, point }
+}

@@ -1,0 +1,173 @@
+//! Runs the rule groups and the Alertmanager of each tenant, as the metadata describes them. Every node does this for
+//! every configured tenant. `docs/adr/0031-rules-and-alertmanagers-of-tenants.md` has the reasons.
+
+mod alertmanager;
+mod group_names;
+mod ruler;
+mod services;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pharos_alertmanager::alertmanager::Alertmanager;
+use pharos_alertmanager::dispatch::StaleRules;
+use pharos_memory::Account;
+use pharos_model::{LabelSet, NodeId, TenantId};
+use pharos_replica::ownership::OwnedPartitions;
+use pharos_replica::peers::client::rejected;
+use pharos_rpc::peers::CallError;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::manager::{EvaluatedGroup, Settings};
+use pharos_rules::status::GroupStatus;
+use prometheus::Registry;
+
+use self::alertmanager::TenantAlertmanager;
+pub use self::group_names::check_names;
+pub(super) use self::group_names::file as namespace_file;
+use self::ruler::TenantRuler;
+use self::services::{Metrics, Services};
+use super::alertmanager::OwnAlertmanager;
+use super::instance::AlertmanagerInstance;
+use super::rules::{ClusterStore, Rules};
+use crate::Node;
+use crate::flags::ServerFlags;
+
+/// The interval of a group that sets none. It is Mimir's, and does not depend on a node's configuration file.
+pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
+/// Maximum size of the names of tenants' stale rules in a health report, which must fit into one response.
+const STALE_NAMES_BYTES_MAX: usize = 128 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub enum TenantsError {
+    #[error("cannot start the threads for the rules and Alertmanagers of tenants")]
+    Threads(#[from] std::io::Error),
+    #[error("cannot register the metrics of tenants")]
+    Metrics(#[from] prometheus::Error),
+}
+
+/// A handle to the services of all tenants. Its errors are temporary, and their text may be shown to the tenant.
+#[derive(Clone, Debug)]
+pub struct Tenants {
+    node: Arc<Node>,
+    rulers: Arc<Services<TenantRuler>>,
+    alertmanagers: Arc<Services<TenantAlertmanager>>,
+}
+
+impl Tenants {
+    /// Starts the services. The arguments are those of `anonymous`, whose settings and metrics the tenants share.
+    pub fn start(
+        store: ClusterStore,
+        led: Arc<OwnedPartitions>,
+        rules: &Rules,
+        own: &OwnAlertmanager,
+        flags: &ServerFlags,
+        registry: &Registry,
+    ) -> Result<Self, TenantsError> {
+        let (node, metrics) = (store.node.clone(), Metrics::register(registry)?);
+        let context = alertmanager::Context::new(node.clone(), own, flags);
+        let on_disk = context.tenants_on_disk();
+        let alertmanagers = Services::start(node.clone(), context, metrics.clone())?;
+        // A configuration may have been deleted while this node was down.
+        on_disk.iter().for_each(|tenant| alertmanagers.ensure_started(tenant));
+        let external_url = own.settings().options.external_url;
+        let settings = Settings { external_labels: LabelSet::empty(), external_url, outage: flags.rules_outage };
+        let context = ruler::Context {
+            store,
+            led,
+            settings,
+            metrics: rules.metrics().clone(),
+            alertmanagers: alertmanagers.clone(),
+        };
+        let rulers = Services::start(node.clone(), context, metrics)?;
+        let tenants = Self { node, rulers, alertmanagers };
+        tenants.node.peer_api.serve_tenants(tenants.clone());
+        Ok(tenants)
+    }
+
+    /// Returns the status of a tenant's groups in the whole cluster, with their namespaces as files.
+    pub async fn rule_groups(&self, tenant: &TenantId, memory: &Account) -> Result<Vec<GroupStatus>, String> {
+        let Some(ruler) = self.rulers.current(tenant).await? else { return Ok(Vec::new()) };
+        let groups = self.node.rule_groups(&ruler.manager, Some(tenant), memory).await.map_err(|it| it.to_string())?;
+        let prefix_bytes = group_names::file(tenant, "").len();
+        Ok(groups
+            .into_iter()
+            .map(|group| GroupStatus { file: group.file[prefix_bytes..].to_owned(), ..group })
+            .collect())
+    }
+
+    pub(super) async fn configured_groups(&self, tenant: &TenantId) -> Result<Vec<Arc<ConfiguredGroup>>, String> {
+        Ok(self.rulers.current(tenant).await?.map(|ruler| ruler.manager.configured()).unwrap_or_default())
+    }
+
+    /// Returns a tenant's Alertmanager, or `None` if it has no configuration.
+    pub async fn alertmanager(&self, tenant: &TenantId) -> Result<Option<AlertmanagerInstance>, String> {
+        Ok(self.alertmanagers.current(tenant).await?.and_then(|service| service.instance()))
+    }
+
+    /// Validates an uploaded Alertmanager configuration.
+    pub fn check_alertmanager(&self, tenant: &TenantId, upload: &str) -> Result<(), String> {
+        self.alertmanagers.context.load(upload, &self.node.limits().of(tenant)).map(drop)
+    }
+
+    pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {
+        self.rulers.get(tenant).map(|ruler| ruler.manager.evaluated_here()).unwrap_or_default()
+    }
+
+    /// Handles the messages of a peer, whose first line is the tenant.
+    pub(crate) async fn receive(&self, from: NodeId, body: Bytes) -> Result<Bytes, CallError> {
+        let line_end = body.iter().position(|byte| *byte == b'\n').ok_or_else(|| rejected("the tenant is missing"))?;
+        let header = String::from_utf8_lossy(&body[..line_end]).into_owned();
+        let tenant = header.split(' ').next().unwrap_or_default();
+        if header != self.node.alerts_header(tenant) {
+            return Err(rejected(format!("only one of the two nodes knows that tenant {tenant} was deleted")));
+        }
+        let alertmanager = self.running(tenant)?;
+        // A message can start a notification, which must be rendered on the tenants' threads.
+        let received =
+            self.alertmanagers.runtime.spawn(async move { alertmanager.receive(from.0, &body[line_end + 1..]) });
+        let received = received.await.map_err(|error| rejected(error.to_string()))?;
+        received.map(|()| Bytes::new()).map_err(|error| rejected(error.to_string()))
+    }
+
+    /// Writes a tenant's posted alerts to disk for a peer.
+    pub(crate) async fn save(&self, tenant: &str) -> Result<Bytes, CallError> {
+        self.running(tenant)?.save().await.map(|()| Bytes::new()).map_err(rejected)
+    }
+
+    fn running(&self, tenant: &str) -> Result<Alertmanager, CallError> {
+        let instance = self.alertmanagers.get(tenant).and_then(|service| service.instance());
+        instance
+            .map(|it| it.alertmanager)
+            .ok_or_else(|| rejected(format!("it has no Alertmanager for tenant {tenant}")))
+    }
+
+    /// Returns the alerting rules that this node has long been unable to evaluate, by group.
+    pub(crate) fn stale_rules(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut by_tenant: Vec<_> = self.rulers.all().iter().map(|ruler| ruler.manager.stale_rules()).collect();
+        let bytes_of =
+            |group: &String, rules: &BTreeSet<String>| group.len() + rules.iter().map(String::len).sum::<usize>();
+        // The limit cuts off the tenants with the most failures first.
+        by_tenant
+            .sort_by_cached_key(|groups| groups.iter().map(|(group, rules)| bytes_of(group, rules)).sum::<usize>());
+        let mut bytes = 0;
+        let fitting = by_tenant.into_iter().flatten().take_while(|(group, rules)| {
+            bytes += bytes_of(group, rules);
+            bytes <= STALE_NAMES_BYTES_MAX
+        });
+        fitting.collect()
+    }
+
+    pub(crate) fn set_stale_rules(&self, stale: &StaleRules) {
+        self.alertmanagers.all().iter().for_each(|service| service.set_stale_rules(stale));
+    }
+
+    pub(crate) async fn stop_rules(&self) {
+        self.rulers.stop().await;
+    }
+
+    /// Completes the notifications in flight.
+    pub(crate) async fn finish(&self) {
+        self.alertmanagers.stop().await;
+    }
+}

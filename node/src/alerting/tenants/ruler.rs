@@ -1,0 +1,128 @@
+//! Evaluates the rule groups of one tenant, and passes their alerts to its Alertmanager.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_alertmanager::alertmanager::{Peers, forward};
+use pharos_cluster::meta::TenantConfig;
+use pharos_model::{Clock, TenantId};
+use pharos_replica::ownership::OwnedPartitions;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::manager::{Ports, RuleManager, Settings};
+use pharos_rules::metrics::RuleMetrics;
+use pharos_rules::single_group;
+use pharos_write::tenant_limits::Keys;
+use tokio::task::block_in_place;
+
+use super::alertmanager::TenantAlertmanager;
+use super::group_names;
+use super::services::{Service, Services};
+use crate::alerting::rules::ClusterStore;
+
+pub(super) struct Context {
+    pub store: ClusterStore,
+    pub led: Arc<OwnedPartitions>,
+    pub settings: Settings,
+    pub metrics: RuleMetrics,
+    pub alertmanagers: Arc<Services<TenantAlertmanager>>,
+}
+
+pub(super) struct TenantRuler {
+    pub manager: RuleManager,
+    tenant: TenantId,
+    context: Arc<Context>,
+    /// The configuration in effect, whose groups need not be parsed again. It is empty after a failure.
+    applied: Mutex<Arc<TenantConfig>>,
+}
+
+impl Service for TenantRuler {
+    const NAME: &'static str = "ruler";
+    type Context = Context;
+
+    fn is_configured(config: &TenantConfig) -> bool {
+        !config.rules.is_empty()
+    }
+
+    fn new(tenant: TenantId, context: Arc<Context>) -> Self {
+        let node = &context.store.node;
+        let notifier = TenantNotifier {
+            tenant: tenant.clone(),
+            alertmanagers: context.alertmanagers.clone(),
+            peers: node.alertmanager_peers(Some(tenant.clone())),
+            clock: node.clock().clone(),
+        };
+        let manager = RuleManager::new(Ports {
+            store: Arc::new(ClusterStore { tenant: tenant.clone(), ..context.store.clone() }),
+            log: Some(Arc::new(node.rule_log(tenant.clone()))),
+            leadership: Arc::new(context.led.of_tenant(tenant.clone())),
+            notifiers: vec![Arc::new(notifier)],
+            clock: node.clock().clone(),
+            supervisor: node.supervisor().clone(),
+            metrics: context.metrics.clone(),
+            permits: None,
+        });
+        Self { manager, tenant, context, applied: Mutex::default() }
+    }
+
+    fn apply(&self, config: Arc<TenantConfig>, _: Keys) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let previous = std::mem::take(&mut *self.applied.lock());
+            let (groups, result) = block_in_place(|| self.parse(&config, &previous));
+            self.manager.apply(groups, &self.context.settings).await;
+            result.map(|()| *self.applied.lock() = config)
+        })
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.manager.stop())
+    }
+}
+
+impl TenantRuler {
+    /// Returns the groups to run, and an error if this node cannot parse one, for example because it lacks a feature
+    /// flag. Such a group keeps its previous version.
+    fn parse(&self, config: &TenantConfig, previous: &TenantConfig) -> (Vec<ConfiguredGroup>, Result<(), String>) {
+        let running = self.manager.configured();
+        let running: BTreeMap<_, _> = running.iter().map(|it| ((&*it.file, &*it.group.name), &it.group)).collect();
+        let (mut groups, mut result) = (Vec::new(), Ok(()));
+        for (namespace, name, stored) in config.groups() {
+            let file = group_names::file(&self.tenant, namespace);
+            let mut group = running.get(&(&*file, name)).copied().cloned();
+            if previous.group(namespace, name) != Some(stored) {
+                match single_group::read(&stored.content, &self.context.store.engine.options().parser) {
+                    Ok((parsed, _)) => group = Some(parsed),
+                    Err(error) => result = Err(format!("namespace {namespace:?}: {error}")),
+                }
+            }
+            let interval_ms = stored.interval_ms;
+            groups.extend(group.map(|group| ConfiguredGroup { file_key: file.clone(), file, group, interval_ms }));
+        }
+        (groups, result)
+    }
+}
+
+#[derive(Debug)]
+struct TenantNotifier {
+    tenant: TenantId,
+    peers: Arc<dyn Peers>,
+    clock: Arc<dyn Clock>,
+    alertmanagers: Arc<Services<TenantAlertmanager>>,
+}
+
+impl Notifier for TenantNotifier {
+    /// An Alertmanager that starts later gets the alerts with the next evaluation.
+    fn notify(&self, batch: Arc<AlertBatch>) {
+        let Some(service) = self.alertmanagers.get(self.tenant.as_str()) else { return };
+        let _threads = self.alertmanagers.runtime.enter();
+        if let Some(instance) = service.instance() {
+            instance.alertmanager.notify(batch);
+        } else if batch.is_newest {
+            // It is configured but has not started here, for example because the disk is full.
+            let (peers, now) = (self.peers.clone(), self.clock.now_ms());
+            tokio::spawn(async move { forward(&batch, &*peers, now).await });
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The transport for messages about alerts and notifications between the Alertmanagers of a cluster's nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
+use pharos_cluster::meta::MemberState;
+use pharos_cluster::node as cluster;
+use pharos_model::{NodeId, TenantId};
+use pharos_replica::peers::client::{ANSWER_MAX, encode, method, rejected};
+use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_rpc::peers::{ByteStream, CallError};
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::Node;
+
+/// The first protocol version in which nodes support notification leases.
+const PROTOCOL: u32 = 4;
+/// The first protocol version in which nodes understand digests of a rule group's alerts.
+const DIGESTS_PROTOCOL: u32 = 5;
+/// The first protocol version in which nodes serve an [`AlertingRequest`].
+pub(crate) const REQUESTS_PROTOCOL: u32 = 7;
+/// Maximum size of messages that are sent as one call. Larger ones are uploaded in pieces.
+const CALL_BYTES_MAX: usize = 1 << 20;
+const PIECE_BYTES: usize = 128 << 10;
+/// Maximum total size of one batch of messages.
+const MESSAGES_BYTES_MAX: usize = 256 << 20;
+
+/// Number of consecutive rejections, about a minute's worth, after which the operator is warned. A starting node
+/// rejects messages only briefly.
+const REJECTIONS_MAX: u32 = 12;
+
+/// The body of a call of [`method::ALERTING`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AlertingRequest {
+    /// Write the posted alerts to disk. The response is empty.
+    Save,
+    /// The same for a tenant's Alertmanager.
+    SaveTenant(String),
+    /// Return the report on the health of ingestion and rules.
+    Health,
+}
+
+/// The number of consecutive rejections by each node.
+#[derive(Debug, Default)]
+pub(crate) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
+
+#[derive(Debug)]
+struct ClusterPeers {
+    tenant: Option<TenantId>,
+    /// See [`Node::alerts_header`].
+    header: Option<String>,
+    cluster: Arc<cluster::RaftNode>,
+    locator: PartitionLocator,
+    rejections: RejectionCounts,
+}
+
+impl Node {
+    /// Returns the interface through which the cluster's Alertmanager, or that of a tenant, reaches the other nodes.
+    pub fn alertmanager_peers(&self, tenant: Option<TenantId>) -> Arc<dyn Peers> {
+        Arc::new(ClusterPeers {
+            header: tenant.as_ref().map(|tenant| self.alerts_header(tenant.as_str())),
+            tenant,
+            cluster: Arc::clone(&self.cluster),
+            locator: self.local.locator.clone(),
+            rejections: RejectionCounts::default(),
+        })
+    }
+
+    /// Returns the first line of a tenant's messages. It names the tenant's newest deletion, so that a node which has
+    /// missed that cannot pass the old alerts on.
+    pub(crate) fn alerts_header(&self, tenant: &str) -> String {
+        self.meta().deletions().get(tenant).map_or_else(|| tenant.to_owned(), |it| format!("{tenant} {}", it.id))
+    }
+
+    /// Starts delivering messages from peers to this node's Alertmanager.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
+        self.peer_api.receive_alert_messages(alertmanager);
+    }
+}
+
+impl RejectionCounts {
+    /// Counts a rejection. Returns true exactly once, when the rejections have persisted.
+    pub(crate) fn should_warn(&self, node: NodeId) -> bool {
+        let mut rejections = self.0.lock();
+        let in_a_row = rejections.entry(node).or_default();
+        *in_a_row = in_a_row.saturating_add(1);
+        *in_a_row == REJECTIONS_MAX
+    }
+
+    fn end(&self, node: NodeId) {
+        self.0.lock().remove(&node);
+    }
+}
+
+#[async_trait]
+impl Peers for ClusterPeers {
+    fn alive_peers(&self) -> BTreeSet<u64> {
+        let topology = Arc::clone(&self.locator.topology.borrow());
+        if topology.state(self.locator.own) == Some(MemberState::Query) {
+            return BTreeSet::new();
+        }
+        let peers = topology.storage_members().map(|member| member.spec.id).filter(|node| *node != self.locator.own);
+        self.locator.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
+    }
+
+    fn members(&self) -> usize {
+        self.locator.topology.borrow().storage_members().count().max(1)
+    }
+
+    fn support_leases(&self) -> bool {
+        self.members() == 1 || self.cluster.protocol() >= PROTOCOL
+    }
+
+    fn know_digests(&self) -> bool {
+        self.cluster.protocol() >= DIGESTS_PROTOCOL
+    }
+
+    async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
+        let to = NodeId(to);
+        let peers = self.locator.peers();
+        let (method, messages) = match &self.header {
+            Some(header) => (method::TENANT_ALERTS, [header.as_bytes(), b"\n", &messages].concat().into()),
+            None => (method::ALERTS, messages),
+        };
+        let sent = if messages.len() <= CALL_BYTES_MAX {
+            peers.call(to, method, messages, ANSWER_MAX).await
+        } else {
+            let cuts = (0..messages.len()).step_by(PIECE_BYTES);
+            let pieces: Vec<_> = cuts.map(|at| Ok(messages.slice(at..messages.len().min(at + PIECE_BYTES)))).collect();
+            peers.upload(to, method, Bytes::new(), stream::iter(pieces).boxed()).await
+        };
+        match &sent {
+            Ok(_) => self.rejections.end(to),
+            Err(CallError::Rejected { reason }) if self.rejections.should_warn(to) => {
+                warn!(node = %to, reason, "a peer keeps rejecting Alertmanager messages and takes no part in notifications");
+            }
+            Err(_) => {}
+        }
+        sent.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn save(&self, on: u64) -> Result<(), String> {
+        if self.cluster.protocol() < REQUESTS_PROTOCOL {
+            return Err("not all nodes have been upgraded".to_owned());
+        }
+        let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));
+        let request = encode(&of_tenant.unwrap_or(AlertingRequest::Save));
+        let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, ANSWER_MAX).await;
+        saved.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+/// Reassembles messages that were uploaded in pieces.
+pub(crate) async fn whole(mut pieces: ByteStream) -> Result<Vec<u8>, CallError> {
+    let mut messages = Vec::new();
+    while let Some(piece) = pieces.try_next().await? {
+        if messages.len() + piece.len() > MESSAGES_BYTES_MAX {
+            return Err(rejected(format!("the Alertmanager messages exceed {MESSAGES_BYTES_MAX} bytes")));
+        }
+        messages.extend_from_slice(&piece);
+    }
+    Ok(messages)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_are_told_once_when_they_last() {
+        let rejections = RejectionCounts::default();
+        let warnings = |count: u32| (0..count).filter(|_| rejections.should_warn(NodeId(1))).count();
+        assert_eq!(warnings(REJECTIONS_MAX - 1), 0);
+        rejections.end(NodeId(1));
+        assert_eq!((warnings(REJECTIONS_MAX - 1), warnings(100)), (0, 1));
+    }
+}

@@ -1,0 +1,123 @@
+//! The node's view of its cluster: the status, and the configurations that its peers use.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use pharos_cluster::controller::{ControllerLimits, NodeReport, Observed};
+use pharos_cluster::member::Member;
+use pharos_cluster::meta::MetaClient;
+use pharos_cluster::node::{PartitionRestart, RestartError};
+use pharos_cluster::status::{ClusterStatus, PartitionState};
+use pharos_gossip::Gossip;
+use pharos_maintenance::open_error::OpenError;
+use pharos_maintenance::tasks;
+use pharos_model::{NodeId, PartitionId};
+use pharos_replica::config::NodeConfig;
+use pharos_replica::peers::client::{self, method};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::Node;
+use crate::peers::membership;
+
+/// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
+const CONFIG_ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Number of peers that are queried concurrently for their reports.
+const ASKED_AT_ONCE: usize = 64;
+
+impl Node {
+    /// Returns the client of the metadata group.
+    pub fn meta(&self) -> &MetaClient {
+        self.cluster.meta()
+    }
+
+    /// Returns the current cluster status. A standalone node is reported as the leader of all partitions.
+    pub async fn cluster_status(&self) -> ClusterStatus {
+        if let Some(member) = &self.member {
+            return member.status().await;
+        }
+        let topology = self.meta().topology().borrow().clone();
+        let replicas = self.cluster.replicas();
+        let led = |partition: &PartitionId| Some((*partition, self.cluster.replica(*partition)?.report()?));
+        let partitions = replicas.iter().filter_map(led).collect();
+        let damaged = self.cluster.damaged_replicas();
+        let (silence, revision) = (Duration::ZERO, topology.revision);
+        let protocol = Some(self.cluster.protocol());
+        let own = NodeReport {
+            silence,
+            revision,
+            replicas,
+            damaged,
+            leaving: false,
+            protocol,
+            clock_ahead_ms: None,
+            health: self.cluster.health(),
+        };
+        let nodes = BTreeMap::from([(self.cluster.node_id(), own)]);
+        let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes };
+        ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
+    }
+
+    /// Plans the restart of these partitions, or of all lost partitions if none are given.
+    pub async fn plan_restarts(&self, mut asked: BTreeSet<PartitionId>) -> Result<Vec<PartitionRestart>, RestartError> {
+        if asked.is_empty() {
+            // The status is built from the local metadata, which may not have the removals yet.
+            self.meta().read_topology().await?;
+            let status = self.cluster_status().await;
+            let lost = status.partitions.iter().filter(|partition| partition.state == PartitionState::Lost);
+            asked.extend(lost.map(|partition| PartitionId(partition.partition)));
+        }
+        self.cluster.plan_restarts(&Vec::from_iter(asked)).await
+    }
+
+    /// Commits planned restarts. After a failure, the earlier ones stay committed.
+    pub async fn commit_restarts(&self, restarts: &[PartitionRestart]) -> Result<(), RestartError> {
+        for restart in restarts {
+            self.cluster.commit_restart(restart).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all nodes support downsampled files.
+    pub fn has_downsampled(&self) -> bool {
+        tasks::has_downsampled(self.cluster.protocol())
+    }
+
+    /// Publishes the report of this node's configuration to its peers, and its `short` form through gossip.
+    pub fn publish_config(&self, report: &impl Serialize, short: String) {
+        self.peer_api.report_config(report);
+        if let Some(gossip) = self.gossip() {
+            gossip.publish_config(short);
+        }
+    }
+
+    /// Reloads the gossip secret.
+    pub fn reread_gossip_secret(&self, config: &NodeConfig) -> Result<(), OpenError> {
+        if let (Some(gossip), Some(of_cluster)) = (self.gossip(), &config.cluster) {
+            gossip.replace_secrets(&membership::gossip_secrets(of_cluster)?);
+        }
+        Ok(())
+    }
+
+    fn gossip(&self) -> Option<&Gossip> {
+        self.member.as_ref().and_then(Member::gossip).map(|gossip| &**gossip)
+    }
+
+    /// Returns the configuration reports of the other live members.
+    pub async fn peer_configs<T: DeserializeOwned>(&self) -> Vec<(NodeId, T)> {
+        let peers = self.local.locator.peers();
+        let topology = self.meta().topology().borrow().clone();
+        let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
+        let alive = self.local.locator.liveness.filter_alive(others);
+        let asked: Vec<_> = alive
+            .into_iter()
+            .map(|node| async move {
+                let answer = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_ANSWER_MAX).await.ok()?;
+                Some((node, client::decode(&answer).ok()?))
+            })
+            .collect();
+        stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await
+    }
+}

@@ -1,0 +1,65 @@
+//! Keeps the nodes of a new cluster from serving until every partition has its full replica set.
+//!
+//! The first node creates each partition with a single replica, and the others are added afterwards. A write that was
+//! acknowledged in between would be on one disk only. A marker file makes the wait outlast a restart, and keeps it from
+//! applying to an established cluster that is temporarily short of replicas.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pharos_cluster::member::Phase;
+use pharos_cluster::meta::{MemberState, Topology};
+use pharos_cluster::node::RaftNode;
+use pharos_cluster::placement::replication_factor;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The wait of a node that has never served.
+pub(crate) struct Formation {
+    marker: PathBuf,
+    replicas: usize,
+}
+
+impl Formation {
+    /// Returns the wait that applies to this start, if any. Call it before `cluster_dir` is created.
+    pub(crate) fn begin(cluster_dir: &Path, initial_nodes: usize) -> Option<Self> {
+        let (marker, replicas) = (cluster_dir.with_extension("forming"), replication_factor(initial_nodes));
+        if replicas < 2 || cluster_dir.exists() && !marker.exists() {
+            return None;
+        }
+        // If the storage path cannot be written, opening the node fails next, with a better message.
+        let parent = marker.parent().unwrap_or(Path::new("."));
+        let _ = std::fs::create_dir_all(parent).and_then(|()| std::fs::write(&marker, b""));
+        Some(Self { marker, replicas })
+    }
+
+    /// Returns when the cluster is complete, however long that takes.
+    pub(crate) async fn wait(self, node: &RaftNode, phase: &watch::Sender<Phase>) {
+        let is_formed = || {
+            let meta_voters = node.meta_group().status().all_voters().len();
+            is_formed(&node.meta().topology().borrow(), meta_voters, self.replicas)
+        };
+        if !is_formed() {
+            let forming = Phase::Forming { replicas: self.replicas };
+            info!("{forming}");
+            phase.send_replace(forming);
+            while !is_formed() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            phase.send_replace(Phase::Member);
+        }
+        if let Err(error) = std::fs::remove_file(&self.marker) {
+            warn!(%error, path = %self.marker.display(), "cannot remove the marker of a new cluster");
+        }
+    }
+}
+
+fn is_formed(topology: &Topology, meta_voters: usize, replicas: usize) -> bool {
+    // A cluster that has drained or removed a node is not new, and may have fewer nodes than it started with.
+    let is_established =
+        topology.members.values().any(|member| matches!(member.state, MemberState::Draining | MemberState::Removed));
+    is_established
+        || meta_voters >= replicas && topology.placement.iter().all(|placed| placed.replicas.len() >= replicas)
+}

@@ -1,0 +1,17 @@
+//! The read path: index lookups, caches, remote read, and the threads that queries use.
+//!
+//! A result covers all partitions, or it is an error.
+
+pub(crate) mod active_queries;
+pub(crate) mod all_partitions;
+pub(crate) mod head_stats;
+pub(crate) mod heads;
+pub(crate) mod index;
+pub(crate) mod index_query;
+pub(crate) mod label_counts;
+pub(crate) mod lookup;
+pub(crate) mod query_log;
+pub(crate) mod remote_read;
+pub(crate) mod scoped;
+pub(crate) mod sql;
+pub(crate) mod workers;

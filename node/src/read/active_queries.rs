@@ -1,0 +1,126 @@
+//! Lists the active queries, the recent slow queries and the clients of a metric across all nodes, and cancels a query
+//! on any node.
+
+use std::sync::Arc;
+
+use pharos_memory::MemoryKind;
+use pharos_model::{NodeId, TenantId};
+use pharos_query::engine::{ActiveQuery, Engine, MetricUse, SlowQuery};
+use pharos_replica::peers::broadcast::ClusterAnswer;
+use pharos_replica::peers::client::method;
+use serde::{Deserialize, Serialize};
+
+use crate::Node;
+
+/// A request about a node's queries.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ActiveQueriesRequest {
+    List,
+    Cancel(u64),
+    /// Older releases reject this variant and the following ones.
+    Slow,
+    Usage {
+        tenant: String,
+        metric: String,
+    },
+}
+
+/// The response with a node's queries, or with whether the query to cancel was found.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ActiveQueriesResponse {
+    Queries(Vec<ActiveQuery>),
+    Canceled(bool),
+    Slow(Vec<SlowQuery>),
+    Usage(Vec<MetricUse>),
+}
+
+pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
+    match request {
+        ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
+        ActiveQueriesRequest::Slow => ActiveQueriesResponse::Slow(engine.slow_queries()),
+        ActiveQueriesRequest::Usage { tenant, metric } => {
+            let uses = TenantId::new(&tenant).map(|tenant| engine.metric_usage(&tenant, &metric));
+            ActiveQueriesResponse::Usage(uses.unwrap_or_default())
+        }
+        ActiveQueriesRequest::Cancel(number) => ActiveQueriesResponse::Canceled(engine.cancel(number)),
+    }
+}
+
+impl Node {
+    /// Starts serving the list of this node's queries to its peers.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub fn serve_active_queries(&self, engine: Arc<Engine>) {
+        self.peer_api.set_engine(engine);
+    }
+
+    /// Returns the active queries of all nodes, each with its node. A node that does not respond is named in a warning.
+    pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
+        let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::List, pick).await
+    }
+
+    /// Returns the recent slow queries of all nodes, each with its node.
+    pub async fn slow_queries(&self) -> ClusterAnswer<Vec<(NodeId, SlowQuery)>> {
+        let pick = |response| if let ActiveQueriesResponse::Slow(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
+    }
+
+    /// Returns the clients that have queried a metric on any node, most recent first.
+    pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterAnswer<Vec<MetricUse>> {
+        let pick = |response| if let ActiveQueriesResponse::Usage(uses) = response { uses } else { Vec::new() };
+        let request = ActiveQueriesRequest::Usage { tenant: tenant.as_str().to_owned(), metric: metric.to_owned() };
+        let ClusterAnswer { merged, warnings } = self.queries_of_all(request, pick).await;
+        ClusterAnswer { merged: MetricUse::merge(merged.into_iter().map(|(_, seen)| seen)), warnings }
+    }
+
+    async fn queries_of_all<T>(
+        &self,
+        request: ActiveQueriesRequest,
+        pick: fn(ActiveQueriesResponse) -> Vec<T>,
+    ) -> ClusterAnswer<Vec<(NodeId, T)>> {
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
+        let others = self.local.locator.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
+        let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
+        for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
+            match answer {
+                Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
+                Err(reason) => gathered.warnings.push(format!("no list of queries from node {node}: {reason}")),
+            }
+        }
+        gathered
+    }
+
+    /// Returns whether a query on a node is active and belongs to `tenant`.
+    pub async fn is_query_of(&self, tenant: &TenantId, node: NodeId, number: u64) -> Result<bool, String> {
+        let ActiveQueriesResponse::Queries(queries) = self.ask_about_queries(node, ActiveQueriesRequest::List).await?
+        else {
+            return Ok(false);
+        };
+        Ok(queries.iter().any(|query| query.number == number && query.tenant == tenant.as_str()))
+    }
+
+    /// Cancels a query on a node, and returns whether it was still active.
+    pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
+        let response = self.ask_about_queries(node, ActiveQueriesRequest::Cancel(number)).await?;
+        Ok(matches!(response, ActiveQueriesResponse::Canceled(true)))
+    }
+
+    async fn ask_about_queries(
+        &self,
+        node: NodeId,
+        request: ActiveQueriesRequest,
+    ) -> Result<ActiveQueriesResponse, String> {
+        if node == self.id() {
+            return self.peer_api.active_queries(request).map_err(|error| error.to_string());
+        }
+        self.local
+            .locator
+            .ask_node(node, method::ACTIVE_QUERIES, &request, &self.memory.account(MemoryKind::Metadata))
+            .await
+    }
+}

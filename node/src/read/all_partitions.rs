@@ -1,0 +1,146 @@
+//! Gives queries access to every partition: its data files through the catalog, and its head through a copy from one of
+//! its replicas. See `docs/format/eras.md` for the request.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
+use pharos_query::source::{AllPartitions, ReadError, Readers, SelectRequest};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::client::{download_bytes, method, rejected};
+use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_rpc::peers::CallError;
+use pharos_storage::datafile::FileCache;
+use pharos_storage::manifest::{Catalog, MatcherText};
+use pharos_storage::select::{HEAD_COPY_BYTES_MAX, HeadCopy};
+use prometheus::{IntCounter, Registry};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug)]
+pub(crate) struct ClusterPartitions {
+    local: Arc<LocalPartitions>,
+    locator: PartitionLocator,
+    is_query_node: bool,
+    copied_bytes: IntCounter,
+}
+
+/// A request for the matching samples in the head of a partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CopyRequest {
+    partition: u16,
+    tenant: String,
+    matchers: Vec<MatcherText>,
+    start_ms: i64,
+    end_ms: i64,
+    newest_only: bool,
+    start_timestamps: bool,
+    filter: Option<SeriesFilter>,
+}
+
+impl ClusterPartitions {
+    pub(crate) fn new(
+        local: Arc<LocalPartitions>,
+        locator: PartitionLocator,
+        is_query_node: bool,
+        registry: &Registry,
+    ) -> Result<Self, prometheus::Error> {
+        let copied_bytes = pharos_model::metrics::counter(
+            registry,
+            "pharos_query_remote_head_bytes_total",
+            "Bytes of recent samples that queries on this node have fetched from the heads of other nodes.",
+        )?;
+        Ok(Self { local, locator, is_query_node, copied_bytes })
+    }
+
+    async fn download(&self, node: NodeId, request: &CopyRequest) -> Result<HeadCopy, CallError> {
+        let bytes =
+            download_bytes(&**self.locator.peers(), node, method::COPY_HEAD, request, HEAD_COPY_BYTES_MAX).await?;
+        self.copied_bytes.inc_by(bytes.len() as u64);
+        Ok(HeadCopy(bytes))
+    }
+}
+
+#[async_trait]
+impl AllPartitions for ClusterPartitions {
+    /// In a cluster that has never changed, a storage node leaves a missing replica to another worker. The nodes may
+    /// then be of a release that cannot copy heads.
+    fn reads_in_place(&self, partition: usize) -> bool {
+        let has_one_era = || self.locator.topology.borrow().eras.is_empty();
+        !self.is_query_node && (has_one_era() || self.local.stores.get(PartitionId(partition as u16)).is_some())
+    }
+
+    async fn copy_head(
+        &self,
+        partition: PartitionId,
+        request: &SelectRequest,
+        filter: Option<&SeriesFilter>,
+    ) -> Result<HeadCopy, ReadError> {
+        let mut reasons = Vec::new();
+        for node in self.locator.replicas_by_preference(partition) {
+            let copied = if node == self.locator.own {
+                copy_local(&self.local, partition, request, filter).await.map_err(|error| error.to_string())
+            } else {
+                let request = CopyRequest::new(partition, request, filter);
+                self.download(node, &request).await.map_err(|error| error.to_string())
+            };
+            match copied {
+                Ok(copy) => return Ok(copy),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        reasons.dedup();
+        Err(ReadError::Stopped(format!(
+            "cannot read the recent samples of partition {partition}: {}",
+            reasons.join("; ")
+        )))
+    }
+
+    fn catalog(&self, partition: PartitionId) -> Arc<Catalog> {
+        Arc::clone(self.local.catalogs.get(partition))
+    }
+
+    fn file_cache(&self) -> Arc<FileCache> {
+        Arc::clone(&self.local.cache)
+    }
+}
+
+impl CopyRequest {
+    fn new(partition: PartitionId, request: &SelectRequest, filter: Option<&SeriesFilter>) -> Self {
+        Self {
+            partition: partition.0,
+            tenant: request.tenant.to_string(),
+            matchers: request.matchers.iter().map(MatcherText::from).collect(),
+            start_ms: request.range.start_ms,
+            end_ms: request.range.end_ms,
+            newest_only: request.newest_only,
+            start_timestamps: request.start_timestamps,
+            filter: filter.cloned(),
+        }
+    }
+
+    /// Handles the request of a peer.
+    pub(crate) async fn answer(self, local: &LocalPartitions) -> Result<Bytes, CallError> {
+        let matchers: Result<Vec<Matcher>, _> = self.matchers.iter().map(MatcherText::compile).collect();
+        let request = SelectRequest {
+            tenant: TenantId::new(&self.tenant).map_err(|error| rejected(error.to_string()))?,
+            matchers: matchers.map_err(|error| rejected(error.to_string()))?,
+            range: TimeRange::new(self.start_ms, self.end_ms),
+            newest_only: self.newest_only,
+            totals_only: false,
+            start_timestamps: self.start_timestamps,
+            downsampling: None,
+        };
+        let copy = copy_local(local, PartitionId(self.partition), &request, self.filter.as_ref()).await;
+        copy.map(|copy| copy.0).map_err(|error| rejected(error.to_string()))
+    }
+}
+
+async fn copy_local(
+    local: &LocalPartitions,
+    partition: PartitionId,
+    request: &SelectRequest,
+    filter: Option<&SeriesFilter>,
+) -> Result<HeadCopy, ReadError> {
+    local.readers(&[partition.0.into()]).await?[0].copy_head(request, filter).await
+}

@@ -1,0 +1,216 @@
+//! Index lookups, merged over the partitions of all nodes: label names, label values, series, exemplars and head
+//! statistics.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use pharos_model::partition::NoReplica;
+use pharos_model::{Exemplar, LabelSet, NodeId, PartitionId, StringList};
+use pharos_query::QueryError;
+use pharos_query::source::{ReadError, Readers};
+use pharos_replica::local_partitions::LayoutVersion;
+use pharos_replica::peers::client::{self, DownloadError, method};
+use tracing::warn;
+
+use crate::Node;
+pub(crate) use crate::read::head_stats::HeadStats;
+use crate::read::head_stats::HeadStatsTotals;
+use crate::read::index_query::{FindAnswer, IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query};
+pub use crate::read::index_query::{IndexRequest, Newest, NewestValue};
+use crate::read::label_counts::LabelCounts;
+use crate::read::workers::worker_of;
+
+/// Number of node failures that one request tolerates.
+const FAILED_NODES_MAX: usize = 2;
+/// Minimum number of entries per list to request from each partition. An entry that is large in total need not be large
+/// in every partition.
+const PARTITION_COUNTS_MIN: usize = 1_000;
+
+impl Node {
+    /// Returns the sorted label names of the matching series.
+    pub async fn label_names(&self, asked: IndexRequest) -> Result<StringList, QueryError> {
+        self.texts(IndexQuery::LabelNames, &asked).await
+    }
+
+    /// Returns the sorted values of a label among the matching series.
+    pub async fn label_values(&self, name: &str, asked: IndexRequest) -> Result<StringList, QueryError> {
+        self.texts(IndexQuery::LabelValues(name.to_owned()), &asked).await
+    }
+
+    async fn texts(&self, what: IndexQuery, asked: &IndexRequest) -> Result<StringList, QueryError> {
+        let found = self.find(&what, asked).await?;
+        let lists = found.into_iter().map(|found| match found {
+            IndexResult::Texts(texts) => Ok(texts),
+            other => Err(unexpected_response(&other)),
+        });
+        let lists: Vec<StringList> = lists.collect::<Result<_, _>>()?;
+        // The merged list exists alongside its inputs until they are dropped.
+        let bytes: usize = lists.iter().map(StringList::memory_bytes).sum();
+        asked.memory.try_grow(bytes)?;
+        let merged = StringList::merge(&lists, asked.limit);
+        drop(lists);
+        asked.memory.shrink(bytes);
+        Ok(merged)
+    }
+
+    /// Returns the sorted label sets of the matching series.
+    pub async fn series(&self, asked: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
+        let mut all = Vec::new();
+        for found in self.find(&IndexQuery::Series, &asked).await? {
+            match found {
+                IndexResult::Series(series) => all.extend(series),
+                other => return Err(unexpected_response(&other)),
+            }
+        }
+        // The stable sort is fast here, because it merges the runs that are already sorted.
+        all.sort();
+        all.dedup();
+        all.truncate(asked.limit);
+        Ok(all)
+    }
+
+    /// Returns the exemplars of the series that match any of the matcher sets, grouped by series.
+    pub async fn exemplars(&self, asked: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
+        let mut all = BTreeMap::<LabelSet, Vec<Exemplar>>::new();
+        for found in self.find(&IndexQuery::Exemplars, &asked).await? {
+            match found {
+                IndexResult::Exemplars(found) => {
+                    found.into_iter().for_each(|(series, exemplars)| all.entry(series).or_default().extend(exemplars));
+                }
+                other => return Err(unexpected_response(&other)),
+            }
+        }
+        // A series that has moved has exemplars in several partitions.
+        all.values_mut().for_each(|exemplars| exemplars.sort_by_key(|exemplar| exemplar.ts));
+        Ok(all.into_iter().collect())
+    }
+
+    /// Returns the statistics of the tenant's heads, with the `limit` largest entries of each list.
+    pub async fn head_stats(&self, mut asked: IndexRequest) -> Result<HeadStats, QueryError> {
+        let limit = asked.limit;
+        asked.limit = limit.max(PARTITION_COUNTS_MIN);
+        let mut merged = HeadStatsTotals::default();
+        for found in self.find(&IndexQuery::HeadStats, &asked).await? {
+            match found {
+                IndexResult::HeadStats(stats) => merged.add(stats),
+                other => return Err(unexpected_response(&other)),
+            }
+        }
+        Ok(merged.largest(limit))
+    }
+
+    /// Returns each node's counts of the series that satisfy the first matcher set.
+    pub(super) async fn label_counts(
+        &self,
+        names: Option<Vec<String>>,
+        asked: &IndexRequest,
+    ) -> Result<Vec<LabelCounts>, QueryError> {
+        let found = self.find(&IndexQuery::LabelCounts(names), asked).await?;
+        let counts = found.into_iter().map(|found| match found {
+            IndexResult::LabelCounts(counts) => Ok(counts),
+            other => Err(unexpected_response(&other)),
+        });
+        counts.collect()
+    }
+
+    /// Returns the newest sample of each matching series that is not stale.
+    pub async fn newest(&self, asked: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
+        let mut all = BTreeMap::new();
+        for found in self.find(&IndexQuery::Newest, &asked).await? {
+            match found {
+                IndexResult::Newest(newest) => all.extend(newest),
+                other => return Err(unexpected_response(&other)),
+            }
+        }
+        // The lookup has brought the eras up to date. Across two of them, the sample or the staleness marker in one
+        // partition can supersede the newest sample of another.
+        if self.local.schedule().eras_in(asked.range).nth(1).is_some() {
+            all.clear();
+            asked.memory.clear();
+            all.extend(newest_across_eras(&*self.source, &asked).await?);
+        }
+        Ok(all)
+    }
+
+    /// Runs the query on one replica of each partition. If a node fails, retries without it.
+    async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
+        let (mut lost, mut is_refreshed) = (Vec::new(), false);
+        loop {
+            // After a refresh, the layouts cover all writes that were acknowledged before the request.
+            let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
+            let version = if is_refreshed { newest } else { self.local.layout_version() };
+            let shares = self.shares(asked, &lost)?;
+            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions, version));
+            let mut answers = Vec::new();
+            let mut failed = None;
+            for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
+                match answer {
+                    Ok(found) => answers.extend(found),
+                    // Retrying on another node does not help with a memory error or a lost quorum.
+                    Err(error @ (QueryError::Memory(_) | QueryError::Read(ReadError::Stopped(_)))) => {
+                        return Err(error);
+                    }
+                    Err(error) => failed = Some((*node, error)),
+                }
+            }
+            let Some((node, error)) = failed else { return Ok(answers) };
+            drop(answers);
+            asked.memory.clear();
+            if error.is_outdated_layout() && !std::mem::replace(&mut is_refreshed, true) {
+                self.local.refresh_layouts().await?;
+                continue;
+            }
+            lost.push(node);
+            if lost.len() > FAILED_NODES_MAX || self.shares(asked, &lost).is_err() {
+                return Err(error);
+            }
+            warn!(node = %worker_of(node), %error, "request for labels or series retried without a node that failed");
+        }
+    }
+
+    /// Returns the partitions to request from each node, without those that cannot match.
+    fn shares(&self, asked: &IndexRequest, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+        let partitions: Vec<PartitionId> = match self.local.layouts(&asked.tenant) {
+            Some(layouts) => asked.partitions(&layouts).into_iter().collect(),
+            None => self.local.partitions().collect(),
+        };
+        match &self.member {
+            None if !partitions.is_empty() => Ok(vec![(self.id(), partitions)]),
+            _ => self.local.locator.shares(partitions, lost),
+        }
+    }
+
+    async fn find_at(
+        &self,
+        node: NodeId,
+        what: &IndexQuery,
+        asked: &IndexRequest,
+        partitions: &[PartitionId],
+        version: LayoutVersion,
+    ) -> Result<Vec<IndexResult>, QueryError> {
+        if node == self.id() {
+            let found = run_index_query(&self.local, what, asked, partitions).await?;
+            return self
+                .local
+                .check_layouts(version, partitions)
+                .map(|()| found)
+                .map_err(|_| QueryError::outdated_layout());
+        }
+        let question = WireRequest::new(what, asked, partitions).chosen_in(version);
+        let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
+        let peers = &**self.local.locator.peers();
+        let answer = client::download(peers, node, method::FIND, &question, &asked.memory).await;
+        let answer: FindAnswer = answer.map_err(|error| match error {
+            DownloadError::Memory(error) => error.into(),
+            DownloadError::Call(error) => broken(error.to_string()),
+        })?;
+        let found = answer.map_err(|failure| failure.of(worker_of(node)))?;
+        let found: Vec<IndexResult> = found.into_iter().map(IndexResult::from).collect();
+        asked.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
+        Ok(found)
+    }
+}
+
+fn unexpected_response(found: &IndexResult) -> QueryError {
+    QueryError::Internal(format!("a node returned an unexpected response: {found:?}"))
+}

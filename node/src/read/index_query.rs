@@ -1,0 +1,265 @@
+//! Index queries on a set of local partitions, including the lookup of their newest samples. Defines the requests and
+//! results and executes the queries.
+
+mod newest;
+mod wire;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_memory::Account;
+use pharos_model::{Exemplar, LabelSet, Layouts, Matcher, PartitionId, StringList, TenantId, TimeRange};
+use pharos_query::QueryError;
+use pharos_query::source::{Readers, SeriesSource};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::off_thread;
+use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
+use serde::{Deserialize, Serialize};
+
+pub use self::newest::{Newest, NewestValue};
+pub(crate) use self::wire::{FindAnswer, WireRequest, answer};
+use crate::read::head_stats::HeadStats;
+use crate::read::label_counts::LabelCounts;
+
+/// Number of partitions in a group. The partitions of a group are read sequentially.
+const GROUP_PARTITIONS: usize = 8;
+/// Number of groups that one request reads concurrently.
+const READS_MAX: usize = 8;
+
+/// The initial number of series to read per group of partitions, the estimated size of one series, and the factor by
+/// which the number grows if there are more. The estimate is charged to the memory budget before the series are read.
+const SERIES_FIRST: usize = 1_000;
+const SERIES_BYTES: usize = 512;
+const SERIES_GROWTH: usize = 8;
+
+/// The kind of an index query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum IndexQuery {
+    /// The sorted label names of the series.
+    LabelNames,
+    /// The sorted values of a label among the series.
+    LabelValues(String),
+    /// The sorted label sets of the series.
+    Series,
+    /// The exemplars of the series that match one of the matcher sets, grouped by series.
+    Exemplars,
+    /// The statistics of the tenant's heads.
+    HeadStats,
+    /// The newest sample of each series that is not stale.
+    Newest,
+    /// The number of series in the heads by label, for the given names or for all. Added in protocol version 7.
+    LabelCounts(Option<Vec<String>>),
+}
+
+/// The parameters of an index query.
+#[derive(Clone, Debug)]
+pub struct IndexRequest {
+    pub tenant: TenantId,
+    /// A series is selected if it matches any of these sets. With no sets, all series are selected.
+    pub matcher_sets: Vec<Vec<Matcher>>,
+    pub range: TimeRange,
+    /// Maximum number of entries in the result, and in each list of statistics. The first entries in sort order are
+    /// kept, except for series, where any may be kept.
+    pub limit: usize,
+    /// The account that the results are charged to.
+    pub memory: Arc<Account>,
+}
+
+/// Exemplars of one series.
+pub(crate) type OfSeries = (LabelSet, Vec<Exemplar>);
+
+/// The result for a set of partitions.
+#[derive(Clone, Debug)]
+pub(crate) enum IndexResult {
+    Texts(StringList),
+    Series(Vec<LabelSet>),
+    Exemplars(Vec<OfSeries>),
+    HeadStats(HeadStats),
+    Newest(Vec<(LabelSet, Newest)>),
+    LabelCounts(LabelCounts),
+}
+
+impl IndexRequest {
+    /// Returns the partitions that can have matching series.
+    pub(crate) fn partitions(&self, layouts: &Layouts) -> BTreeSet<PartitionId> {
+        // Exemplars may have timestamps of their own, and some lookups ignore the range, so all eras count.
+        match self.matcher_sets.as_slice() {
+            [] => layouts.newest().partitions().collect(),
+            sets => sets.iter().flat_map(|matchers| layouts.partitions_of(matchers, TimeRange::ALL)).collect(),
+        }
+    }
+
+    fn selects(&self, newest_only: bool) -> Vec<SelectRequest> {
+        let select = |matchers| SelectRequest {
+            tenant: self.tenant.clone(),
+            matchers,
+            range: self.range,
+            newest_only,
+            totals_only: false,
+            start_timestamps: false,
+            downsampling: None,
+        };
+        if self.matcher_sets.is_empty() {
+            vec![select(Vec::new())]
+        } else {
+            self.matcher_sets.iter().cloned().map(select).collect()
+        }
+    }
+}
+
+/// Returns the newest sample of each matching series, which `source` merges from all partitions that it has been in.
+pub(crate) async fn newest_across_eras(
+    source: &dyn SeriesSource,
+    asked: &IndexRequest,
+) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
+    let mut found = Vec::new();
+    for select in asked.selects(true) {
+        found.extend(newest::of_source(source, &select, &asked.memory).await?);
+    }
+    Ok(found)
+}
+
+/// Runs an index query on local partitions.
+pub(crate) async fn run_index_query(
+    local: &LocalPartitions,
+    what: &IndexQuery,
+    asked: &IndexRequest,
+    partitions: &[PartitionId],
+) -> Result<Vec<IndexResult>, QueryError> {
+    let partitions: Vec<usize> = partitions.iter().map(|partition| usize::from(partition.0)).collect();
+    let readers = match what {
+        // These read no data files, so they also work while no manifest can be loaded.
+        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
+            local.readers(&partitions).await?
+        }
+        _ => local.readers_for(&asked.tenant, &partitions).await?,
+    };
+    let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
+    let found: Vec<IndexResult> = match what {
+        IndexQuery::LabelNames => {
+            let read =
+                |readers, select: SelectRequest| async move { PartitionReader::label_names(readers, &select).await };
+            texts(of_groups(&readers, asked, read).await?.into_iter().flatten().collect())
+        }
+        IndexQuery::LabelValues(name) => {
+            let read = |readers, select: SelectRequest| async move {
+                PartitionReader::label_values(readers, name, &select).await
+            };
+            texts(of_groups(&readers, asked, read).await?.into_iter().flatten().collect())
+        }
+        IndexQuery::LabelCounts(names) => return label_counts(&readers, asked, names.as_ref()).await,
+        IndexQuery::Series => return series(&readers, asked).await,
+        IndexQuery::Exemplars => {
+            readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, asked))).collect()
+        }
+        IndexQuery::HeadStats => {
+            let stats = readers.iter().filter_map(|reader| reader.partition().stats(&asked.tenant, asked.limit));
+            let stats = stats.map(|stats| HeadStats {
+                index: stats.index,
+                chunks: stats.extent.chunks,
+                min_ts: stats.extent.min_ts,
+                max_ts: stats.extent.max_ts,
+            });
+            stats.map(IndexResult::HeadStats).collect()
+        }
+        IndexQuery::Newest => {
+            let mut found = Vec::new();
+            for select in asked.selects(true) {
+                found.extend(newest::of_all(&readers, &select, &asked.memory).await?);
+            }
+            return Ok(vec![IndexResult::Newest(found)]);
+        }
+    };
+    asked.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
+    Ok(found)
+}
+
+/// Returns the label sets of the matching series. They may not fit in memory, so this starts with a small limit and
+/// repeats the read with a larger one while there are more.
+async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
+    let groups = readers.len().div_ceil(GROUP_PARTITIONS) * asked.matcher_sets.len().max(1);
+    // A larger reservation would be rejected even if there are only a few series.
+    let affordable = (asked.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
+    let mut limit = SERIES_FIRST.min(affordable).min(asked.limit);
+    loop {
+        let reckoned = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
+        asked.memory.try_grow(reckoned)?;
+        let read =
+            |readers, select: SelectRequest| async move { PartitionReader::series(readers, &select, limit).await };
+        let lists = of_groups(readers, asked, read).await?;
+        if limit == asked.limit || lists.iter().all(|list| list.len() < limit) {
+            let found: Vec<_> = lists.into_iter().map(|list| IndexResult::Series(list.into_iter().collect())).collect();
+            let bytes: usize = found.iter().map(IndexResult::memory_bytes).sum();
+            match bytes.checked_sub(reckoned) {
+                Some(more) => asked.memory.try_grow(more)?,
+                None => asked.memory.shrink(reckoned - bytes),
+            }
+            return Ok(found);
+        }
+        drop(lists);
+        asked.memory.shrink(reckoned);
+        let more = limit.saturating_mul(SERIES_GROWTH).min(asked.limit);
+        limit = if limit < affordable { more.min(affordable) } else { more };
+    }
+}
+
+/// Sums the counts of the partitions for the first matcher set. Only one partition's counts are held at a time.
+async fn label_counts(
+    readers: &[PartitionReader],
+    asked: &IndexRequest,
+    names: Option<&Vec<String>>,
+) -> Result<Vec<IndexResult>, QueryError> {
+    let (mut sum, select) = (LabelCounts::default(), asked.selects(false).remove(0));
+    for reader in readers {
+        let counts = reader.count_by_label(select.clone(), names.cloned()).await?;
+        let memory = Arc::clone(&asked.memory);
+        sum = off_thread(move || sum.add(&counts, &memory).map(|()| sum)).await?;
+    }
+    Ok(vec![IndexResult::LabelCounts(sum)])
+}
+
+impl IndexResult {
+    /// Returns the memory usage in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let of_exemplars = |(labels, list): &OfSeries| {
+            labels_bytes(labels) + list.iter().map(|one| 16 + labels_bytes(&one.labels)).sum::<usize>()
+        };
+        match self {
+            Self::Texts(texts) => texts.memory_bytes(),
+            Self::Series(series) => series.iter().map(labels_bytes).sum(),
+            Self::Exemplars(found) => found.iter().map(of_exemplars).sum(),
+            // The size is bounded by the limit, which is small.
+            Self::HeadStats(_) => 0,
+            Self::LabelCounts(counts) => counts.memory_bytes(),
+            Self::Newest(found) => newest::memory_bytes(found),
+        }
+    }
+}
+
+/// Returns the size of a label set, including its slot in a collection.
+fn labels_bytes(labels: &LabelSet) -> usize {
+    2 * size_of::<LabelSet>() + labels.as_bytes().len()
+}
+
+/// Runs `read` for each matcher set and each group of partitions, with bounded concurrency.
+async fn of_groups<T, F: Future<Output = Result<T, ReadError>>>(
+    readers: &[PartitionReader],
+    asked: &IndexRequest,
+    read: impl Fn(Vec<PartitionReader>, SelectRequest) -> F,
+) -> Result<Vec<T>, ReadError> {
+    let groups = || readers.chunks(GROUP_PARTITIONS);
+    let selects = asked.selects(false);
+    let reads: Vec<_> =
+        selects.iter().flat_map(|select| groups().map(|group| read(group.to_vec(), select.clone()))).collect();
+    stream::iter(reads).buffer_unordered(READS_MAX).try_collect().await
+}
+
+fn exemplars(reader: &PartitionReader, asked: &IndexRequest) -> Vec<OfSeries> {
+    if asked.matcher_sets.is_empty() {
+        return Vec::new();
+    }
+    let found = reader.partition().exemplars(&asked.tenant, &asked.matcher_sets, asked.range);
+    found.into_iter().map(|of| (of.labels, of.exemplars)).collect()
+}

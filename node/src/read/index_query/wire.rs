@@ -1,0 +1,429 @@
+//! The wire format of index queries and their results between nodes. Floats are sent as their bits, because JSON has no
+//! NaN.
+
+use std::num::{NonZeroU64, NonZeroUsize};
+use std::sync::Arc;
+
+use pharos_memory::{Account, MemoryError};
+use pharos_model::histogram::{CounterResetHint, Span};
+use pharos_model::{Exemplar, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
+use pharos_query::QueryError;
+use pharos_query::distributed::WorkerId;
+use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions};
+use pharos_storage::index::stats::{DistinctValues, IndexStats, LabelValues};
+use pharos_storage::manifest::MatcherText;
+use serde::{Deserialize, Serialize};
+
+use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries, run_index_query};
+use crate::read::head_stats::HeadStats;
+use crate::read::label_counts::LabelCounts;
+
+/// An index query for another node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireRequest {
+    what: IndexQuery,
+    tenant: String,
+    matcher_sets: Vec<Vec<MatcherText>>,
+    start_ms: i64,
+    end_ms: i64,
+    limit: usize,
+    partitions: Vec<u16>,
+    /// The epoch of the tenant registry in which the partitions were chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    layout_epoch: Option<NonZeroU64>,
+    /// The newest era that was known then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    era: Option<NonZeroUsize>,
+}
+
+/// The response to an index query, which can also be an error.
+pub(crate) type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
+
+/// The first protocol version with typed memory errors. Before it, all failures are strings.
+const MEMORY_SINCE: u32 = 3;
+
+/// The reason why an index query failed.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum FindFailure {
+    Words(String),
+    /// The node's memory budget, of this many bytes, is in use by other requests.
+    Busy {
+        memory_busy: usize,
+    },
+    /// The query needs more than this many bytes, which is the node's limit per request.
+    TooMuch {
+        memory_max: usize,
+    },
+}
+
+/// The wire format of `IndexResult`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum WireIndexResult {
+    Texts(Vec<String>),
+    Series(Vec<WireLabels>),
+    Exemplars(Vec<(WireLabels, Vec<WireExemplar>)>),
+    HeadStats(WireStats),
+    LabelCounts(LabelCounts),
+    Newest(Vec<(WireLabels, i64, WireValue)>),
+}
+
+type WireLabels = Vec<(String, String)>;
+type WireCounts = Vec<(String, u64)>;
+/// An exemplar's labels, value and timestamp.
+type WireExemplar = (WireLabels, u64, i64);
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WireValue {
+    Float(u64),
+    Histogram(WireHistogram),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WireHistogram {
+    hint: u8,
+    schema: i32,
+    /// The zero threshold, zero count, count and sum.
+    numbers: [u64; 4],
+    positive_spans: Vec<(i32, u32)>,
+    negative_spans: Vec<(i32, u32)>,
+    positive_buckets: Vec<u64>,
+    negative_buckets: Vec<u64>,
+    custom_values: Vec<u64>,
+}
+
+const HINTS: [CounterResetHint; 4] = [
+    CounterResetHint::Unknown,
+    CounterResetHint::CounterReset,
+    CounterResetHint::NotCounterReset,
+    CounterResetHint::Gauge,
+];
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireStats {
+    series: usize,
+    label_pairs: usize,
+    chunks: usize,
+    min_ts: Option<i64>,
+    max_ts: Option<i64>,
+    series_by_metric: WireCounts,
+    values_by_label: WireCounts,
+    value_bytes_by_label: WireCounts,
+    series_by_pair: WireCounts,
+    /// For each label, its name, its number of values and the hashes of some of them. Nodes older than protocol version
+    /// 6 omit this.
+    #[serde(default)]
+    label_values: Vec<(String, u64, Vec<u64>)>,
+}
+
+impl WireRequest {
+    pub(crate) fn new(what: &IndexQuery, asked: &IndexRequest, partitions: &[PartitionId]) -> Self {
+        let texts = |matchers: &Vec<Matcher>| matchers.iter().map(MatcherText::from).collect();
+        Self {
+            what: what.clone(),
+            tenant: asked.tenant.as_str().to_owned(),
+            matcher_sets: asked.matcher_sets.iter().map(texts).collect(),
+            start_ms: asked.range.start_ms,
+            end_ms: asked.range.end_ms,
+            limit: asked.limit,
+            partitions: partitions.iter().map(|partition| partition.0).collect(),
+            layout_epoch: None,
+            era: None,
+        }
+    }
+
+    pub(crate) fn chosen_in(self, LayoutVersion { epoch, era }: LayoutVersion) -> Self {
+        Self { layout_epoch: NonZeroU64::new(epoch), era: NonZeroUsize::new(era), ..self }
+    }
+
+    fn read(self, memory: Arc<Account>) -> Result<(IndexQuery, IndexRequest, Vec<PartitionId>), String> {
+        let compile = |matchers: Vec<MatcherText>| matchers.iter().map(MatcherText::compile).collect::<Result<_, _>>();
+        let matcher_sets = self.matcher_sets.into_iter().map(compile).collect::<Result<_, _>>();
+        let request = IndexRequest {
+            tenant: TenantId::new(&self.tenant).map_err(|error| error.to_string())?,
+            matcher_sets: matcher_sets.map_err(|error| error.to_string())?,
+            range: TimeRange::new(self.start_ms, self.end_ms),
+            limit: self.limit,
+            memory,
+        };
+        Ok((self.what, request, self.partitions.into_iter().map(PartitionId).collect()))
+    }
+}
+
+/// Handles an index query from a peer. The results are charged to `memory`.
+pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
+    let epoch = question.layout_epoch.map_or(0, NonZeroU64::get);
+    let version = LayoutVersion { epoch, era: question.era.map_or(0, NonZeroUsize::get) };
+    let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
+    let count = local.cluster.meta().topology().borrow().placement.len();
+    if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
+        return Err(FindFailure::Words(format!("there is no partition {unknown}")));
+    }
+    let found = run_index_query(local, &what, &asked, &partitions).await;
+    let found = found.and_then(|found| {
+        local.check_layouts(version, &partitions).map(|()| found).map_err(|_| QueryError::outdated_layout())
+    });
+    let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
+    Ok(found.into_iter().map(WireIndexResult::from).collect())
+}
+
+impl FindFailure {
+    /// Converts an error to a form that nodes with this protocol version can read.
+    fn for_protocol(error: QueryError, protocol: u32) -> Self {
+        match error {
+            QueryError::Memory(error) if protocol >= MEMORY_SINCE => match error {
+                MemoryError::Busy { limit_bytes } => Self::Busy { memory_busy: limit_bytes },
+                MemoryError::TooMuch { limit_bytes } => Self::TooMuch { memory_max: limit_bytes },
+            },
+            error => Self::Words(error.to_string()),
+        }
+    }
+
+    /// Converts the failure to a query error. Only failures of the node itself name the worker, so that another node
+    /// can be tried.
+    pub(crate) fn of(self, worker: WorkerId) -> QueryError {
+        match self {
+            Self::Words(reason) => QueryError::Worker { worker, reason },
+            Self::Busy { memory_busy } => MemoryError::Busy { limit_bytes: memory_busy }.into(),
+            Self::TooMuch { memory_max } => MemoryError::TooMuch { limit_bytes: memory_max }.into(),
+        }
+    }
+}
+
+fn sent_labels(labels: &LabelSet) -> WireLabels {
+    labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect()
+}
+
+fn labels(sent: &WireLabels) -> LabelSet {
+    LabelSet::from_pairs(sent.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+}
+
+impl From<IndexResult> for WireIndexResult {
+    fn from(found: IndexResult) -> Self {
+        match found {
+            IndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
+            IndexResult::Texts(texts) => Self::Texts(texts.iter().map(str::to_owned).collect()),
+            IndexResult::Series(series) => Self::Series(series.iter().map(sent_labels).collect()),
+            IndexResult::Exemplars(found) => {
+                let exemplar = |of: &Exemplar| (sent_labels(&of.labels), of.value.to_bits(), of.ts);
+                let of_series =
+                    |(labels, of): &OfSeries| (sent_labels(labels), of.iter().map(exemplar).collect::<Vec<_>>());
+                Self::Exemplars(found.iter().map(of_series).collect())
+            }
+            IndexResult::HeadStats(HeadStats { index, chunks, min_ts, max_ts }) => Self::HeadStats(WireStats {
+                series: index.series,
+                label_pairs: index.label_pairs,
+                chunks,
+                min_ts,
+                max_ts,
+                series_by_metric: index.series_by_metric,
+                values_by_label: index.values_by_label,
+                value_bytes_by_label: index.value_bytes_by_label,
+                series_by_pair: index.series_by_pair,
+                label_values: index
+                    .label_values
+                    .into_iter()
+                    .map(|label| (label.name, label.count, label.distinct.into_hashes()))
+                    .collect(),
+            }),
+            IndexResult::Newest(found) => {
+                let of_series =
+                    |(labels, newest): &(LabelSet, Newest)| (sent_labels(labels), newest.ts, (&newest.value).into());
+                Self::Newest(found.iter().map(of_series).collect())
+            }
+        }
+    }
+}
+
+impl From<WireIndexResult> for IndexResult {
+    fn from(sent: WireIndexResult) -> Self {
+        match sent {
+            WireIndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
+            WireIndexResult::Texts(texts) => Self::Texts(texts.iter().map(String::as_str).collect()),
+            WireIndexResult::Series(series) => Self::Series(series.iter().map(labels).collect()),
+            WireIndexResult::Exemplars(found) => {
+                let exemplar = |(of, value, ts): &WireExemplar| Exemplar {
+                    labels: labels(of),
+                    value: f64::from_bits(*value),
+                    ts: *ts,
+                };
+                let of_series = found.iter().map(|(of, list)| (labels(of), list.iter().map(exemplar).collect()));
+                Self::Exemplars(of_series.collect())
+            }
+            WireIndexResult::HeadStats(sent) => Self::HeadStats(HeadStats {
+                index: IndexStats {
+                    series: sent.series,
+                    label_pairs: sent.label_pairs,
+                    series_by_metric: sent.series_by_metric,
+                    values_by_label: sent.values_by_label,
+                    value_bytes_by_label: sent.value_bytes_by_label,
+                    series_by_pair: sent.series_by_pair,
+                    label_values: sent
+                        .label_values
+                        .into_iter()
+                        .map(|(name, count, hashes)| {
+                            let distinct = DistinctValues::from_hashes(hashes);
+                            LabelValues { name, count, distinct }
+                        })
+                        .collect(),
+                },
+                chunks: sent.chunks,
+                min_ts: sent.min_ts,
+                max_ts: sent.max_ts,
+            }),
+            WireIndexResult::Newest(found) => {
+                let of_series = |(of, ts, value): &(WireLabels, i64, WireValue)| {
+                    (labels(of), Newest { ts: *ts, value: value.into() })
+                };
+                Self::Newest(found.iter().map(of_series).collect())
+            }
+        }
+    }
+}
+
+fn bits(values: &[f64]) -> Vec<u64> {
+    values.iter().map(|value| value.to_bits()).collect()
+}
+
+fn numbers(bits: &[u64]) -> Vec<f64> {
+    bits.iter().copied().map(f64::from_bits).collect()
+}
+
+fn sent_spans(spans: &[Span]) -> Vec<(i32, u32)> {
+    spans.iter().map(|span| (span.offset, span.length)).collect()
+}
+
+fn spans(sent: &[(i32, u32)]) -> Vec<Span> {
+    sent.iter().map(|&(offset, length)| Span { offset, length }).collect()
+}
+
+impl From<&NewestValue> for WireValue {
+    fn from(value: &NewestValue) -> Self {
+        let of = match value {
+            NewestValue::Float(value) => return Self::Float(value.to_bits()),
+            NewestValue::Histogram(of) => of,
+        };
+        Self::Histogram(WireHistogram {
+            hint: HINTS.iter().position(|hint| *hint == of.counter_reset_hint).unwrap_or_default() as u8,
+            schema: of.schema,
+            numbers: [of.zero_threshold, of.zero_count, of.count, of.sum].map(f64::to_bits),
+            positive_spans: sent_spans(&of.positive_spans),
+            negative_spans: sent_spans(&of.negative_spans),
+            positive_buckets: bits(&of.positive_buckets),
+            negative_buckets: bits(&of.negative_buckets),
+            custom_values: bits(&of.custom_values),
+        })
+    }
+}
+
+impl From<&WireValue> for NewestValue {
+    fn from(sent: &WireValue) -> Self {
+        let of = match sent {
+            WireValue::Float(value) => return Self::Float(f64::from_bits(*value)),
+            WireValue::Histogram(of) => of,
+        };
+        let [zero_threshold, zero_count, count, sum] = of.numbers.map(f64::from_bits);
+        Self::Histogram(Arc::new(FloatHistogram {
+            counter_reset_hint: HINTS.get(usize::from(of.hint)).copied().unwrap_or_default(),
+            schema: of.schema,
+            zero_threshold,
+            zero_count,
+            count,
+            sum,
+            positive_spans: spans(&of.positive_spans),
+            negative_spans: spans(&of.negative_spans),
+            positive_buckets: numbers(&of.positive_buckets),
+            negative_buckets: numbers(&of.negative_buckets),
+            custom_values: numbers(&of.custom_values),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_memory::{MemoryBudget, MemoryKind};
+    use pharos_model::NodeId;
+
+    use super::*;
+    use crate::read::workers::worker_of;
+
+    fn memory() -> Arc<Account> {
+        Arc::new(MemoryBudget::unlimited().account(MemoryKind::Metadata))
+    }
+
+    #[test]
+    fn a_failure_is_words_as_ever_but_for_memory() {
+        let failed_for = |protocol, error: QueryError| {
+            serde_json::to_string(&FindAnswer::Err(FindFailure::for_protocol(error, protocol))).unwrap()
+        };
+        let failed = |error| failed_for(MEMORY_SINCE, error);
+        assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);
+        let busy = MemoryError::Busy { limit_bytes: 7 };
+        assert_eq!(failed(busy.into()), r#"{"Err":{"memory_busy":7}}"#);
+        assert!(failed_for(MEMORY_SINCE - 1, busy.into()).starts_with(r#"{"Err":"the query memory budget"#));
+        for error in [busy, MemoryError::TooMuch { limit_bytes: 8 }] {
+            let Err(failure) = serde_json::from_str::<FindAnswer>(&failed(error.into())).unwrap() else {
+                panic!("{error}")
+            };
+            assert!(matches!(failure.of(worker_of(NodeId(1))), QueryError::Memory(same) if same == error));
+        }
+    }
+
+    fn there_and_back(found: IndexResult) -> IndexResult {
+        let sent = serde_json::to_string(&WireIndexResult::from(found)).unwrap();
+        serde_json::from_str::<WireIndexResult>(&sent).unwrap().into()
+    }
+
+    #[test]
+    fn a_question_comes_as_it_was_asked() {
+        let matchers = vec![Matcher::new(pharos_model::MatchOp::NotRegex, "a", "b.*").unwrap()];
+        let asked = IndexRequest {
+            tenant: TenantId::new("t").unwrap(),
+            matcher_sets: vec![matchers, Vec::new()],
+            range: TimeRange::new(-5, i64::MAX),
+            limit: usize::MAX,
+            memory: memory(),
+        };
+        let what = IndexQuery::LabelValues("x".into());
+        let sent = serde_json::to_string(&WireRequest::new(&what, &asked, &[PartitionId(7)])).unwrap();
+        let (came, read, partitions) = serde_json::from_str::<WireRequest>(&sent).unwrap().read(memory()).unwrap();
+        assert_eq!((came, partitions), (what, vec![PartitionId(7)]));
+        assert_eq!((read.tenant, read.range, read.limit), (asked.tenant, asked.range, asked.limit));
+        assert_eq!(format!("{:?}", read.matcher_sets), format!("{:?}", asked.matcher_sets));
+    }
+
+    #[test]
+    fn answers_come_as_they_were_given() {
+        let labels = LabelSet::from_pairs([("__name__", "a\"b"), ("x", "ä")]);
+        let histogram = FloatHistogram {
+            counter_reset_hint: CounterResetHint::Gauge,
+            schema: 3,
+            zero_count: 0.1,
+            count: f64::INFINITY,
+            sum: f64::NAN,
+            positive_spans: vec![Span { offset: -2, length: 2 }],
+            positive_buckets: vec![0.1, 1e300],
+            ..FloatHistogram::default()
+        };
+        let newest = |value| (labels.clone(), Newest { ts: -1, value });
+        let exemplar = Exemplar { labels: labels.clone(), value: f64::NAN, ts: 3 };
+        let counts = vec![("n".to_owned(), u64::MAX)];
+        let label_values =
+            vec![LabelValues { name: "n".into(), count: 2, distinct: DistinctValues::from_hashes(vec![3, u64::MAX]) }];
+        let index = IndexStats { series: 3, series_by_pair: counts, label_values, ..IndexStats::default() };
+        for found in [
+            IndexResult::Texts(["a", "b c"].into_iter().collect()),
+            IndexResult::Series(vec![labels.clone(), LabelSet::default()]),
+            IndexResult::Exemplars(vec![(labels.clone(), vec![exemplar])]),
+            IndexResult::HeadStats(HeadStats { index, chunks: 1, min_ts: None, max_ts: Some(-7) }),
+            IndexResult::Newest(vec![
+                newest(NewestValue::Float(-0.0)),
+                newest(NewestValue::Histogram(Arc::new(histogram.clone()))),
+            ]),
+        ] {
+            assert_eq!(format!("{:?}", there_and_back(found.clone())), format!("{found:?}"));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Admission control for metadata lookups, which concern series and targets rather than samples. Like queries, lookups
+//! wait for a slot and are charged to the memory budget, but they have their own queue.
+
+use std::sync::Arc;
+
+use pharos_memory::{Account, MemoryKind};
+use pharos_model::metrics;
+use pharos_model::regex::{self, OverBudget};
+use pharos_query::QueryError;
+use pharos_query::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
+use pharos_query::memory::{MEMORY_WAIT_MAX, MemoryWaits};
+use pharos_replica::off_thread;
+use prometheus::{IntGauge, Registry};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use crate::App;
+
+/// The number of requests whose regular expressions are compiled at once.
+const PARSERS_MAX: usize = 4;
+
+/// Limits the number of concurrent lookups. Further lookups wait in FIFO order.
+#[derive(Debug)]
+pub(crate) struct LookupGate {
+    turns: Semaphore,
+    parsers: Arc<Semaphore>,
+    requests: IntGauge,
+}
+
+impl LookupGate {
+    pub(crate) fn new(concurrency_max: usize, registry: &Registry) -> Result<Self, prometheus::Error> {
+        let requests = metrics::gauge(
+            registry,
+            "pharos_metadata_requests",
+            "Series and target metadata requests that are running or queued. Their concurrency limit equals that of queries.",
+        )?;
+        Ok(Self {
+            turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)),
+            parsers: Arc::new(Semaphore::new(PARSERS_MAX)),
+            requests,
+        })
+    }
+}
+
+/// A guard that counts a request until it is dropped.
+struct Counted<'a>(&'a IntGauge);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+/// Runs a lookup within the query timeout. Returns the result and its memory account, which must be kept until the
+/// response is sent. If other requests hold the memory that it needs, the lookup is retried with a new account.
+pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
+    app: &App,
+    work: impl Fn(Arc<Account>) -> W,
+) -> Result<(T, Arc<Account>), QueryError> {
+    app.lookups.requests.inc();
+    let _counted = Counted(&app.lookups.requests);
+    let ends = Instant::now() + app.flags.query_timeout;
+    let timed_out = |phase| move |_| QueryError::Timeout { phase };
+    let work = &work;
+    let attempt = |memory: Arc<Account>| async move {
+        let turn = timeout_at(ends, app.lookups.turns.acquire()).await.map_err(timed_out(PHASE_QUEUE))?;
+        let _turn = turn.expect("the gate is never closed");
+        let found = timeout_at(ends, work(Arc::clone(&memory))).await.map_err(timed_out(PHASE_EVALUATION))??;
+        Ok((found, memory))
+    };
+    let waits = MemoryWaits::new(&app.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
+    waits.attempts(attempt).await
+}
+
+/// Runs `parse` off the serving threads, with a budget of `bytes_max` for the regular expressions that it compiles.
+/// Returns its result and the bytes that they take.
+pub async fn parse_patterns<T: Send + 'static>(
+    app: &App,
+    bytes_max: usize,
+    parse: impl FnOnce() -> T + Send + 'static,
+) -> Result<(T, usize), OverBudget> {
+    let turn = app.lookups.parsers.clone().acquire_owned().await.expect("the gate is never closed");
+    off_thread(move || {
+        // The thread holds the turn, because it keeps running if the client disconnects.
+        let _turn = turn;
+        regex::with_budget(bytes_max, parse)
+    })
+    .await
+}

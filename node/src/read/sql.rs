@@ -1,0 +1,66 @@
+//! Starts SQL statements, and gives the engine the index and the limits of their callers.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use pharos_memory::Account;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{Matcher, ReadScope, StringList, TimeRange};
+use pharos_query::engine::SqlRequest;
+use pharos_query::sql::{Catalog, SqlRows};
+use pharos_query::{QueryError, QueryOptions};
+
+use crate::App;
+use crate::read::index_query::IndexRequest;
+
+/// An authorized caller of SQL.
+#[derive(Clone, Debug)]
+pub struct SqlCaller {
+    pub app: Arc<App>,
+    pub scope: ReadScope,
+    /// The time range that tables and their listings cover.
+    pub range: TimeRange,
+    pub options: QueryOptions,
+}
+
+impl SqlCaller {
+    pub fn start(self, text: String, rows_max: usize) -> BoxFuture<'static, Result<SqlRows, QueryError>> {
+        Box::pin(async move {
+            let app = Arc::clone(&self.app);
+            // Scans of tables came with the same protocol version as scopes.
+            if !app.node.has_scoped_reads() {
+                return Err(QueryError::Execution("upgrade all nodes before you use SQL".to_owned()));
+            }
+            self.check(&text, 0)?;
+            let options = QueryOptions { scope: Some(self.scope.clone()), ..self.options.clone() };
+            let (tenant, range) = (self.scope.first().clone(), self.range);
+            let request = SqlRequest { tenant, text, range, rows_max, options, catalog: Box::new(self) };
+            app.engine.sql(request).await.map_err(|error| app.node.counted(error))
+        })
+    }
+
+    fn check(&self, text: &str, length_ms: i64) -> Result<(), QueryError> {
+        let checked = self.app.node.limits().check_scoped_query(&self.scope, text, length_ms);
+        checked.map_err(|error| QueryError::Parse(error.to_string()))
+    }
+
+    fn lookup(&self, matcher_sets: Vec<Vec<Matcher>>, memory: Arc<Account>) -> IndexRequest {
+        IndexRequest { tenant: self.scope.first().clone(), matcher_sets, range: self.range, limit: usize::MAX, memory }
+    }
+}
+
+impl Catalog for SqlCaller {
+    fn metrics(&self, memory: Arc<Account>) -> BoxFuture<'_, Result<StringList, QueryError>> {
+        self.app.node.scoped(&self.scope).label_values(METRIC_NAME, self.lookup(Vec::new(), memory)).boxed()
+    }
+
+    fn labels(&self, metric: String, memory: Arc<Account>) -> BoxFuture<'_, Result<StringList, QueryError>> {
+        let asked = self.lookup(vec![vec![Matcher::equal(METRIC_NAME, metric)]], memory);
+        self.app.node.scoped(&self.scope).label_names(asked).boxed()
+    }
+
+    fn check_length(&self, length_ms: i64) -> Result<(), QueryError> {
+        self.check("", length_ms)
+    }
+}

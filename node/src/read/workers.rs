@@ -1,0 +1,151 @@
+//! Connects the query engine to the cluster: the workers that read each partition, and the channels to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use pharos_cluster::meta::NodeSpec;
+use pharos_cluster::node::RaftNode;
+use pharos_model::partition::NoReplica;
+use pharos_model::{NodeId, PartitionId, TenantId};
+use pharos_query::distributed::{
+    ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
+    WorkerPartitions,
+};
+use pharos_replica::peers::client::{ANSWER_MAX, method};
+use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_rpc::peers::Peers;
+use twox_hash::XxHash64;
+
+use crate::query_threads;
+
+/// Returns the query worker id of a node.
+pub(crate) fn worker_of(node: NodeId) -> WorkerId {
+    WorkerId::new(&node.to_string()).expect("hexadecimal digits")
+}
+
+fn node_of(worker: &WorkerId) -> Option<NodeId> {
+    worker.as_str().parse().ok()
+}
+
+/// Tells the query engine which workers read which partitions.
+#[derive(Debug)]
+pub(crate) struct WorkerPlacement(pub PartitionLocator);
+
+impl Placement for WorkerPlacement {
+    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
+        let shares = self.0.shares(ids(partitions), &lost)?;
+        if shares.iter().all(|(node, _)| *node == self.0.own) {
+            return Ok(None);
+        }
+        Ok(Some(PlacementSnapshot::new(of_workers(shares))))
+    }
+
+    fn local_worker(&self) -> Option<WorkerId> {
+        Some(worker_of(self.0.own))
+    }
+
+    fn has_query_nodes(&self) -> bool {
+        self.0.topology.borrow().query_nodes().next().is_some()
+    }
+
+    fn on_query_nodes(
+        &self,
+        tenant: &TenantId,
+        partitions: &[usize],
+        lost: &[WorkerId],
+    ) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let topology = Arc::clone(&self.0.topology.borrow());
+        let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
+        let alive = self.0.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
+        let usable = topology.query_nodes().map(|member| &member.spec);
+        let usable: Vec<&NodeSpec> = usable.filter(|it| it.id == self.0.own || alive.contains(&it.id)).collect();
+        // After a query node has failed, the replicas get the only retry, because other query nodes may be starting or
+        // stopping too.
+        if usable.is_empty() || topology.query_nodes().any(|member| lost.contains(&member.spec.id)) {
+            return Ok(None);
+        }
+        let readers = spread_over(&usable, tenant, partitions);
+        let replicas = self.0.shares(ids(partitions), &lost)?;
+        Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(replicas))))
+    }
+}
+
+fn ids(partitions: &[usize]) -> impl Iterator<Item = PartitionId> {
+    partitions.iter().map(|partition| PartitionId(*partition as u16))
+}
+
+fn of_workers(shares: Vec<(NodeId, Vec<PartitionId>)>) -> Vec<WorkerPartitions> {
+    let share = |(node, partitions): (NodeId, Vec<PartitionId>)| {
+        WorkerPartitions::new(worker_of(node), partitions.into_iter().map(|id| usize::from(id.0)).collect())
+    };
+    shares.into_iter().map(share).collect()
+}
+
+/// Assigns partitions to query nodes by rendezvous hashing, so that their caches stay warm when other nodes come and
+/// go. The hash uses the address, because a query node gets a new id at each start.
+fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[usize]) -> Vec<(NodeId, Vec<PartitionId>)> {
+    let mut shares = BTreeMap::<NodeId, Vec<PartitionId>>::new();
+    for partition in ids(partitions) {
+        let seed = XxHash64::oneshot(partition.0.into(), tenant.as_str().as_bytes());
+        if let Some(node) = nodes.iter().max_by_key(|node| XxHash64::oneshot(seed, node.peer.as_bytes())) {
+            shares.entry(node.id).or_default().push(partition);
+        }
+    }
+    shares.into_iter().collect()
+}
+
+/// The first protocol version in which workers can run fragments at a low priority.
+const BACKGROUND_SINCE: u32 = 7;
+
+/// The transport to the workers of other nodes.
+#[derive(Debug)]
+struct PeerTransport {
+    peers: Arc<dyn Peers>,
+    cluster: Arc<RaftNode>,
+}
+
+fn known(worker: &WorkerId) -> Result<NodeId, String> {
+    node_of(worker).ok_or_else(|| format!("{worker} is not a node id"))
+}
+
+#[async_trait]
+impl Transport for PeerTransport {
+    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
+        let answer = self.peers.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(question), ANSWER_MAX).await;
+        answer.map(Vec::from).map_err(|error| error.to_string())
+    }
+
+    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+        let is_background = query_threads::is_background() && self.cluster.protocol() >= BACKGROUND_SINCE;
+        let method = if is_background { method::BACKGROUND_QUERY_PART } else { method::QUERY_PART };
+        let pieces = self.peers.download(known(worker)?, method, Bytes::from(request)).await;
+        Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
+    }
+}
+
+/// Returns the channels to all nodes, including this one.
+pub(crate) fn channels(
+    own: NodeId,
+    worker: Worker,
+    peers: Arc<dyn Peers>,
+    cluster: Arc<RaftNode>,
+) -> Arc<dyn Channels> {
+    let near = InProcess::new([(worker_of(own), worker)]);
+    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport { peers, cluster }))) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_a_worker_by_its_id() {
+        for node in [0, 7, u64::MAX].map(NodeId) {
+            assert_eq!(node_of(&worker_of(node)), Some(node));
+        }
+    }
+}

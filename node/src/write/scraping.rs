@@ -1,0 +1,128 @@
+//! Runs service discovery and scraping as one component of the server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderValue;
+use pharos_append::Sink;
+use pharos_config::Loaded;
+use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, system_resolver};
+use pharos_fs::Disk;
+use pharos_http_client::cloud::Clouds;
+use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
+use pharos_ingest::scrape::{
+    Ownership, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
+};
+use pharos_ingest::series_hash::SeriesHasher;
+use pharos_model::Clock;
+use prometheus::Registry;
+
+use crate::build_info;
+use crate::write::scrape_threads::ScrapeThreads;
+
+/// Maximum time to wait for scrapes in progress on shutdown. Slower scrapes are lost, as if the target had timed out.
+const FINISH_MAX: Duration = Duration::from_secs(3);
+
+/// The running discovery and scrape loops. Dropping this stops all of them.
+#[derive(Debug)]
+pub(crate) struct Scraping {
+    options: DiscoveryOptions,
+    discovery: Discovery,
+    manager: ScrapeManager,
+    /// Declared after the manager, so that no loop outlives its runtime.
+    _threads: ScrapeThreads,
+}
+
+/// Returns the context that the HTTP clients of this process share.
+pub fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
+    ClientContext {
+        fs: Arc::new(Disk),
+        clock,
+        proxies: EnvironmentProxies::from_lookup(|name: &str| std::env::var(name).ok()),
+        user_agent: HeaderValue::from_static(build_info::USER_AGENT),
+    }
+}
+
+/// Returns the discovery options for a process on this machine.
+pub fn discovery_options(context: ClientContext, metrics: DiscoveryMetrics) -> DiscoveryOptions {
+    let service_account = ServiceAccount::from_lookup(|name: &str| std::env::var(name).ok());
+    DiscoveryOptions { context, resolver: system_resolver(), service_account, clouds: clouds(), metrics }
+}
+
+/// Returns the cloud settings from the environment of this process.
+pub(crate) fn clouds() -> Clouds {
+    Clouds::of_process(|name| std::env::var(name).ok())
+}
+
+/// The inputs for starting to scrape.
+#[derive(Debug)]
+pub(crate) struct ScrapingContext {
+    /// Decides which targets this node scrapes.
+    pub ownership: Arc<dyn Ownership>,
+    /// The seed of scrape offsets. All nodes share it, so that a target keeps its offset on whichever node scrapes it.
+    pub seed: u64,
+    /// A random key for hashing series.
+    pub secret: u128,
+    pub features: ScrapeFeatures,
+    /// The memory for the bodies of all targets.
+    pub bodies_bytes_max: usize,
+    pub threads: ScrapeThreads,
+}
+
+impl Scraping {
+    /// Starts scraping without any jobs.
+    pub(crate) fn start(
+        sink: Arc<dyn Sink>,
+        clock: Arc<dyn Clock>,
+        context: ScrapingContext,
+        registry: &Registry,
+    ) -> Result<Self, prometheus::Error> {
+        let client = client_context(clock);
+        let metrics = DiscoveryMetrics::new(registry)?;
+        let discovery_options = discovery_options(client.clone(), metrics);
+        let discovery = Discovery::start(discovery_options.clone());
+        let options = ScrapeOptions {
+            context: client,
+            sink,
+            ownership: context.ownership,
+            offset_seed: context.seed,
+            hasher: SeriesHasher::new(context.secret),
+            metrics: ScrapeMetrics::new(registry)?,
+            sync_pause: SYNC_PAUSE_DEFAULT,
+            timeout_min: Duration::ZERO,
+            runtimes: context.threads.runtimes(),
+            features: context.features,
+            bodies_bytes_max: context.bodies_bytes_max,
+        };
+        let manager = ScrapeManager::start(options, discovery.targets());
+        Ok(Self { options: discovery_options, discovery, manager, _threads: context.threads })
+    }
+
+    /// Returns the options for discovering Alertmanagers, which are those for targets with separate metrics.
+    pub(crate) fn alertmanager_discovery(&self) -> DiscoveryOptions {
+        DiscoveryOptions { metrics: self.options.metrics.of_alertmanagers(), ..self.options.clone() }
+    }
+
+    /// Applies the jobs of a configuration. If their HTTP client settings are invalid, none is applied.
+    pub(crate) async fn apply(&self, loaded: &Loaded) -> Result<(), String> {
+        check_clients(loaded, &self.options.context).map_err(|error| error.to_string())?;
+        self.discovery.apply(&loaded.scrape_configs).await;
+        // This can fail only if a file changed since the check. The jobs that fail keep their old configuration.
+        let failed = self.manager.apply(&loaded.scrape_configs).await;
+        if failed.is_empty() {
+            return Ok(());
+        }
+        Err(failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    }
+
+    /// Stops scraping, and waits up to `FINISH_MAX` for the scrapes in progress to be stored.
+    pub(crate) async fn finish(self) {
+        let Self { manager, _threads: threads, .. } = self;
+        manager.finish(FINISH_MAX).await;
+        drop(threads);
+    }
+
+    pub(crate) fn status(&self) -> ScrapeStatus {
+        self.manager.status()
+    }
+}

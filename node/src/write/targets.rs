@@ -1,0 +1,210 @@
+//! Gathers the status of scrape targets from all nodes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_ingest::receive::MetadataStore;
+use pharos_ingest::scrape::ScrapeStatus;
+use pharos_ingest::scrape::target::ExternalAddress;
+use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};
+use pharos_memory::MemoryKind;
+use pharos_model::matcher::all_match;
+use pharos_model::{LabelSet, Matcher, Metadata, NodeId, TenantId};
+use pharos_replica::ownership::SCRAPE_TENANTS_SINCE;
+use pharos_replica::peers::broadcast::ClusterAnswer;
+use pharos_replica::peers::client::method;
+use pharos_storage::manifest::MatcherText;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::Node;
+use crate::read::workers::worker_of;
+
+/// The sources of this node's own target status.
+#[derive(Debug)]
+pub struct LocalScrapes {
+    pub status: ScrapeStatus,
+    /// The address at which users reach this node.
+    pub external: ExternalAddress,
+    /// The metadata of metrics that were received by remote write.
+    pub metadata: Arc<MetadataStore>,
+}
+
+/// A request about a node's targets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetQuestion {
+    Targets(TargetFilter),
+    /// The metadata of the targets whose labels match.
+    Metadata {
+        matchers: Vec<MatcherText>,
+        family: Option<String>,
+        families_max: usize,
+    },
+    /// The metadata of a tenant's targets, and of its metrics received by remote write.
+    Families {
+        tenant: String,
+        family: Option<String>,
+    },
+    /// `Targets` or `Metadata` for a tenant other than `anonymous`.
+    OfTenant {
+        tenant: String,
+        question: Box<TargetQuestion>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetAnswer {
+    Targets(PoolSnapshots),
+    Metadata(Vec<TargetMetadata>),
+    Families(BTreeSet<Family>),
+    Failed(String),
+}
+
+impl TargetAnswer {
+    /// Marks the targets in a node's response as scraped by that node.
+    fn scraped_by(mut self, node: NodeId) -> Self {
+        if let Self::Targets(pools) = &mut self {
+            for target in pools.values_mut().flat_map(|pool| &mut pool.active) {
+                target.node = Some(node);
+            }
+        }
+        self
+    }
+}
+
+impl LocalScrapes {
+    pub fn answer(&self, question: TargetQuestion) -> TargetAnswer {
+        self.answer_for(&TenantId::anonymous(), question)
+    }
+
+    fn answer_for(&self, tenant: &TenantId, question: TargetQuestion) -> TargetAnswer {
+        match question {
+            TargetQuestion::OfTenant { tenant, question } => match TenantId::new(&tenant) {
+                Ok(tenant) => self.answer_for(&tenant, *question),
+                Err(error) => TargetAnswer::Failed(error.to_string()),
+            },
+            TargetQuestion::Targets(choice) => {
+                TargetAnswer::Targets(target_report::of_pools(&self.status.pools_of(tenant), &choice, &self.external))
+            }
+            TargetQuestion::Metadata { matchers, family, families_max } => {
+                let matchers: Vec<Matcher> = match matchers.iter().map(MatcherText::compile).collect() {
+                    Ok(matchers) => matchers,
+                    Err(error) => return TargetAnswer::Failed(error.to_string()),
+                };
+                let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
+                let gathered = target_report::metadata_of(
+                    &self.status.pools_of(tenant),
+                    is_asked,
+                    family.as_deref(),
+                    families_max,
+                );
+                TargetAnswer::Metadata(gathered)
+            }
+            TargetQuestion::Families { tenant, family } => match TenantId::new(&tenant) {
+                Ok(tenant) => TargetAnswer::Families(self.families(&tenant, family.as_deref())),
+                Err(error) => TargetAnswer::Failed(error.to_string()),
+            },
+        }
+    }
+
+    /// Returns the metadata of a tenant's targets on this node, and of its metrics received by remote write.
+    pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
+        let mut families = target_report::families(&self.status.pools_of(tenant), family);
+        let written = self.metadata.list(tenant).into_iter();
+        let written = written.filter(|(name, _)| family.is_none_or(|family| family == &**name));
+        families.extend(
+            written.map(|(name, metadata)| Family { name: name.to_string(), metadata: Metadata::clone(&metadata) }),
+        );
+        families
+    }
+}
+
+impl Node {
+    /// Starts serving the status of this node's targets to its peers.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
+        self.peer_api.set_scrapes(scrapes);
+    }
+
+    /// Returns the status of this node's scraping, once it has started.
+    pub fn scrape_status(&self) -> Option<&ScrapeStatus> {
+        self.peer_api.scrapes().map(|scrapes| &scrapes.status)
+    }
+
+    /// Returns a tenant's targets on all nodes.
+    pub async fn targets(&self, tenant: &TenantId, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
+        let gathered = self.ask_for(tenant, TargetQuestion::Targets(choice.clone())).await;
+        let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Targets(pools) => Some(pools),
+            _ => None,
+        });
+        ClusterAnswer { merged: target_report::merge(pools), warnings: gathered.warnings }
+    }
+
+    /// Returns the metadata of the targets whose labels match, for one metric family or for all, up to `families_max`
+    /// families.
+    pub async fn target_metadata(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        family: Option<&str>,
+        families_max: usize,
+    ) -> ClusterAnswer<Vec<TargetMetadata>> {
+        let matchers = matchers.iter().map(MatcherText::from).collect();
+        let question = TargetQuestion::Metadata { matchers, family: family.map(str::to_owned), families_max };
+        let gathered = self.ask_for(tenant, question).await;
+        let answers = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Metadata(metadata) => Some(metadata),
+            _ => None,
+        });
+        ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
+    }
+
+    /// Returns the metadata of a tenant's targets, and of its metrics received by remote write.
+    pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
+        let question =
+            TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
+        let gathered = self.ask_all(&question).await;
+        let families = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Families(families) => Some(families),
+            _ => None,
+        });
+        ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
+    }
+
+    /// Asks every node about a tenant's targets.
+    async fn ask_for(&self, tenant: &TenantId, question: TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+        if *tenant == TenantId::anonymous() {
+            return self.ask_all(&question).await;
+        }
+        if self.cluster.protocol() < SCRAPE_TENANTS_SINCE {
+            let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
+            return ClusterAnswer { merged: Vec::new(), warnings: vec![warning.to_owned()] };
+        }
+        self.ask_all(&TargetQuestion::OfTenant { tenant: tenant.to_string(), question: Box::new(question) }).await
+    }
+
+    /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move
+    /// to another node.
+    async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let mut gathered = ClusterAnswer {
+            merged: vec![self.peer_api.targets(question.clone()).scraped_by(self.id())],
+            warnings: Vec::new(),
+        };
+        for (node, answer) in self.local.locator.ask_others(method::TARGETS, question, &memory).await {
+            match answer {
+                Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
+                    warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
+                    gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
+                }
+                Ok(answer) => gathered.merged.push(answer.scraped_by(node)),
+            }
+        }
+        gathered
+    }
+}

@@ -1,0 +1,228 @@
+//! The memory guard, which keeps the heads of all replicas within their nodes' budgets by refusing new series. See
+//! `docs/adr/0022-memory-guard.md`.
+//!
+//! - `report` is what a node tells the others about its heads, and `exchange` fetches it.
+//! - `offenders` decides which metrics and tenants grow too fast.
+//! - `plan` turns the reports into refusals and a ceiling for each partition.
+//! - `existing` tells new series from existing ones, which are never refused.
+//! - `counts` counts a tenant's series for its limits, which the router applies together with the plan.
+//!
+//! Invariant: nothing here changes a head. A series is refused before it is proposed, or by the ceiling in its record.
+
+pub mod counts;
+mod exchange;
+pub mod existing;
+mod metrics;
+mod offenders;
+mod plan;
+mod report;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pharos_cluster::liveness::Liveness;
+use pharos_model::{Clock, NodeId, PartitionId, TenantId, TimestampMs};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_storage::partition::{LargestMetric, Partition};
+use prometheus::Registry;
+use tokio::sync::{Notify, watch};
+use tracing::{info, warn};
+
+use metrics::GuardMetrics;
+use offenders::OffenderTracker;
+pub use plan::{Ceiling, Plan, Scope};
+pub use report::Offender;
+use report::{Load, Report};
+
+/// The first peer protocol version with reports, lookups of series and ceilings in records.
+const GUARDED_SINCE: u32 = 7;
+/// Minimum time between two estimates of the allocated memory, which visit every head.
+const ESTIMATE_EVERY: Duration = Duration::from_secs(1);
+/// After this time, only the limit of a peer's report still counts. A node that is down stays protected, because it has
+/// to load all series when it returns.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+
+type Stores = [(PartitionId, Arc<Partition>)];
+
+/// Measures the heads of this node, and publishes the plan by which it admits new series.
+#[derive(Debug)]
+pub struct MemoryGuard {
+    local: Arc<LocalPartitions>,
+    liveness: Liveness,
+    clock: Arc<dyn Clock>,
+    limit_bytes: u64,
+    state: Mutex<State>,
+    plan: watch::Sender<Arc<Plan>>,
+    /// Notified when a write waits for the next plan.
+    wanted: Notify,
+    rounds: watch::Sender<Rounds>,
+    metrics: GuardMetrics,
+}
+
+/// The numbers of the newest exchanges of reports that have begun and finished.
+#[derive(Debug, Default)]
+struct Rounds {
+    begun: u64,
+    finished: u64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The latest report of each peer, and the monotonic time at which it arrived.
+    peers: BTreeMap<NodeId, (Report, Duration)>,
+    uncharged_bytes: HashMap<PartitionId, u64>,
+    estimated_at: Option<Duration>,
+    offenders: OffenderTracker,
+}
+
+impl MemoryGuard {
+    /// Creates the guard and takes its first measurement. `limit_bytes` is the budget for this node's heads.
+    pub fn new(
+        local: Arc<LocalPartitions>,
+        liveness: Liveness,
+        clock: Arc<dyn Clock>,
+        limit_bytes: u64,
+        registry: &Registry,
+    ) -> Result<Arc<Self>, prometheus::Error> {
+        let (state, plan, wanted) = (Mutex::default(), watch::Sender::default(), Notify::new());
+        let metrics = GuardMetrics::register(registry)?;
+        let guard = Self {
+            local,
+            liveness,
+            clock,
+            limit_bytes,
+            state,
+            plan,
+            wanted,
+            rounds: watch::Sender::default(),
+            metrics,
+        };
+        guard.measure(Vec::new());
+        Ok(Arc::new(guard))
+    }
+
+    pub fn plan(&self) -> Arc<Plan> {
+        self.plan.borrow().clone()
+    }
+
+    /// Returns the part of its budget for heads that the fullest node uses.
+    pub fn usage_ratio(&self) -> f64 {
+        self.plan().ratio()
+    }
+
+    /// Requests a measurement for `samples` that a ceiling has held back, and waits for a plan from reports that were
+    /// requested after this call. An earlier one may lack part of the caller's series, and give their room away again.
+    pub(crate) async fn next_plan(&self, samples: usize) {
+        self.metrics.delayed.inc_by(samples as u64);
+        let mut rounds = self.rounds.subscribe();
+        let begun = rounds.borrow().begun;
+        self.wanted.notify_one();
+        rounds.wait_for(|rounds| rounds.finished > begun).await.expect("the guard holds the sender");
+    }
+
+    pub fn count_refused(&self, scope: Scope, samples: usize) {
+        self.metrics.refused.with_label_values(&[scope.name()]).inc_by(samples as u64);
+    }
+
+    /// Returns what the users of a tenant should know about refused series, and the time since which any are refused.
+    pub fn notice(&self, tenant: &TenantId) -> Option<(String, TimestampMs)> {
+        let plan = self.plan();
+        plan.notice(tenant).zip(plan.refusing_since_ms)
+    }
+
+    /// Takes in the new reports of peers, measures the local heads and publishes a plan. Returns this node's report.
+    /// It may block briefly.
+    fn measure(&self, reports: Vec<(NodeId, Report)>) -> Report {
+        let (own_id, stores) = (self.local.cluster.node_id(), self.local.stores.all());
+        let topology = self.local.cluster.meta().topology().borrow().clone();
+        let mut state = self.state.lock();
+        let now = self.clock.monotonic();
+        state.peers.extend(reports.into_iter().map(|(node, report)| (node, (report, now))));
+        state.peers.retain(|node, _| topology.current_members().any(|member| member.spec.id == *node));
+        for (report, _) in state.peers.values_mut().filter(|(_, at)| now.saturating_sub(*at) > REPORT_AGE_MAX) {
+            *report = Report { limit_bytes: report.limit_bytes, ..Report::default() };
+        }
+        let mut own = Report {
+            limit_bytes: self.limit_bytes,
+            uncharged_bytes: state.estimate_uncharged(&stores, now),
+            partitions: stores.iter().map(|(id, store)| (id.0, store.charged_bytes())).collect(),
+            ..Report::default()
+        };
+        let placement: Vec<&[NodeId]> = topology.placement.iter().map(|placed| &placed.replicas[..]).collect();
+        let peers = state.peers.iter().map(|(node, (report, _))| (*node, report));
+        let mut plan = Plan::of(&placement, &peers.chain([(own_id, &own)]).collect::<Vec<_>>());
+
+        let load = plan.highest_load(stores.iter().map(|(id, _)| usize::from(id.0)));
+        state.track_offenders(&stores, load, now);
+        own.offenders = state.offenders.current();
+        plan.set_offenders(state.peers.values().map(|(report, _)| &report.offenders).chain([&own.offenders]));
+        if self.local.cluster.protocol() < GUARDED_SINCE {
+            plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));
+        }
+        self.metrics.head_bytes.set((own.partitions.values().sum::<u64>() + own.uncharged_bytes) as i64);
+        self.publish(plan);
+        own
+    }
+
+    fn publish(&self, mut plan: Plan) {
+        let previous = self.plan();
+        let (scope, ratio) = (plan.widest_scope(), plan.ratio());
+        plan.refusing_since_ms = scope.map(|_| previous.refusing_since_ms.unwrap_or_else(|| self.clock.now_ms()));
+        self.metrics.usage_ratio.set(ratio);
+        self.local.cluster.set_refuses_new_series(scope.is_some());
+        if scope != previous.widest_scope() || !plan.suspects().eq(previous.suspects()) {
+            self.metrics.offenders.reset();
+            for Offender { tenant, metric, label } in plan.suspects() {
+                self.metrics.offenders.with_label_values(&[tenant, metric, label]).set(1);
+            }
+            let causes: Vec<_> = plan.suspects().map(|cause| format!("{cause} of tenant {}", cause.tenant)).collect();
+            match scope {
+                Some(scope) => warn!(
+                    scope = scope.name(),
+                    ratio,
+                    causes = causes.join("; "),
+                    "refusing new series, because the heads are near their memory budget"
+                ),
+                None => info!(ratio, "accepting all new series again"),
+            }
+        }
+        self.plan.send_replace(Arc::new(plan));
+    }
+}
+
+impl State {
+    /// Returns how much more the heads have allocated than they are charged for. A busy partition keeps its estimate.
+    fn estimate_uncharged(&mut self, stores: &Stores, now: Duration) -> u64 {
+        if self.estimated_at.is_none_or(|at| now.saturating_sub(at) >= ESTIMATE_EVERY) {
+            self.estimated_at = Some(now);
+            let previous = std::mem::take(&mut self.uncharged_bytes);
+            for (id, store) in stores {
+                let bytes = store.uncharged_bytes().or_else(|| previous.get(id).copied());
+                self.uncharged_bytes.insert(*id, bytes.unwrap_or(0));
+            }
+        }
+        self.uncharged_bytes.values().sum()
+    }
+
+    fn track_offenders(&mut self, stores: &Stores, load: Load, now: Duration) {
+        for (_, store) in stores {
+            for (tenant, metric, bytes) in store.take_growth().iter() {
+                self.offenders.add_growth(tenant.as_str(), metric, bytes, load);
+            }
+        }
+        self.offenders.decide(load, now);
+        // The largest partition is the most likely to have many series of an offender.
+        let mut by_size: Vec<&Partition> = stores.iter().map(|(_, store)| &**store).collect();
+        by_size.sort_by_cached_key(|store| std::cmp::Reverse(store.charged_bytes()));
+        self.offenders.find_labels(|tenant, metric| {
+            let tenant = TenantId::new(tenant).ok()?;
+            by_size.iter().find_map(|store| store.most_varied_label(&tenant, metric))
+        });
+        self.offenders.find_largest(load, || {
+            let LargestMetric { tenant, metric, label } = by_size.first()?.largest_metric()?;
+            Some(Offender { tenant: tenant.as_str().to_owned(), metric, label })
+        });
+    }
+}

@@ -1,0 +1,82 @@
+//! Counts a tenant's series in the whole cluster, with one request to each node that leads some of its partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use pharos_model::{NodeId, PartitionId, TenantId};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::off_thread;
+use pharos_replica::peers::client::{decode, encode, method};
+use serde::{Deserialize, Serialize};
+
+use super::MemoryGuard;
+use crate::series_limit::Counts;
+
+/// Timeouts for finding a leader and for its response. A write must not wait long for partitions that it does not use.
+const LEADER_MAX: Duration = Duration::from_millis(100);
+const CALL_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CountRequest {
+    tenant: String,
+    partitions: Vec<u16>,
+    metrics: Vec<String>,
+}
+
+impl MemoryGuard {
+    /// Counts the series of a tenant and of these metrics. If a leader does not respond, this node's replicas are
+    /// counted instead, and a partition without one counts as empty.
+    pub(crate) async fn count_series(
+        &self,
+        tenant: &TenantId,
+        partitions: Vec<PartitionId>,
+        metrics: &[String],
+    ) -> Counts {
+        let mut by_node = BTreeMap::<NodeId, Vec<u16>>::new();
+        for (node, partition) in join_all(partitions.into_iter().map(|partition| self.with_leader(partition))).await {
+            by_node.entry(node).or_default().push(partition.0);
+        }
+        let count = |(node, partitions)| {
+            self.count_on(node, CountRequest { tenant: tenant.to_string(), partitions, metrics: metrics.to_vec() })
+        };
+        let mut total = Counts::default();
+        for counts in join_all(by_node.into_iter().map(count)).await {
+            total.add(&counts);
+        }
+        total
+    }
+
+    async fn with_leader(&self, partition: PartitionId) -> (NodeId, PartitionId) {
+        let cluster = &self.local.cluster;
+        let most_likely = |node: NodeId| std::future::ready(Some(node));
+        (cluster.call_leader(partition, LEADER_MAX, most_likely).await.unwrap_or(cluster.node_id()), partition)
+    }
+
+    async fn count_on(&self, node: NodeId, request: CountRequest) -> Counts {
+        if node != self.local.cluster.node_id()
+            && self.liveness.is_alive(node)
+            && let Ok(response) =
+                self.liveness.peers().call(node, method::COUNT_SERIES, encode(&request), CALL_MAX).await
+            && let Ok(counts) = decode(&response)
+        {
+            return counts;
+        }
+        answer(&self.local, request).await
+    }
+}
+
+/// Counts in the local replicas.
+pub async fn answer(local: &LocalPartitions, request: CountRequest) -> Counts {
+    let CountRequest { tenant, partitions, metrics } = request;
+    let stores: Vec<_> = partitions.into_iter().filter_map(|id| local.stores.get(PartitionId(id))).collect();
+    let mut counts = Counts { series: 0, metrics: metrics.into_iter().map(|name| (name, 0)).collect() };
+    let Ok(tenant) = TenantId::new(&tenant) else { return counts };
+    off_thread(move || {
+        for store in stores {
+            counts.series += store.count_series(&tenant, counts.metrics.iter_mut());
+        }
+        counts
+    })
+    .await
+}

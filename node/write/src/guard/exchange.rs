@@ -1,0 +1,57 @@
+//! Fetches the reports of the other nodes and renews the plan: regularly, and at once when a write waits for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use pharos_model::NodeId;
+use pharos_replica::peers::client::{decode, encode, method, rejected};
+use pharos_rpc::peers::CallError;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+use super::report::Report;
+use super::{GUARDED_SINCE, MemoryGuard};
+
+/// The shortest and the longest pause between two measurements.
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Timeout for a peer's report. Its previous report is used if it does not respond.
+const REPORT_MAX: Duration = Duration::from_secs(1);
+
+impl MemoryGuard {
+    /// Renews the plan until the future is dropped. Fails if a measurement panics.
+    pub async fn run(self: Arc<Self>) -> Result<(), JoinError> {
+        loop {
+            self.rounds.send_modify(|rounds| rounds.begun += 1);
+            let (guard, reports) = (Arc::clone(&self), self.fetch_reports().await);
+            spawn_blocking(move || guard.measure(reports)).await?;
+            self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
+            sleep(PAUSE_MIN).await;
+            let _elapsed = timeout(PAUSE_MAX - PAUSE_MIN, self.wanted.notified()).await;
+        }
+    }
+
+    /// Measures the heads for a peer that asks for this node's report.
+    pub async fn answer_report(self: Arc<Self>) -> Result<Bytes, CallError> {
+        let report = spawn_blocking(move || self.measure(Vec::new())).await;
+        report.map(|report| encode(&report)).map_err(|panicked| rejected(panicked.to_string()))
+    }
+
+    async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {
+        let cluster = &self.local.cluster;
+        if cluster.protocol() < GUARDED_SINCE {
+            return Vec::new();
+        }
+        let topology = cluster.meta().topology().borrow().clone();
+        let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != cluster.node_id());
+        let alive = self.liveness.filter_alive(others);
+        join_all(alive.into_iter().map(|node| self.fetch_report(node))).await.into_iter().flatten().collect()
+    }
+
+    async fn fetch_report(&self, node: NodeId) -> Option<(NodeId, Report)> {
+        let answer = self.liveness.peers().call(node, method::MEMORY, Bytes::new(), REPORT_MAX).await.ok()?;
+        Some((node, decode(&answer).ok()?))
+    }
+}

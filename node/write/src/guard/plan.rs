@@ -1,0 +1,213 @@
+//! Turns the reports of all nodes into a plan: which new series are refused, and how far each partition may grow until
+//! the next measurement. It has no clock and does no IO.
+//!
+//! A partition is judged by the fullest node that has a replica of it. Its size is the largest that any replica
+//! reports, so a follower that lags is protected from what it has yet to apply.
+
+use std::collections::HashMap;
+
+use pharos_model::{NodeId, TenantId, TimestampMs};
+
+use super::report::{ALL_FROM, Load, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL, is_essential};
+
+/// The ceilings of a node's partitions together let it reach this part of its budget, just past the first refusals.
+const CEILING_MIN: f64 = 0.83;
+/// They also let a fuller node grow by this part of its budget.
+const CEILING_STEP: f64 = 0.03;
+/// The assumed charge for a series, where a ceiling has to be expressed as a number of series.
+const SERIES_BYTES: u64 = 512;
+
+/// Whose new series are refused, from the narrowest scope to the widest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    Metric,
+    Tenant,
+    All,
+}
+
+impl Scope {
+    /// Returns the value of the `scope` label in metrics.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Metric => "metric",
+            Self::Tenant => "tenant",
+            Self::All => "all",
+        }
+    }
+}
+
+/// The size from which a partition creates no more series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ceiling {
+    /// A charge for the whole partition.
+    Bytes(u64),
+    /// A number of series of the tenant, for clusters with nodes that know only the series limit.
+    Series(u32),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Allowance {
+    size_bytes: u64,
+    room_bytes: u64,
+    /// The load of the fullest node with a replica.
+    load: Load,
+}
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// Indexed by partition. `None` if no replica has reported its size.
+    allowances: Vec<Option<Allowance>>,
+    offenders: Offenders,
+    /// The number of series of each tenant in the local partitions, if ceilings must be expressed in series.
+    series: Option<HashMap<u16, HashMap<TenantId, usize>>>,
+    pub(super) refusing_since_ms: Option<TimestampMs>,
+}
+
+impl Plan {
+    /// Computes the allowances. `placement` lists the replicas of each partition.
+    pub(super) fn of(placement: &[&[NodeId]], reports: &[(NodeId, &Report)]) -> Self {
+        let mut sizes: Vec<Option<u64>> = vec![None; placement.len()];
+        for (&partition, &bytes) in reports.iter().flat_map(|(_, report)| &report.partitions) {
+            if let Some(size) = sizes.get_mut(usize::from(partition)) {
+                *size = (*size).max(Some(bytes));
+            }
+        }
+        let unlimited = |size_bytes| Allowance { size_bytes, room_bytes: u64::MAX, load: Load::default() };
+        let mut allowances: Vec<_> = sizes.iter().map(|size| size.map(unlimited)).collect();
+        for (node, report) in reports {
+            // A node that is receiving a replica reports it before the placement lists it.
+            let is_held = |at: &usize| placement[*at].contains(node) || report.partitions.contains_key(&(*at as u16));
+            let held: Vec<usize> = (0..placement.len()).filter(is_held).collect();
+            let used_bytes = held.iter().filter_map(|at| sizes[*at]).fold(report.uncharged_bytes, u64::saturating_add);
+            let load = Load { used_bytes, limit_bytes: report.limit_bytes };
+            let room = report.limit_bytes as f64 * (CEILING_MIN - load.ratio()).max(CEILING_STEP);
+            let room_bytes = ((room / held.len() as f64).round() as u64).max(1);
+            for at in held {
+                if let Some(allowance) = &mut allowances[at] {
+                    allowance.room_bytes = allowance.room_bytes.min(room_bytes);
+                    allowance.load = allowance.load.max(load);
+                }
+            }
+        }
+        Self { allowances, ..Self::default() }
+    }
+
+    /// Sets the offenders to the union of those that the nodes have found.
+    pub(super) fn set_offenders<'a>(&mut self, found: impl Iterator<Item = &'a Offenders>) {
+        let all = &mut self.offenders;
+        for offenders in found {
+            all.metrics.extend(offenders.metrics.iter().cloned());
+            all.tenants.extend(offenders.tenants.iter().cloned());
+            all.largest = all.largest.take().or_else(|| offenders.largest.clone());
+            all.is_reserve_spent |= offenders.is_reserve_spent;
+        }
+        // Of the entries for one metric, one that has a label comes first and is kept.
+        all.metrics.sort_by(|a, b| (&a.tenant, &a.metric, &b.label).cmp(&(&b.tenant, &b.metric, &a.label)));
+        all.metrics.dedup_by(|a, b| a.tenant == b.tenant && a.metric == b.metric);
+    }
+
+    /// Makes the plan express its ceilings in series. A partition that could not be counted keeps its previous counts.
+    pub(super) fn count_series(
+        &mut self,
+        previous: &Self,
+        counted: impl Iterator<Item = (u16, Option<HashMap<TenantId, usize>>)>,
+    ) {
+        let or_previous = |(partition, counts): (u16, Option<_>)| {
+            Some((partition, counts.or_else(|| previous.series.as_ref()?.get(&partition).cloned())?))
+        };
+        self.series = Some(counted.filter_map(or_previous).collect());
+    }
+
+    fn allowance(&self, partition: usize) -> Option<Allowance> {
+        *self.allowances.get(partition)?
+    }
+
+    pub(super) fn highest_load(&self, partitions: impl Iterator<Item = usize>) -> Load {
+        partitions.filter_map(|at| Some(self.allowance(at)?.load)).fold(Load::default(), Load::max)
+    }
+
+    /// Returns the part of its budget that the fullest node uses.
+    pub(super) fn ratio(&self) -> f64 {
+        self.highest_load(0..self.allowances.len()).ratio()
+    }
+
+    pub(crate) fn ceiling(&self, partition: usize, tenant: &TenantId) -> Option<Ceiling> {
+        let Allowance { size_bytes, room_bytes, .. } = self.allowance(partition)?;
+        let Some(series) = &self.series else { return Some(Ceiling::Bytes(size_bytes.saturating_add(room_bytes))) };
+        let count = series.get(&(partition as u16))?.get(tenant).copied().unwrap_or(0) as u64;
+        Some(Ceiling::Series(u32::try_from(count + room_bytes.div_ceil(SERIES_BYTES)).unwrap_or(u32::MAX)))
+    }
+
+    /// Returns whether any new series of the tenant may be refused.
+    pub(crate) fn restricts(&self, tenant: &TenantId) -> bool {
+        self.refusing_since_ms.is_some() && self.scope_of(tenant).is_some()
+    }
+
+    /// Returns why a new series of this metric is refused in a partition, or `None` if it is accepted.
+    pub fn refusal(&self, partition: usize, tenant: &TenantId, metric: &str) -> Option<Scope> {
+        let (ratio, tenant) = (self.allowance(partition)?.load.ratio(), tenant.as_str());
+        let Offenders { metrics, tenants, is_reserve_spent, .. } = &self.offenders;
+        if is_essential(metric) {
+            (ratio >= ALL_FROM && *is_reserve_spent).then_some(Scope::All)
+        } else if ratio >= METRICS_UNTIL && metrics.iter().any(|one| one.metric == metric && one.tenant == tenant) {
+            Some(Scope::Metric)
+        } else if ratio >= ALL_FROM {
+            Some(Scope::All)
+        } else {
+            (ratio >= TENANTS_UNTIL && tenants.contains(tenant)).then_some(Scope::Tenant)
+        }
+    }
+
+    /// Returns the widest scope that is in force in any partition.
+    pub(super) fn widest_scope(&self) -> Option<Scope> {
+        self.widest_scope_among(|_| true)
+    }
+
+    fn scope_of(&self, tenant: &TenantId) -> Option<Scope> {
+        self.widest_scope_among(|other| other == tenant.as_str())
+    }
+
+    fn widest_scope_among(&self, is_included: impl Fn(&str) -> bool) -> Option<Scope> {
+        let (ratio, Offenders { metrics, tenants, .. }) = (self.ratio(), &self.offenders);
+        if ratio >= ALL_FROM {
+            Some(Scope::All)
+        } else if ratio >= TENANTS_UNTIL && tenants.iter().any(|tenant| is_included(tenant)) {
+            Some(Scope::Tenant)
+        } else {
+            (ratio >= METRICS_UNTIL && metrics.iter().any(|one| is_included(&one.tenant))).then_some(Scope::Metric)
+        }
+    }
+
+    /// Returns the metrics that are named as the cause of refusals.
+    pub fn suspects(&self) -> impl Iterator<Item = &Offender> {
+        let Offenders { metrics, largest, .. } = &self.offenders;
+        let is_refusing = self.widest_scope().is_some();
+        metrics.iter().chain(largest.as_ref().filter(|_| metrics.is_empty())).filter(move |_| is_refusing)
+    }
+
+    /// Explains a refusal to a tenant. The metrics of other tenants are never named.
+    pub fn explain(&self, scope: Scope, tenant: &TenantId, metric: Option<&str>) -> String {
+        let refused = match scope {
+            Scope::Metric => "new series of the fastest-growing metrics",
+            Scope::Tenant => "all new series of this tenant",
+            Scope::All => "all new series",
+        };
+        let is_cause = |one: &&Offender| {
+            one.tenant == tenant.as_str() && (scope != Scope::Metric || metric.is_none_or(|name| one.metric == name))
+        };
+        let causes: Vec<_> = self.suspects().filter(is_cause).take(3).map(Offender::to_string).collect();
+        let cause = if causes.is_empty() { String::new() } else { format!("; likely cause: {}", causes.join(", ")) };
+        format!("{refused} are refused, because the heads use {:.0}% of their budget{cause}", self.ratio() * 100.0)
+    }
+
+    pub(super) fn notice(&self, tenant: &TenantId) -> Option<String> {
+        self.widest_scope()?;
+        Some(match self.scope_of(tenant) {
+            Some(scope) => format!("Memory is short: {}.", self.explain(scope, tenant, None)),
+            None => "Memory is short: new series of another tenant are refused.".to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

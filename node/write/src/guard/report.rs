@@ -1,0 +1,93 @@
+//! What a node tells its peers about the memory of its heads, and the thresholds at which series are refused. The
+//! message is described in `docs/format/wire.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The parts of the budget from which new series of the fastest-growing metrics, of the fastest-growing tenants and of
+/// everyone are refused.
+pub(super) const METRICS_FROM: f64 = 0.8;
+pub(super) const TENANTS_FROM: f64 = 0.9;
+pub(super) const ALL_FROM: f64 = 0.95;
+/// The parts of the budget below which refused metrics and tenants are accepted again.
+pub(super) const METRICS_UNTIL: f64 = 0.7;
+pub(super) const TENANTS_UNTIL: f64 = 0.85;
+
+/// Returns whether alerting depends on new series of this metric, so that they are accepted when others are not.
+pub(super) fn is_essential(metric: &str) -> bool {
+    matches!(metric, "up" | "ALERTS" | "ALERTS_FOR_STATE") || metric.starts_with("pharos_memory_")
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Report {
+    /// The node's budget for heads.
+    pub limit_bytes: u64,
+    /// What the heads have allocated beyond their charge.
+    pub uncharged_bytes: u64,
+    /// The charge for each partition that the node has a replica of.
+    pub partitions: BTreeMap<u16, u64>,
+    pub offenders: Offenders,
+}
+
+/// Who is responsible for the growth of the heads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Offenders {
+    /// The metrics whose new series are refused.
+    pub metrics: Vec<Offender>,
+    /// The tenants whose new series are refused.
+    pub tenants: BTreeSet<String>,
+    /// The metric to name if none is known to grow, as after a restart. It is not refused on its own.
+    pub largest: Option<Offender>,
+    /// Whether essential metrics have used up the memory that is reserved for them.
+    pub is_reserve_spent: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offender {
+    pub tenant: String,
+    pub metric: String,
+    /// The metric's label with the most values. It is empty until it has been determined.
+    pub label: String,
+}
+
+impl fmt::Display for Offender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.label.is_empty() {
+            write!(f, "label {:?} of ", self.label)?;
+        }
+        write!(f, "metric {:?}", self.metric)
+    }
+}
+
+/// How much of its budget for heads a node uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Load {
+    pub used_bytes: u64,
+    pub limit_bytes: u64,
+}
+
+impl Load {
+    pub(super) fn ratio(self) -> f64 {
+        self.used_bytes as f64 / self.limit_bytes.max(1) as f64
+    }
+
+    pub(super) fn max(self, other: Self) -> Self {
+        if other.ratio() > self.ratio() { other } else { self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_of_protocol_7_is_decoded_and_encoded_unchanged() {
+        let kept = r#"{"limit_bytes":100,"uncharged_bytes":3,"partitions":{"7":90},"offenders":{"metrics":[{"tenant":"t","metric":"m","label":"id"}],"tenants":["t"],"largest":null,"is_reserve_spent":false}}"#;
+        let report: Report = serde_json::from_str(kept).unwrap();
+        assert_eq!(report.partitions, BTreeMap::from([(7, 90)]));
+        assert_eq!(report.offenders.metrics[0].to_string(), r#"label "id" of metric "m""#);
+        assert_eq!(serde_json::to_string(&report).unwrap(), kept);
+    }
+}

@@ -1,0 +1,140 @@
+//! Stores the metrics that batch jobs push. They are in the Raft log of a single partition, so that all groups are
+//! validated together and survive as long as a quorum of its replicas does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::proposer::ProposeError;
+use pharos_model::{NodeId, PartitionId};
+use pharos_pushgateway::{Answer, Command, GROUPS_BYTES_MAX, Groups};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::client::{method, rejected};
+use pharos_replica::stores::Stores;
+use pharos_rpc::peers::CallError;
+use pharos_storage::select::Readers;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGauge, Registry};
+
+/// The first peer protocol version in which Raft logs carry pushed metrics.
+const RECORDS_SINCE: u32 = 6;
+/// The first version in which all replicas bound the record of failed pushes.
+const BOUNDED_FAILURES_SINCE: u32 = 7;
+/// The partition that holds pushed metrics. Every cluster has partition 0.
+const PARTITION: PartitionId = PartitionId(0);
+/// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
+const WRITE_MAX: Duration = Duration::from_secs(10);
+
+/// The reason why a request has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum PushError {
+    #[error("not all nodes of the cluster support pushed metrics yet: upgrade them all to this release")]
+    OldNodes,
+    #[error("the metrics were not stored: {0}")]
+    Propose(#[from] ProposeError),
+    #[error("cannot decode the result of the push")]
+    Answer,
+    #[error("no reachable node has the pushed metrics: {0}")]
+    Unreadable(String),
+}
+
+/// The pushed metrics of the cluster, as one node reaches them.
+#[derive(Debug)]
+pub struct Pushgateway {
+    pub local: Arc<LocalPartitions>,
+}
+
+impl Pushgateway {
+    /// Commits a command. When this returns, the command is on disk on a quorum of replicas and is visible through
+    /// every node.
+    pub async fn push(&self, command: &Command) -> Result<Answer, PushError> {
+        if self.local.cluster.protocol() < RECORDS_SINCE {
+            return Err(PushError::OldNodes);
+        }
+        // A retry is safe, because pushing the same metrics again changes only the push time.
+        let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let is_bounded = self.local.cluster.protocol() >= BOUNDED_FAILURES_SINCE;
+        let record = if is_bounded { command.encode_bounded() } else { command.encode() };
+        let answer = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
+        Answer::decode(&answer).ok_or(PushError::Answer)
+    }
+
+    /// Returns everything that was pushed before this call, from a local or a remote replica.
+    pub async fn pushed(&self) -> Result<Arc<Groups>, PushError> {
+        let mut problem = match current(&self.local).await {
+            Ok(groups) => return Ok(groups),
+            Err(problem) => problem,
+        };
+        let topology = Arc::clone(&self.local.locator.topology.borrow());
+        let placed = topology.placement.first().map(|placed| placed.replicas.clone()).unwrap_or_default();
+        for node in placed.into_iter().filter(|node| *node != self.local.cluster.node_id()) {
+            match self.pushed_at(node).await {
+                Ok(groups) => return Ok(Arc::new(groups)),
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Err(PushError::Unreadable(problem))
+    }
+
+    async fn pushed_at(&self, node: NodeId) -> Result<Groups, CallError> {
+        let mut pieces = self.local.locator.peers().download(node, method::PUSHED, Bytes::new()).await?;
+        let mut bytes = Vec::new();
+        while let Some(piece) = pieces.try_next().await? {
+            bytes.extend_from_slice(&piece);
+            // Allow extra space for group labels and length prefixes.
+            if bytes.len() > 2 * GROUPS_BYTES_MAX {
+                return Err(rejected(format!(
+                    "node {node} returned more data than the limit of pushed metrics allows"
+                )));
+            }
+        }
+        Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
+    }
+}
+
+/// Returns the pushed metrics of the local replica, once it has applied everything that was acknowledged.
+pub async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
+    local.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
+    local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
+}
+
+/// A collector that reports the amount of pushed data in the local replica at collection time.
+struct PushedMetrics {
+    stores: Arc<Stores>,
+    groups: IntGauge,
+    bytes: IntGauge,
+    bytes_max: IntGauge,
+}
+
+pub fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
+    let metrics = PushedMetrics {
+        stores: Arc::clone(stores),
+        groups: IntGauge::new(
+            "pharos_pushgateway_groups",
+            "Groups of pushed metrics, on a node that has a replica of them.",
+        )?,
+        bytes: IntGauge::new(
+            "pharos_pushgateway_bytes",
+            "Size of all pushed metrics, on a node that has a replica of them.",
+        )?,
+        bytes_max: IntGauge::new("pharos_pushgateway_limit_bytes", "Limit of pharos_pushgateway_bytes.")?,
+    };
+    metrics.bytes_max.set(GROUPS_BYTES_MAX as i64);
+    registry.register(Box::new(metrics))
+}
+
+impl Collector for PushedMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        [&self.groups, &self.bytes, &self.bytes_max].into_iter().flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let (groups, bytes) = self.stores.pushed(PARTITION).map(|pushed| pushed.size()).unwrap_or_default();
+        self.groups.set(groups as i64);
+        self.bytes.set(bytes as i64);
+        [&self.groups, &self.bytes, &self.bytes_max].into_iter().flat_map(Collector::collect).collect()
+    }
+}

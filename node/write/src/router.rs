@@ -1,0 +1,444 @@
+//! Routes a batch of samples to their partitions, and merges the responses into one outcome.
+
+mod admission;
+mod generations;
+mod global_limits;
+mod homes;
+mod limits;
+mod moved_markers;
+mod reference;
+mod route;
+mod split;
+mod tenant_limit;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
+use pharos_cluster::leader_router::{OnUnknownOutcome, Outbox, SendOptions};
+use pharos_cluster::proposer::ProposeError;
+use pharos_cluster::{node as cluster, tenant_ids};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
+use pharos_replica::stores::Stores;
+use pharos_replica::{dropped_tenants, fence};
+use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
+use tokio::time::Instant;
+
+use crate::append_health::AppendHealth;
+use crate::guard::{Ceiling, MemoryGuard};
+use crate::sample_rates::WriteRates;
+use crate::series_limit::Ledger;
+use homes::Homes;
+pub use limits::{SeriesLimits, WriteLimits};
+use route::Route;
+use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
+use tenant_limit::TenantLimit;
+
+/// Samples may be this far ahead of the node's clock, as in Prometheus.
+const FUTURE_TOLERANCE: Duration = Duration::from_secs(600);
+/// The first peer protocol version in which append records may carry their time.
+const TIMED_APPENDS_SINCE: u32 = 2;
+/// The first peer protocol version in which partitions accumulate delta samples.
+const DELTAS_SINCE: u32 = 6;
+/// The first peer protocol version in which partitions store late samples, samples at deleted times, and late
+/// exemplars.
+const VERSION_7_RULES_SINCE: u32 = 7;
+/// How long a sender should wait after a retryable rejection.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Maximum time for which a batch is retried, including a change of leader. Remote write senders time out after 30 s.
+const WRITE_MAX: Duration = Duration::from_secs(25);
+/// Maximum time for which a batch is routed again because fences refuse it.
+const REROUTE_MAX: Duration = Duration::from_secs(10);
+/// Batches above these limits are split on a blocking thread. Smaller ones take less than half a millisecond.
+const SPLIT_INLINE_MAX: usize = 2_000;
+const SPLIT_INLINE_LABEL_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of parts of one batch in flight to one partition. One is written while the next one waits.
+const PARTS_OUTSTANDING_MAX: usize = 2;
+
+/// Routes samples to the partitions that they belong to.
+#[derive(Debug)]
+pub struct WriteRouter {
+    cluster: Arc<cluster::RaftNode>,
+    stores: Arc<Stores>,
+    clock: Arc<dyn Clock>,
+    health: AppendHealth,
+    out_of_order_window_ms: AtomicI64,
+    start_timestamps: StartTimestampMode,
+    limits: ArcSwap<SeriesLimits>,
+    ledger: Mutex<Ledger>,
+    rates: Arc<WriteRates>,
+    tenants: TenantLimit,
+    guard: Option<Arc<MemoryGuard>>,
+}
+
+/// The settings that apply to the samples that a node accepts.
+#[derive(Clone, Debug, Default)]
+pub struct WriteRules {
+    /// The per-partition series limits of tenants.
+    pub limits: SeriesLimits,
+    /// Maximum number of tenants from which samples are accepted. `None` means no limit.
+    pub tenants_max: Option<usize>,
+    /// How start timestamps are handled.
+    pub start_timestamps: StartTimestampMode,
+    /// Decides which new series fit into memory. Without it, all do.
+    pub guard: Option<Arc<MemoryGuard>>,
+    /// Counts the stored samples.
+    pub rates: Arc<WriteRates>,
+}
+
+impl WriteRouter {
+    pub fn new(
+        cluster: Arc<cluster::RaftNode>,
+        stores: Arc<Stores>,
+        clock: Arc<dyn Clock>,
+        write_rules: WriteRules,
+    ) -> Self {
+        let known = stores.all().into_iter().flat_map(|(_, store)| store.tenants());
+        Self {
+            tenants: TenantLimit::new(known, write_rules.tenants_max.unwrap_or(usize::MAX)),
+            cluster,
+            stores,
+            clock,
+            health: AppendHealth::default(),
+            out_of_order_window_ms: AtomicI64::new(0),
+            start_timestamps: write_rules.start_timestamps,
+            limits: ArcSwap::from_pointee(write_rules.limits),
+            guard: write_rules.guard,
+            ledger: Mutex::default(),
+            rates: write_rules.rates,
+        }
+    }
+
+    /// Sets the out-of-order window for subsequent appends.
+    pub fn set_out_of_order_window(&self, window: Duration) {
+        self.out_of_order_window_ms.store(window.as_millis() as i64, Ordering::Relaxed);
+    }
+
+    /// Sets the series limits for subsequent appends.
+    pub fn set_series_limits(&self, limits: SeriesLimits) {
+        self.limits.store(Arc::new(limits));
+    }
+
+    /// Frees the place of a deleted tenant among the node's tenants, unless it has written again, and forgets its rates.
+    pub fn forget_tenant(&self, tenant: &TenantId) {
+        let has_samples =
+            self.stores.all().iter().any(|(_, store)| store.extent(tenant).is_some_and(|head| head.max_ts.is_some()));
+        if !has_samples || self.cluster.meta().deletions().is_deleting(tenant.as_str()) {
+            self.tenants.remove(tenant);
+        }
+        self.rates.all.remove(tenant);
+        self.rates.of_rules.remove(tenant);
+    }
+
+    pub fn health(&self) -> &AppendHealth {
+        &self.health
+    }
+
+    pub fn out_of_order_window_ms(&self) -> i64 {
+        self.out_of_order_window_ms.load(Ordering::Relaxed)
+    }
+
+    /// Returns the out-of-order window of a tenant.
+    pub fn window_ms_of(&self, tenant: &TenantId) -> i64 {
+        self.limits.load().write_limits(tenant).out_of_order_window_ms.unwrap_or_else(|| self.out_of_order_window_ms())
+    }
+
+    /// Returns the part of the out-of-order window for which sealing has to wait. Late heads make that unnecessary.
+    pub fn sealing_window_ms(&self) -> i64 {
+        if self.cluster.protocol() >= VERSION_7_RULES_SINCE { 0 } else { self.out_of_order_window_ms() }
+    }
+
+    /// Returns the rules by which the samples of a batch are accepted or rejected.
+    fn terms_of(&self, batch: &SampleBatch, homes: &Homes) -> RecordRules {
+        let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
+        let limits = AppendLimits {
+            out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
+            max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
+            series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(homes)),
+        };
+        let has_version_7_rules = self.cluster.protocol() >= VERSION_7_RULES_SINCE;
+        RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
+    }
+
+    /// See [`Homes::copies_at`].
+    fn copies(&self, homes: &Homes) -> u32 {
+        if homes.has_changed() { homes.copies_at(self.clock.now_ms(), FUTURE_TOLERANCE.as_millis() as i64) } else { 1 }
+    }
+
+    fn time_for(&self, batch: &SampleBatch) -> RecordTime {
+        let settled_ms = self.clock.settled_ms();
+        if settled_ms == TimestampMs::MIN || self.cluster.protocol() < TIMED_APPENDS_SINCE {
+            return RecordTime::UNKNOWN;
+        }
+        let time = RecordTime::of(self.clock.now_ms(), settled_ms);
+        // A staleness marker must follow the newest sample of its series, even if that sample is in the future.
+        if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
+    }
+
+    async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
+        let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
+        if batch.in_order_only
+            && route.homes.has_changed()
+            && let Some(markers) = Box::pin(self.relabel_markers(&batch, route)).await?
+        {
+            // The series exist, so neither the memory guard nor the limits apply.
+            let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
+            Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
+        }
+        let batch = route.generations.without_old_handles(&route.homes, batch);
+        self.fix_reference_times(&batch, route).await?;
+        match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
+            Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
+            None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
+        }
+        route.generations.stamp(&route.homes, &batch, &mut outcome.handles);
+        let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
+        let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
+        self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
+        Ok(outcome)
+    }
+
+    /// Proposes the selected samples and adds the responses to `outcome`. Returns the positions of the fresh samples
+    /// that a ceiling held back, which `outcome` does not list.
+    async fn propose(
+        &self,
+        batch: &Arc<SampleBatch>,
+        route: &Route,
+        selection: Selection,
+        outcome: &mut AppendOutcome,
+    ) -> Result<Vec<usize>, AppendError> {
+        // A series that moves is stored era by era, or remote write could send its later samples first. A handle is
+        // valid in only one era, so such a series has fresh samples.
+        let times = batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts));
+        let eras = if batch.fresh.is_empty() { Vec::new() } else { route.homes.divide(times) };
+        if eras.is_empty() {
+            return self.propose_together(batch, route, selection, outcome).await;
+        }
+        let mut delayed = Vec::new();
+        for times in eras {
+            let selection = Selection { times: Some(times), ..selection.clone() };
+            delayed.extend(Box::pin(self.propose_together(batch, route, selection, outcome)).await?);
+        }
+        Ok(delayed)
+    }
+
+    async fn propose_together(
+        &self,
+        batch: &Arc<SampleBatch>,
+        route: &Route,
+        selection: Selection,
+        outcome: &mut AppendOutcome,
+    ) -> Result<Vec<usize>, AppendError> {
+        let selection = Arc::new(selection);
+        let partitions = self.split(batch, &selection, &route.homes).await?;
+        // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
+        if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
+            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
+            return Err(self.failed(full.partition, AppendError::DiskFull { reason, retry_after: RETRY_AFTER }));
+        }
+        let mut delayed = Vec::new();
+        let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
+        let outbox = if partitions.len() > 1 { self.cluster.outbox() } else { None };
+        // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
+        // reported as duplicates.
+        let send = |parts: PartitionParts| self.send(parts, route, linger, outbox.as_ref());
+        for answered in join_all(partitions.into_iter().map(send)).await {
+            for PartResponse { partition, positions, answer } in answered? {
+                let from = outcome.rejected.len();
+                merge(outcome, partition, &positions, &answer)?;
+                let held_back = match selection.ceiling(partition) {
+                    Some(Ceiling::Series(_)) => RejectReason::SeriesLimit,
+                    _ => RejectReason::MemoryLimit,
+                };
+                let taken = outcome.rejected.extract_if(from.., |(_, reason)| *reason == held_back);
+                delayed.extend(taken.filter_map(|(position, _)| match position {
+                    SamplePosition::Fresh(at) => Some(at),
+                    SamplePosition::Known(_) => None,
+                }));
+            }
+        }
+        Ok(delayed)
+    }
+
+    async fn split(
+        &self,
+        batch: &Arc<SampleBatch>,
+        selection: &Arc<Selection>,
+        homes: &Homes,
+    ) -> Result<Vec<PartitionParts>, AppendError> {
+        let terms = self.terms_of(batch, homes);
+        if is_small(batch) {
+            return Ok(split(batch, selection, terms, homes));
+        }
+        let (batch, selection, homes) = (Arc::clone(batch), Arc::clone(selection), homes.clone());
+        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, &homes)).await;
+        parts.map_err(|panicked| unavailable(panicked.to_string()))
+    }
+
+    /// Returns whether the local replica has no space for more samples. A remote replica reports this when the proposal
+    /// fails.
+    fn is_full(&self, partition: usize) -> bool {
+        self.stores.get(PartitionId(partition as u16)).is_some_and(|store| store.check_writable().is_err())
+    }
+
+    fn failed(&self, partition: usize, error: AppendError) -> AppendError {
+        self.health.failed(partition, &error, self.clock.monotonic());
+        error
+    }
+
+    fn leads(&self, partition: usize) -> bool {
+        self.cluster.replica(PartitionId(partition as u16)).is_some_and(|group| group.status().is_leader)
+    }
+
+    /// Proposes the parts of one partition in order, a few at a time. If they were sent all at once, a large batch
+    /// would fill the queue on its own, and again on every retry.
+    async fn send(
+        &self,
+        PartitionParts { partition, parts }: PartitionParts,
+        route: &Route,
+        linger: Duration,
+        outbox: Option<&Outbox>,
+    ) -> Result<Vec<PartResponse>, AppendError> {
+        // An outbox would not keep several parts in order.
+        let (id, outbox) = (PartitionId(partition as u16), outbox.filter(|_| parts.len() == 1));
+        // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
+        let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let propose = |Part { command, positions }| async move {
+            let (generation, command) =
+                (route.generations.get(partition), fence::routed(route.epoch, route.era, command));
+            let proposed = match outbox {
+                Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
+                None => self.cluster.propose_in(id, generation, command, sending).await,
+            };
+            let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
+            self.health.succeeded(partition);
+            route.check(&answer)?;
+            Ok(PartResponse { partition, positions, answer })
+        };
+        // A part that stopped for tokio's budget before it was queued could be passed by the next.
+        tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
+    }
+}
+
+fn is_small(batch: &SampleBatch) -> bool {
+    let label_bytes = || batch.fresh.iter().map(|fresh| fresh.labels.as_bytes().len()).sum::<usize>();
+    batch.known.len() + batch.fresh.len() + batch.exemplars.len() <= SPLIT_INLINE_MAX
+        && label_bytes() <= SPLIT_INLINE_LABEL_BYTES_MAX
+}
+
+/// A partition's response to one part.
+struct PartResponse {
+    partition: usize,
+    positions: SamplePositions,
+    answer: Bytes,
+}
+
+#[async_trait]
+impl Sink for WriteRouter {
+    #[tracing::instrument(
+        level = "debug",
+        skip_all,
+        fields(tenant = %batch.tenant, known = batch.known.len(), fresh = batch.fresh.len())
+    )]
+    async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
+        tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
+        if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
+            return Err(tenant_deleted());
+        }
+        self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
+        if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
+            return Err(unavailable(
+                "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
+            ));
+        }
+        let mut route = self.route(&batch.tenant).await?;
+        let mut deadline = None;
+        loop {
+            let appended = self.append_by(&route, Arc::clone(&batch)).await;
+            if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
+                return appended;
+            }
+            // The parts that passed before a fence was raised are then reported as duplicates.
+            route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
+        }
+    }
+}
+
+fn merge(
+    outcome: &mut AppendOutcome,
+    partition: usize,
+    positions: &SamplePositions,
+    answer: &Bytes,
+) -> Result<(), AppendError> {
+    let SamplePositions { known, fresh } = positions;
+    if answer.is_empty() && fresh.is_empty() {
+        return Ok(());
+    }
+    if *answer == dropped_tenants::REFUSED {
+        return Err(tenant_deleted());
+    }
+    let answer = AppendResponse::decode(answer)
+        .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
+    if answer.deferred > 0 {
+        return Err(AppendError::Overloaded {
+            limit: "late samples that wait for data files",
+            retry_after: RETRY_AFTER,
+        });
+    }
+    for (&position, series) in fresh.iter().zip(&answer.fresh) {
+        outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
+    }
+    outcome.unknown_handles.extend(answer.unknown_refs.iter().map(|&position| known[position as usize]));
+    outcome.rejected.extend(answer.rejected.iter().map(|refused| {
+        let position = match refused.position {
+            SamplePosition::Known(position) => SamplePosition::Known(known[position]),
+            SamplePosition::Fresh(position) => SamplePosition::Fresh(fresh[position]),
+        };
+        (position, refused.reason)
+    }));
+    outcome.duplicates += answer.duplicates as usize;
+    Ok(())
+}
+
+/// Builds a handle with the series reference in the lower 32 bits and the partition in the next 16. The rest is for
+/// [`generations::Generations`].
+fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
+    SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
+}
+
+fn open_handle(handle: SeriesHandle) -> (usize, SeriesRef) {
+    (usize::from((handle.0 >> 32) as u16), SeriesRef(handle.0 as u32))
+}
+
+fn append_error(partition: usize, error: ProposeError) -> AppendError {
+    match error {
+        ProposeError::Overloaded { .. } => {
+            AppendError::Overloaded { limit: "proposer queue", retry_after: RETRY_AFTER }
+        }
+        ProposeError::ForwardLimit { .. } => {
+            AppendError::Overloaded { limit: "writes in flight to other nodes", retry_after: RETRY_AFTER }
+        }
+        ProposeError::DiskFull { reason } => AppendError::DiskFull { reason, retry_after: RETRY_AFTER },
+        ProposeError::TimedOut { waited } => AppendError::Timeout(waited),
+        ProposeError::TooLarge { .. } => AppendError::TooLarge { reason: error.to_string() },
+        other => unavailable(format!("partition {partition}: {other}")),
+    }
+}
+
+fn tenant_deleted() -> AppendError {
+    unavailable("the tenant is being deleted".to_owned())
+}
+
+fn unavailable(reason: String) -> AppendError {
+    AppendError::Unavailable { reason, retry_after: RETRY_AFTER }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,47 @@
+//! Sends staleness markers to the new partitions of series that end just as an era starts.
+//!
+//! A scraper knows a series that has disappeared only by its handle, so it cannot resend the labels as it does for other
+//! samples. The former partition still has them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pharos_append::{AppendError, FreshSample, KnownSample, SampleBatch};
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_model::sample::is_stale;
+use pharos_model::{PartitionId, Sample};
+use pharos_replica::series_labels;
+
+use super::route::Route;
+use super::{WRITE_MAX, WriteRouter, append_error, open_handle, unavailable};
+
+impl WriteRouter {
+    /// Returns a batch with the labels of the markers whose handles are of another era, if there are any.
+    pub(super) async fn relabel_markers(
+        &self,
+        batch: &SampleBatch,
+        route: &Route,
+    ) -> Result<Option<SampleBatch>, AppendError> {
+        let is_moved = |it: &&KnownSample| is_stale(it.value) && route.generations.is_of_other_era(&route.homes, it);
+        let mut by_partition = BTreeMap::<usize, Vec<&KnownSample>>::new();
+        for marker in batch.known.iter().filter(is_moved) {
+            by_partition.entry(open_handle(marker.series).0).or_default().push(marker);
+        }
+        let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let mut fresh = Vec::new();
+        for (&partition, markers) in &by_partition {
+            let (id, generation) = (PartitionId(partition as u16), route.generations.get(partition));
+            for markers in markers.chunks(series_labels::SERIES_MAX) {
+                let command = series_labels::command(&batch.tenant, markers.iter().map(|it| open_handle(it.series).1));
+                let response = self.cluster.propose_in(id, generation, command, sending).await;
+                let found = series_labels::decode_response(&response.map_err(|error| append_error(partition, error))?)
+                    .map_err(|error| unavailable(format!("partition {id} returned invalid labels: {error}")))?;
+                for (labels, marker) in found.into_iter().zip(markers).filter(|(labels, _)| !labels.is_empty()) {
+                    fresh.push(FreshSample { labels, sample: Sample { ts: marker.ts, value: marker.value } });
+                }
+            }
+        }
+        let tenant = batch.tenant.clone();
+        Ok((!fresh.is_empty()).then(|| SampleBatch { tenant, fresh, in_order_only: true, ..SampleBatch::default() }))
+    }
+}

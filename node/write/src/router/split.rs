@@ -1,0 +1,247 @@
+//! Splits a batch of samples into append records, with as many records per partition as its samples need.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use pharos_append::{KnownSample, SampleBatch};
+use pharos_model::{LabelSet, PartitionId, TimeRange, TimestampMs};
+use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
+
+use super::homes::Homes;
+use super::open_handle;
+use crate::guard::Ceiling;
+
+/// The records of a batch for one partition, in batch order.
+#[derive(Debug)]
+pub(super) struct PartitionParts {
+    pub partition: usize,
+    pub parts: Vec<Part>,
+}
+
+/// One encoded record.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub command: Bytes,
+    pub positions: SamplePositions,
+}
+
+/// The positions of a record's samples in the batch.
+#[derive(Debug, Default)]
+pub(super) struct SamplePositions {
+    pub known: Vec<usize>,
+    pub fresh: Vec<usize>,
+}
+
+/// The settings that every record of a batch carries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordRules {
+    pub limits: AppendLimits,
+    pub time: RecordTime,
+    pub start_timestamps: StartTimestampMode,
+    pub has_version_7_rules: bool,
+}
+
+/// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
+/// batch without ceilings.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Selection {
+    /// Whether each fresh sample is included.
+    pub fresh: Option<Vec<bool>>,
+    /// Whether the batch has been proposed before, so that only the included fresh samples remain.
+    pub is_repeat: bool,
+    /// Indexed by partition.
+    pub ceilings: Vec<Option<Ceiling>>,
+    /// The timestamps that are included.
+    pub times: Option<TimeRange>,
+}
+
+impl Selection {
+    pub(super) fn ceiling(&self, partition: usize) -> Option<Ceiling> {
+        *self.ceilings.get(partition)?
+    }
+
+    fn includes(&self, position: usize) -> bool {
+        self.fresh.as_ref().is_none_or(|fresh| fresh[position])
+    }
+
+    /// Returns the test of whether the exemplars of a series are included. They follow the samples of their series.
+    fn exemplar_filter<'a>(&self, batch: &'a SampleBatch) -> impl Fn(&LabelSet) -> bool + use<'a> {
+        let is_repeat = self.is_repeat;
+        let fresh = if batch.exemplars.is_empty() { &[][..] } else { &batch.fresh[..] };
+        let exceptions = fresh.iter().enumerate().filter(|(position, _)| self.includes(*position) == is_repeat);
+        let exceptions: HashSet<&LabelSet> = exceptions.map(|(_, fresh)| &fresh.labels).collect();
+        move |series| exceptions.contains(series) == is_repeat
+    }
+}
+
+/// Returns the parts for each partition that the selected samples belong to.
+pub(super) fn split(
+    batch: &SampleBatch,
+    selection: &Selection,
+    terms: RecordRules,
+    homes: &Homes,
+) -> Vec<PartitionParts> {
+    let mut splitter = Splitter::new(batch, selection, terms, homes);
+    let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
+    splitter.expect_known(known);
+    let times = selection.times.unwrap_or(TimeRange::ALL);
+    let mut histograms = batch.histograms.known.iter().peekable();
+    let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
+    for (position, sample) in known.iter().enumerate() {
+        let histogram = histograms.next_if(|(at, _)| *at == position);
+        let start = start_timestamps.next_if(|(at, _)| *at == position);
+        if !times.contains(sample.ts) {
+            continue;
+        }
+        let (partition, series) = open_handle(sample.series);
+        let open = splitter.open(partition);
+        match histogram {
+            Some((_, histogram)) => open.record.push_known_histogram(series, sample.ts, histogram),
+            None => open.record.push_known(series, sample.ts, sample.value),
+        }
+        if let Some((_, start)) = start {
+            open.record.start_known(*start);
+        }
+        open.positions.known.push(position);
+    }
+    let mut histograms = batch.histograms.fresh.iter().peekable();
+    let mut start_timestamps = batch.start_timestamps.fresh.iter().peekable();
+    for (position, fresh) in batch.fresh.iter().enumerate() {
+        let histogram = histograms.next_if(|(at, _)| *at == position);
+        let start = start_timestamps.next_if(|(at, _)| *at == position);
+        if !selection.includes(position) || !times.contains(fresh.sample.ts) {
+            continue;
+        }
+        let partition = splitter.partition_of(&fresh.labels, fresh.sample.ts);
+        let start = start.and_then(|(_, start)| splitter.prepare_start(partition, *start, fresh.sample.ts));
+        let open = splitter.open(partition);
+        match histogram {
+            Some((_, histogram)) => open.record.push_fresh_histogram(&fresh.labels, fresh.sample.ts, histogram),
+            None => open.record.push_fresh(&fresh.labels, fresh.sample.ts, fresh.sample.value),
+        }
+        if let Some(start) = start {
+            open.record.start_fresh(start);
+        }
+        open.positions.fresh.push(position);
+    }
+    let is_included = selection.exemplar_filter(batch);
+    for exemplar in batch.exemplars.iter().filter(|it| is_included(&it.series) && times.contains(it.exemplar.ts)) {
+        let partition = splitter.partition_of(&exemplar.series, exemplar.exemplar.ts);
+        splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
+    }
+    splitter.finish()
+}
+
+struct Splitter<'a> {
+    batch: &'a SampleBatch,
+    selection: &'a Selection,
+    homes: &'a Homes,
+    terms: RecordRules,
+    /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
+    full: Vec<Vec<Part>>,
+    open: Vec<Option<OpenRecord>>,
+    expected: Vec<usize>,
+    /// The last series with its era and its partition, cached because the samples of a series are adjacent.
+    last: Option<(&'a LabelSet, u8, usize)>,
+}
+
+struct OpenRecord {
+    record: AppendRecordBuilder,
+    positions: SamplePositions,
+    inserts_zeros: bool,
+}
+
+impl OpenRecord {
+    fn finish(self) -> Part {
+        Part { command: self.record.finish(), positions: self.positions }
+    }
+}
+
+impl<'a> Splitter<'a> {
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, homes: &'a Homes) -> Self {
+        let partitions = homes.newest().cluster_partitions();
+        let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
+        Self { batch, selection, homes, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+    }
+
+    fn expect_known(&mut self, known: &[KnownSample]) {
+        for sample in known {
+            self.expected[open_handle(sample.series).0] += 1;
+        }
+    }
+
+    fn partition_of(&mut self, series: &'a LabelSet, ts: TimestampMs) -> usize {
+        let era = self.homes.span_at(ts).era;
+        match self.last {
+            Some((last, last_era, partition)) if last_era == era && last == series => partition,
+            _ => {
+                let partition = usize::from(self.homes.of(series, ts).0);
+                self.last = Some((series, era, partition));
+                partition
+            }
+        }
+    }
+
+    /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
+    /// an earlier era, where the series may belong to another partition.
+    fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
+        let (mode, from_ms) = (self.terms.start_timestamps, self.homes.span_at(ts).from_ms);
+        let is_in_era = start >= from_ms;
+        if !mode.zero_samples {
+            Some(start)
+        } else if self.batch.is_delta {
+            // The total starts again in a new partition, and the zero makes that reset visible.
+            Some(start.max(from_ms))
+        } else if !mode.stored {
+            is_in_era.then_some(start)
+        } else {
+            // A record without zeros stays open, because alternating between the two kinds could take a record per sample.
+            let cannot_take = |open: &OpenRecord| open.inserts_zeros && !is_in_era || open.record.is_full();
+            if self.open[partition].as_ref().is_none_or(cannot_take) {
+                self.start_record(partition, is_in_era);
+            }
+            Some(start)
+        }
+    }
+
+    /// Returns the record that takes the next sample of a partition. This runs for every sample.
+    #[inline]
+    fn open(&mut self, partition: usize) -> &mut OpenRecord {
+        if self.open[partition].as_ref().is_none_or(|open| open.record.is_full()) {
+            self.start_record(partition, self.terms.start_timestamps.zero_samples);
+        }
+        self.open[partition].as_mut().expect("a record has been started")
+    }
+
+    #[cold]
+    fn start_record(&mut self, partition: usize, inserts_zeros: bool) {
+        self.full[partition].extend(self.open[partition].take().map(OpenRecord::finish));
+        let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
+            Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
+            Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.terms.limits }, None),
+            None => (self.terms.limits, None),
+        };
+        let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
+        record.set_ceiling(ceiling_bytes);
+        record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.terms.start_timestamps });
+        record.use_version_7_rules(self.terms.has_version_7_rules);
+        let (request, time) = (self.batch.request.as_ref(), self.terms.time);
+        let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
+        let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
+        record.set_time(RecordTime { settled_ms, ..time });
+        record.set_delta(self.batch.is_delta);
+        let expected = self.expected[partition];
+        record.reserve_known(expected);
+        let positions = SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() };
+        self.open[partition] = Some(OpenRecord { record, positions, inserts_zeros });
+    }
+
+    fn finish(self) -> Vec<PartitionParts> {
+        let parts = self.full.into_iter().zip(self.open).map(|(mut parts, open)| {
+            parts.extend(open.map(OpenRecord::finish));
+            parts
+        });
+        let by_partition = parts.enumerate().map(|(partition, parts)| PartitionParts { partition, parts });
+        by_partition.filter(|of| !of.parts.is_empty()).collect()
+    }
+}

@@ -1,0 +1,311 @@
+//! Parses the document `limits.yml`, and finds the limits of a tenant in it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use pharos_cluster::tenant_ids;
+use pharos_config::PromDuration;
+use pharos_config::load::parse;
+use pharos_http_client::firewall::{Firewall, Networks};
+use pharos_ingest::ha;
+use pharos_model::TenantId;
+use serde::Deserialize;
+
+use super::rates::{Rate, Rates};
+use crate::router::{SeriesLimits, WriteLimits};
+use crate::series_limit::GlobalLimits;
+
+/// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
+const INGESTION_BURST_DEFAULT: f64 = 200_000.0;
+const RULE_INTERVAL_MS_MIN_DEFAULT: i64 = 10_000;
+/// No setting allows a shorter interval.
+const RULE_INTERVAL_MS_MIN: i64 = 1000;
+const ALERTS_BYTES_MAX_DEFAULT: usize = 16 << 20;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Document {
+    default: Keys,
+    tenants: BTreeMap<String, Keys>,
+    /// Mimir's name for `tenants`.
+    overrides: Option<BTreeMap<String, Keys>>,
+}
+
+/// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Keys {
+    /// Maximum number of active series in one partition.
+    pub series_limit: Option<u32>,
+    pub max_global_series_per_user: Option<u64>,
+    pub max_global_series_per_metric: Option<u64>,
+    /// Here 0 means that no sample may be out of order.
+    pub out_of_order_time_window: Option<PromDuration>,
+    ingestion_rate: Option<f64>,
+    ingestion_burst_size: Option<f64>,
+    /// Number of partitions that a new tenant gets.
+    pub ingestion_tenant_shard_size: Option<u16>,
+    request_rate: Option<f64>,
+    request_burst_size: Option<f64>,
+    pub max_fetched_series_per_query: Option<u64>,
+    pub max_fetched_chunk_bytes_per_query: Option<u64>,
+    pub max_query_lookback: Option<PromDuration>,
+    pub max_label_names_per_series: Option<usize>,
+    pub max_label_name_length: Option<usize>,
+    pub max_label_value_length: Option<usize>,
+    accept_ha_samples: Option<bool>,
+    ha_cluster_label: Option<String>,
+    ha_replica_label: Option<String>,
+    ha_max_clusters: Option<u64>,
+    ha_tracker_failover_timeout: Option<PromDuration>,
+    pub max_total_query_length: Option<PromDuration>,
+    pub max_query_expression_size_bytes: Option<usize>,
+    /// Whether rule groups may have `source_tenants` although no `auth.yml` checks their author.
+    pub ruler_tenant_federation_enabled: Option<bool>,
+    pub ruler_max_rules_per_rule_group: Option<usize>,
+    pub ruler_max_rule_groups_per_tenant: Option<usize>,
+    ruler_min_rule_evaluation_interval: Option<PromDuration>,
+    pub alertmanager_max_config_size_bytes: Option<usize>,
+    pub alertmanager_max_silences_count: Option<usize>,
+    pub alertmanager_max_alerts_count: Option<usize>,
+    alertmanager_max_alerts_size_bytes: Option<usize>,
+    alertmanager_receivers_firewall_block_private_addresses: Option<bool>,
+    alertmanager_receivers_firewall_block_cidr_networks: Option<Networks>,
+}
+
+/// A valid `limits.yml`, with the defaults filled in.
+#[derive(Debug, Default)]
+pub struct Limits {
+    default: Keys,
+    tenants: HashMap<TenantId, Keys>,
+    /// Whether it has keys that nodes of protocol version 6 reject.
+    pub has_new_keys: bool,
+}
+
+impl Keys {
+    pub fn rates(&self) -> Rates {
+        let rate = |per_second: Option<f64>, burst| per_second.filter(|it| *it > 0.0).map(|it| Rate::new(it, burst));
+        Rates {
+            requests: rate(self.request_rate, self.request_burst_size.unwrap_or_default()),
+            samples: rate(self.ingestion_rate, self.ingestion_burst_size.unwrap_or(INGESTION_BURST_DEFAULT)),
+        }
+    }
+
+    pub fn accepts_ha_samples(&self) -> bool {
+        self.accept_ha_samples == Some(true)
+    }
+
+    pub fn ha_settings(&self) -> ha::Settings {
+        let default = ha::Settings::default();
+        ha::Settings {
+            cluster_label: self.ha_cluster_label.clone().unwrap_or(default.cluster_label),
+            replica_label: self.ha_replica_label.clone().unwrap_or(default.replica_label),
+            clusters_max: self.ha_max_clusters.unwrap_or(default.clusters_max),
+            failover_timeout_ms: self.ha_tracker_failover_timeout.map_or(default.failover_timeout_ms, |it| it.0 as u64),
+        }
+    }
+
+    pub fn rule_interval_min(&self) -> PromDuration {
+        let ms = self.ruler_min_rule_evaluation_interval.map_or(RULE_INTERVAL_MS_MIN_DEFAULT, |min| min.0);
+        PromDuration(ms.max(RULE_INTERVAL_MS_MIN))
+    }
+
+    pub fn alerts_bytes_max(&self) -> usize {
+        self.alertmanager_max_alerts_size_bytes.unwrap_or(ALERTS_BYTES_MAX_DEFAULT)
+    }
+
+    pub fn firewall(&self) -> Firewall {
+        Firewall {
+            blocks_private_addresses: self.alertmanager_receivers_firewall_block_private_addresses.unwrap_or(true),
+            blocked_networks: self.alertmanager_receivers_firewall_block_cidr_networks.clone().unwrap_or_default(),
+        }
+    }
+
+    fn write_limits(&self) -> WriteLimits {
+        let global = GlobalLimits {
+            series: self.max_global_series_per_user.filter(|limit| *limit > 0),
+            series_per_metric: self.max_global_series_per_metric.filter(|limit| *limit > 0),
+        };
+        WriteLimits {
+            shard_size: self.ingestion_tenant_shard_size.unwrap_or(0),
+            global,
+            out_of_order_window_ms: self.out_of_order_time_window.map(|window| window.0),
+        }
+    }
+
+    fn or(self, default: Self) -> Self {
+        Self {
+            series_limit: self.series_limit.or(default.series_limit),
+            max_global_series_per_user: self.max_global_series_per_user.or(default.max_global_series_per_user),
+            max_global_series_per_metric: self.max_global_series_per_metric.or(default.max_global_series_per_metric),
+            out_of_order_time_window: self.out_of_order_time_window.or(default.out_of_order_time_window),
+            ingestion_rate: self.ingestion_rate.or(default.ingestion_rate),
+            ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
+            ingestion_tenant_shard_size: self.ingestion_tenant_shard_size.or(default.ingestion_tenant_shard_size),
+            request_rate: self.request_rate.or(default.request_rate),
+            request_burst_size: self.request_burst_size.or(default.request_burst_size),
+            max_fetched_series_per_query: self.max_fetched_series_per_query.or(default.max_fetched_series_per_query),
+            max_fetched_chunk_bytes_per_query: self
+                .max_fetched_chunk_bytes_per_query
+                .or(default.max_fetched_chunk_bytes_per_query),
+            max_query_lookback: self.max_query_lookback.or(default.max_query_lookback),
+            max_label_names_per_series: self.max_label_names_per_series.or(default.max_label_names_per_series),
+            max_label_name_length: self.max_label_name_length.or(default.max_label_name_length),
+            max_label_value_length: self.max_label_value_length.or(default.max_label_value_length),
+            accept_ha_samples: self.accept_ha_samples.or(default.accept_ha_samples),
+            ha_cluster_label: self.ha_cluster_label.or(default.ha_cluster_label),
+            ha_replica_label: self.ha_replica_label.or(default.ha_replica_label),
+            ha_max_clusters: self.ha_max_clusters.or(default.ha_max_clusters),
+            ha_tracker_failover_timeout: self.ha_tracker_failover_timeout.or(default.ha_tracker_failover_timeout),
+            ruler_tenant_federation_enabled: self
+                .ruler_tenant_federation_enabled
+                .or(default.ruler_tenant_federation_enabled),
+            max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
+            max_query_expression_size_bytes: self
+                .max_query_expression_size_bytes
+                .or(default.max_query_expression_size_bytes),
+            ruler_max_rules_per_rule_group: self
+                .ruler_max_rules_per_rule_group
+                .or(default.ruler_max_rules_per_rule_group),
+            ruler_max_rule_groups_per_tenant: self
+                .ruler_max_rule_groups_per_tenant
+                .or(default.ruler_max_rule_groups_per_tenant),
+            ruler_min_rule_evaluation_interval: self
+                .ruler_min_rule_evaluation_interval
+                .or(default.ruler_min_rule_evaluation_interval),
+            alertmanager_max_config_size_bytes: self
+                .alertmanager_max_config_size_bytes
+                .or(default.alertmanager_max_config_size_bytes),
+            alertmanager_max_silences_count: self
+                .alertmanager_max_silences_count
+                .or(default.alertmanager_max_silences_count),
+            alertmanager_max_alerts_count: self.alertmanager_max_alerts_count.or(default.alertmanager_max_alerts_count),
+            alertmanager_max_alerts_size_bytes: self
+                .alertmanager_max_alerts_size_bytes
+                .or(default.alertmanager_max_alerts_size_bytes),
+            alertmanager_receivers_firewall_block_private_addresses: self
+                .alertmanager_receivers_firewall_block_private_addresses
+                .or(default.alertmanager_receivers_firewall_block_private_addresses),
+            alertmanager_receivers_firewall_block_cidr_networks: self
+                .alertmanager_receivers_firewall_block_cidr_networks
+                .or(default.alertmanager_receivers_firewall_block_cidr_networks),
+        }
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        self.ha_settings().check()?;
+        let numbers = [self.ingestion_rate, self.ingestion_burst_size, self.request_rate, self.request_burst_size];
+        let are_valid = numbers.into_iter().flatten().all(|number| number.is_finite() && number >= 0.0);
+        if are_valid { Ok(()) } else { Err("rates and burst sizes must be numbers of at least 0") }
+    }
+
+    fn has_new_keys(&self) -> bool {
+        Self { series_limit: None, ..self.clone() } != Self::default()
+    }
+}
+
+impl Limits {
+    /// Returns the limits without a document.
+    pub(super) fn of_flags(series_limit: Option<u32>) -> Self {
+        Self { default: Keys { series_limit, ..Keys::default() }, ..Self::default() }
+    }
+
+    /// Parses the document, with `series_limit` from the flags. An empty document sets no limits of its own.
+    pub fn read(text: &str, series_limit: Option<u32>) -> Result<Self, String> {
+        let Document { default, tenants, overrides } =
+            parse(text).map_err(|error| error.to_string())?.unwrap_or_default();
+        if overrides.is_some() && !tenants.is_empty() {
+            return Err("tenants and overrides mean the same: use only one of them".to_owned());
+        }
+        default.check().map_err(|reason| format!("default: {reason}"))?;
+        let has_new_keys = overrides.is_some() || default.has_new_keys() || tenants.values().any(Keys::has_new_keys);
+        let default = default.or(Self::of_flags(series_limit).default);
+        let tenant = |(name, keys): (String, Keys)| {
+            let tenant = tenant_ids::in_document(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
+            let keys = keys.or(default.clone());
+            keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
+            Ok((tenant, keys))
+        };
+        let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
+        Ok(Self { default, tenants, has_new_keys })
+    }
+
+    pub(super) fn of(&self, tenant: &TenantId) -> Keys {
+        self.tenants.get(tenant).unwrap_or(&self.default).clone()
+    }
+
+    pub(super) fn series(&self) -> SeriesLimits {
+        let limit = |keys: &Keys| keys.series_limit.filter(|limit| *limit > 0);
+        let tenants = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), limit(keys))).collect();
+        let write_limits = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), keys.write_limits())).collect();
+        SeriesLimits {
+            default: limit(&self.default),
+            tenants,
+            default_write_limits: self.default.write_limits(),
+            write_limits,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn series(text: &str) -> SeriesLimits {
+        Limits::read(text, Some(7)).unwrap().series()
+    }
+
+    #[test]
+    fn a_tenant_has_its_own_limit_or_the_default_or_the_flag() {
+        let limits =
+            series("default: {series_limit: 10}\ntenants: {a: {series_limit: 5}, b: {series_limit: 0}, c: {}}");
+        let of = |name: &str| limits.tenants[&TenantId::new(name).unwrap()];
+        assert_eq!((limits.default, of("a"), of("b"), of("c")), (Some(10), Some(5), None, Some(10)));
+        assert_eq!(series(""), SeriesLimits { default: Some(7), ..SeriesLimits::default() });
+        assert_eq!(series("default: {series_limit: 0}").default, None);
+    }
+
+    #[test]
+    fn each_key_of_a_rate_falls_back_by_itself() {
+        let text = "default: {request_rate: 2, request_burst_size: 9}\noverrides: {a: {request_rate: 3}, b: {request_rate: 0}}";
+        let limits = Limits::read(text, None).unwrap();
+        let rates = ["a", "b", "c"].map(|name| limits.of(&TenantId::new(name).unwrap()).rates().requests);
+        assert_eq!(rates, [Some(Rate::new(3.0, 9.0)), None, Some(Rate::new(2.0, 9.0))]);
+    }
+
+    #[test]
+    fn keys_that_older_nodes_reject_are_noticed() {
+        let has_new_keys = |text| Limits::read(text, Some(7)).unwrap().has_new_keys;
+        assert!(!has_new_keys("default: {series_limit: 1}\ntenants: {a: {series_limit: 2}}"));
+        let new = ["overrides: {}", "default: {request_rate: 0}", "tenants: {a: {max_total_query_length: 1d}}"];
+        assert!(new.into_iter().all(has_new_keys));
+    }
+
+    #[test]
+    fn a_mistake_is_rejected_with_its_place() {
+        for (text, expected) in [
+            ("tenants:\n  a: {series: 5}\n", "line 2"),
+            ("tenants: {'a/b': {}}", "a/b"),
+            ("tenants: {a: {ingestion_rate: -1}}", "tenant \"a\": rates"),
+            ("tenants: {a: {}}\noverrides: {b: {}}", "only one of them"),
+        ] {
+            let error = Limits::read(text, None).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn ha_settings_are_checked_together_with_their_defaults() {
+        let read =
+            |keys: &str| Limits::read(&format!("default: {{ha_replica_label: r}}\ntenants: {{a: {{{keys}}}}}"), None);
+        assert!(read("ha_cluster_label: __replica__").unwrap().has_new_keys);
+        for keys in [
+            "ha_cluster_label: r",
+            "ha_replica_label: __name__",
+            "ha_replica_label: ''",
+            "ha_tracker_failover_timeout: 0s",
+        ] {
+            let error = read(keys).unwrap_err();
+            assert!(error.contains(keys.split(':').next().unwrap()), "{error}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Collects the series and the ingestion rates of tenants from all nodes. Nothing is collected until someone asks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_memory::{MemoryBudget, MemoryKind};
+use pharos_model::{Clock, TenantId};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::off_thread;
+use pharos_replica::peers::client::method;
+use pharos_storage::partition::Partition;
+use serde::{Deserialize, Serialize};
+
+use crate::sample_rates::{SampleRates, WriteRates};
+use crate::series_limit::Counts;
+use crate::tenant_limits::TenantLimits;
+
+/// The number of a tenant's largest metrics that each partition reports.
+const METRICS_PER_PARTITION: usize = 5;
+
+/// The usage of one tenant. The rates are samples per second.
+#[derive(Debug, Default)]
+pub struct TenantUsage {
+    counts: Counts,
+    pub ingestion_rate: f64,
+    /// The part of `ingestion_rate` that rules write.
+    pub rule_rate: f64,
+}
+
+/// The usage of tenants, as far as the nodes have reported it.
+#[derive(Debug)]
+pub struct ClusterUsage {
+    pub tenants: BTreeMap<String, TenantUsage>,
+    pub has_all_series: bool,
+    /// What is missing.
+    pub warnings: Vec<String>,
+}
+
+impl TenantUsage {
+    pub fn series(&self) -> u64 {
+        self.counts.series
+    }
+
+    /// Returns the largest metric of a tenant that has a per-metric limit, with a lower bound of its series.
+    pub fn largest_metric(&self) -> Option<(&str, u64)> {
+        self.counts.metrics.iter().map(|(name, series)| (name.as_str(), *series)).max_by_key(|(_, series)| *series)
+    }
+}
+
+/// What one node knows. The keys of type `String` are tenants.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct UsageReport {
+    /// The partitions that the node leads.
+    partitions: BTreeMap<u16, BTreeMap<String, Counts>>,
+    rates: BTreeMap<String, f64>,
+    rule_rates: BTreeMap<String, f64>,
+}
+
+/// The parts of a node that its report is made from.
+#[derive(Clone, Debug)]
+pub struct UsageSource {
+    pub local: Arc<LocalPartitions>,
+    pub limits: Arc<TenantLimits>,
+    pub rates: Arc<WriteRates>,
+    pub memory: MemoryBudget,
+    pub clock: Arc<dyn Clock>,
+}
+
+impl UsageSource {
+    /// Returns the usage of one tenant, or of all that have series or write.
+    pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
+        let (only, memory) = (only.map(TenantId::to_string), self.memory.account(MemoryKind::Metadata));
+        let (mut reports, mut warnings) = (vec![self.clone().report(only.clone()).await], Vec::new());
+        for (node, report) in self.local.locator.ask_others(method::TENANT_USAGE, &only, &memory).await {
+            match report {
+                Ok(report) => reports.push(report),
+                Err(reason) => warnings.push(format!("no usage from node {node}: {reason}")),
+            }
+        }
+        let (mut merged, mut partitions) = (BTreeMap::<String, TenantUsage>::new(), BTreeMap::new());
+        for report in reports {
+            // During an election, two nodes may report the same partition.
+            partitions.extend(report.partitions);
+            for (tenant, rate) in report.rates {
+                merged.entry(tenant).or_default().ingestion_rate += rate;
+            }
+            for (tenant, rate) in report.rule_rates {
+                merged.entry(tenant).or_default().rule_rate += rate;
+            }
+        }
+        let missing = self.local.partitions().count().saturating_sub(partitions.len());
+        if missing > 0 {
+            warnings.push(format!("no leader has reported for {missing} of the partitions, so series are missing"));
+        }
+        for (tenant, counts) in partitions.into_values().flatten() {
+            merged.entry(tenant).or_default().counts.add(&counts);
+        }
+        ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
+    }
+
+    pub async fn report(self, only: Option<String>) -> UsageReport {
+        off_thread(move || {
+            let only = only.as_deref();
+            let by_name = |rates: &SampleRates| -> BTreeMap<String, f64> {
+                let all = rates.all(self.clock.monotonic()).into_iter();
+                let wanted = all.filter(|(tenant, _)| only.is_none_or(|only| only == tenant.as_str()));
+                wanted.map(|(tenant, rate)| (tenant.to_string(), rate)).collect()
+            };
+            let led = self.local.stores.all().into_iter().filter(|(id, _)| self.local.owner(*id).is_some());
+            UsageReport {
+                partitions: led.map(|(id, store)| (id.0, self.count(&store, only))).collect(),
+                rates: by_name(&self.rates.all),
+                rule_rates: by_name(&self.rates.of_rules),
+            }
+        })
+        .await
+    }
+
+    fn count(&self, store: &Partition, only: Option<&str>) -> BTreeMap<String, Counts> {
+        let tenants = only.map_or_else(|| store.tenants(), |name| TenantId::new(name).into_iter().collect());
+        let count = |tenant: TenantId| {
+            let mut counts = Counts { series: store.count_series(&tenant, std::iter::empty()), ..Counts::default() };
+            if only.is_none() && self.limits.of(&tenant).max_global_series_per_metric > Some(0) {
+                counts.metrics.extend(store.largest_metrics(&tenant, METRICS_PER_PARTITION));
+            }
+            (counts.series > 0).then(|| (tenant.to_string(), counts))
+        };
+        tenants.into_iter().filter_map(count).collect()
+    }
+}

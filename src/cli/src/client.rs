@@ -1,0 +1,175 @@
+//! A client for the HTTP API of a server.
+
+mod transport;
+
+use std::time::Duration;
+
+use anyhow::Context;
+use bytes::Bytes;
+use clap::ArgMatches;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use pharos_http::tenant_header::TENANT_HEADER;
+use serde_json::Value;
+
+pub use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
+
+/// A client for one server.
+#[derive(Debug)]
+pub struct Client {
+    base: String,
+    http: Transport,
+    tenant: Option<HeaderValue>,
+    timeout: Option<Duration>,
+}
+
+/// The reason why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error("cannot reach {url}")]
+    Unreachable { url: String, source: NoAnswer },
+    #[error(
+        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a token in authorization, or a user and password in basic_auth, as in a scrape job"
+    )]
+    Unauthorized { url: String },
+    #[error("{url} did not return JSON: {status} {text}")]
+    NotJson { url: String, status: StatusCode, text: String },
+    #[error("{kind}: {text}")]
+    Refused { status: StatusCode, kind: String, text: String },
+}
+
+impl ClientError {
+    /// Returns whether a retry may succeed, for example because the server is starting or a Raft group has no leader.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Unreachable { .. } => true,
+            Self::Unauthorized { .. } => false,
+            Self::NotJson { status, .. } | Self::Refused { status, .. } => status.is_server_error(),
+        }
+    }
+}
+
+impl Client {
+    /// Creates a client from a URL such as `http://localhost:9090`, or from a bare address, with the settings of
+    /// [`config_file_arg`].
+    pub fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
+        let http = Transport::new(matches)?;
+        let base = format!("{}/api/v1", base(url));
+        Ok(Self { base, http, tenant: None, timeout: None })
+    }
+
+    pub fn with_tenant(self, tenant: Option<String>) -> anyhow::Result<Self> {
+        let tenant = tenant.map(|tenant| HeaderValue::try_from(tenant).context("--tenant")).transpose()?;
+        Ok(Self { tenant, ..self })
+    }
+
+    /// Sets the timeout of each request.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Sends a GET request for a path below `/api/v1` and returns the whole JSON response.
+    pub async fn get(&self, path: &str) -> Result<Value, ClientError> {
+        self.send(Method::GET, path, None, Bytes::new()).await
+    }
+
+    pub async fn post(&self, path: &str, form: &[(&str, String)]) -> Result<Value, ClientError> {
+        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        self.send(Method::POST, path, Some("application/x-www-form-urlencoded"), body.into()).await
+    }
+
+    /// Posts a form, and returns a successful response before its body has been read.
+    pub async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
+        let url = format!("{}/{path}", self.base);
+        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        let headers = self.headers(Some("application/x-www-form-urlencoded"));
+        let sent = self.http.send(Method::POST, &url, headers, body.into()).await;
+        let response = sent.map_err(|source| ClientError::Unreachable { url: url.clone(), source })?;
+        match response.status() {
+            StatusCode::OK => Ok(response),
+            StatusCode::UNAUTHORIZED => Err(ClientError::Unauthorized { url }),
+            status => {
+                let answer = open_envelope(url, status, response.text().await.unwrap_or_default())?;
+                Err(ClientError::Refused { status, kind: status.to_string(), text: answer.to_string() })
+            }
+        }
+    }
+
+    pub async fn post_bytes(&self, path: &str, body: Bytes) -> Result<Value, ClientError> {
+        self.send(Method::POST, path, Some("application/octet-stream"), body).await
+    }
+
+    pub async fn delete(&self, path: &str) -> Result<Value, ClientError> {
+        self.send(Method::DELETE, path, None, Bytes::new()).await
+    }
+
+    pub async fn put(&self, path: &str, body: String) -> Result<Value, ClientError> {
+        self.send(Method::PUT, path, None, body.into()).await
+    }
+
+    /// Sends a request for a path outside of `/api/v1`, whose response is empty or JSON without an envelope.
+    pub async fn call_plain(&self, method: Method, path: &str) -> Result<Value, ClientError> {
+        let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
+        let (status, text) = self.exchange(method, &url, None, Bytes::new()).await?;
+        match serde_json::from_str(if text.is_empty() { "null" } else { &text }) {
+            Ok(answer) if status.is_success() => Ok(answer),
+            _ => open_envelope(url, status, text),
+        }
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        content_type: Option<&'static str>,
+        body: Bytes,
+    ) -> Result<Value, ClientError> {
+        let url = format!("{}/{path}", self.base);
+        let (status, text) = self.exchange(method, &url, content_type, body).await?;
+        open_envelope(url, status, text)
+    }
+
+    fn headers(&self, content_type: Option<&'static str>) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.extend(content_type.map(|value| (header::CONTENT_TYPE, HeaderValue::from_static(value))));
+        headers.extend(self.tenant.clone().map(|tenant| (HeaderName::from_static(TENANT_HEADER), tenant)));
+        headers
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        url: &str,
+        content_type: Option<&'static str>,
+        body: Bytes,
+    ) -> Result<(StatusCode, String), ClientError> {
+        let answer = self.http.exchange(method, url, self.headers(content_type), body);
+        let answer = match self.timeout {
+            Some(limit) => tokio::time::timeout(limit, answer).await.unwrap_or(Err(NoAnswer::Late(limit))),
+            None => answer.await,
+        };
+        let (status, text) = answer.map_err(|source| ClientError::Unreachable { url: url.to_owned(), source })?;
+        if status == StatusCode::UNAUTHORIZED {
+            return Err(ClientError::Unauthorized { url: url.to_owned() });
+        }
+        Ok((status, text))
+    }
+}
+
+/// Returns a response of the API, or the error that it reports.
+fn open_envelope(url: String, status: StatusCode, text: String) -> Result<Value, ClientError> {
+    let Ok(answer) = serde_json::from_str::<Value>(&text) else {
+        return Err(ClientError::NotJson { url, status, text });
+    };
+    if answer["status"] != "success" {
+        let word = |name: &str, default: &str| answer[name].as_str().unwrap_or(default).to_owned();
+        return Err(ClientError::Refused { status, kind: word("errorType", "error"), text: word("error", &text) });
+    }
+    Ok(answer)
+}
+
+/// Returns the base URL of a server without a trailing slash. A bare address such as `localhost:9090` gets the scheme
+/// `http`.
+pub fn base(url: &str) -> String {
+    let scheme = if url.contains("://") { "" } else { "http://" };
+    format!("{scheme}{}", url.trim_end_matches('/'))
+}

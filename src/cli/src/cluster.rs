@@ -1,0 +1,266 @@
+//! `pharos cluster …`: shows the status of a cluster, drains and removes nodes, adds partitions, and recovers from a
+//! lost quorum.
+//!
+//! The cluster carries out every change by itself, except `recover`. A command only requests the change and then polls
+//! until it is complete, so it can be interrupted at any time and run again.
+
+mod config;
+pub(super) mod confirm;
+mod eras;
+mod progress;
+mod recover;
+mod restart;
+mod safety;
+mod table;
+mod uptake;
+mod wait_state;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use pharos_cluster::status::{ClusterStatus, NodeName};
+use pharos_model::causes::with_causes;
+use pharos_node::config::Difference;
+use serde_json::Value;
+
+use super::client::{Client, config_file_arg};
+use super::print_line;
+use progress::Wait;
+
+/// Timeout of one request. It is longer than the metadata group's own timeout.
+const ANSWER_MAX: Duration = Duration::from_secs(60);
+
+pub fn command() -> Command {
+    let node = || {
+        let help = "The node's id, a prefix of the id (at least four digits), or its peer or HTTP address.";
+        Arg::new("node").value_name("NODE").required(true).help(help)
+    };
+    let timeout = || {
+        Arg::new("timeout")
+            .long("timeout")
+            .value_name("DURATION")
+            .value_parser(duration)
+            .help("Maximum time to wait, such as 30m; the cluster continues by itself. Default: no limit.")
+    };
+    Command::new("cluster")
+        .about("Show the cluster status, remove nodes, add partitions, and manage the shared configuration")
+        .subcommand_required(true)
+        .arg(
+            Arg::new("url")
+                .long("url")
+                .value_name("URL")
+                .global(true)
+                .default_value("http://localhost:9090")
+                .help("URL of any node of the cluster."),
+        )
+        .arg(config_file_arg())
+        .subcommand(
+            Command::new("status")
+                .about("Show nodes, partitions and moves in progress")
+                .arg(
+                    Arg::new("output")
+                        .short('o')
+                        .long("output")
+                        .value_name("FORMAT")
+                        .value_parser(["table", "json"])
+                        .default_value("table")
+                        .help("table or json."),
+                )
+                .arg(
+                    Arg::new("partitions")
+                        .long("partitions")
+                        .action(ArgAction::SetTrue)
+                        .help("Show all partitions, not only those with a problem or a move."),
+                ),
+        )
+        .subcommand(
+            Command::new("drain")
+                .about("Move all leaders and replicas off a node, and wait until it has none")
+                .arg(node())
+                .arg(timeout())
+                .after_help("The node keeps working during the drain. Afterwards it can be stopped and removed. `undrain` reverts the drain."),
+        )
+        .subcommand(Command::new("undrain").about("Revert a drain: the node gets replicas again").arg(node()))
+        .subcommand(
+            Command::new("remove")
+                .about("Remove a node permanently, and wait until its replicas are rebuilt elsewhere")
+                .arg(node())
+                .arg(
+                    Arg::new("force")
+                        .long("force")
+                        .action(ArgAction::SetTrue)
+                        .help("Remove the node even if partitions lose their quorum. THEY STOP UNTIL `restart-partitions`, AND MAY LOSE SAMPLES THAT ARE NOT YET IN THE OBJECT STORE."),
+                )
+                .arg(timeout())
+                .after_help("The node's id is never admitted again. To reuse the machine, start it with a new, empty --storage.path, and it joins as a new node."),
+        )
+        .subcommand(
+            Command::new("rebalance")
+                .about("Wait until replicas and leaders are balanced")
+                .arg(timeout())
+                .after_help(
+                    "A cluster balances itself when a node joins, is drained or is removed, so this command starts nothing. It shows the remaining work and exits when that is done.",
+                ),
+        )
+        .subcommand(
+            Command::new("can-stop")
+                .about("Wait until the node at --url can stop without costing a quorum")
+                .arg(timeout())
+                .after_help(
+                    "Run it before you stop each node in a rolling restart. A node that is not ready can always stop, \
+                     so that a broken node does not block its own repair.",
+                ),
+        )
+        .subcommand(
+            Command::new("can-shrink").about("Fail if more than this number of nodes hold replicas").arg(
+                Arg::new("nodes")
+                    .value_name("NODES")
+                    .required(true)
+                    .value_parser(clap::value_parser!(usize))
+                    .help("The number of nodes that will keep running."),
+            ).arg(timeout()),
+        )
+        .subcommands(eras::commands().map(|command| command.arg(timeout())))
+        .subcommand(restart::command().arg(timeout()))
+        .subcommand(recover::command())
+        .subcommand(config::command())
+        .after_help(
+            "Exit codes: 0 success; 1 rejected, failed or not finished within --timeout; 2 invalid usage.\n\n\
+             Examples:\n  \
+             pharos cluster status --url http://node-1:9090\n  \
+             pharos cluster drain 4f2a\n  \
+             pharos cluster remove node-3:9090\n  \
+             pharos cluster config push prometheus.yml ./prometheus.yml",
+        )
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    match pharos_model::duration::parse_ms(text) {
+        Ok(ms) => Ok(Duration::from_millis(ms.unsigned_abs())),
+        Err(_) => Err(format!("{text:?} is not a valid duration, use a value such as 90s, 30m or 2h")),
+    }
+}
+
+pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
+    let url = matches.get_one::<String>("url").expect("it has a default");
+    let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        match command {
+            "status" => status(&client, matches).await,
+            "drain" => drain(&client, matches).await,
+            "undrain" => undrain(&client, matches).await,
+            "remove" => remove(&client, matches).await,
+            "can-stop" => can_stop(&client, matches).await,
+            "can-shrink" => can_shrink(&client, matches).await,
+            "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
+            "restart-partitions" => restart::run(&client, matches).await,
+            "recover" => recover::run(matches).await,
+            "config" => config::run(&client, matches).await,
+            _ => rebalance(&client, matches).await,
+        }
+    })
+}
+
+async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let data = client.get("status/cluster").await?["data"].take();
+    if matches.get_one::<String>("output").is_some_and(|output| output == "json") {
+        print_line(serde_json::to_string_pretty(&data)?)?;
+    } else {
+        let all = matches.get_flag("partitions");
+        // Older servers do not report this field.
+        let differences: Vec<Difference> =
+            serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
+        print_line(table::show(&read(data)?, &differences, all))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn drain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let changed = change(client, "drain", matches).await?;
+    let node = changed.node.clone();
+    let after = format!(
+        "the drain continues: pharos cluster status shows its progress, pharos cluster undrain {} reverts it",
+        node.as_str()
+    );
+    wait(client, matches, changed.revision, after, move |status| wait_state::drain(status, &node)).await
+}
+
+async fn undrain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let changed = change(client, "undrain", matches).await?;
+    print_line(format_args!(
+        "node {} may hold replicas again; pharos cluster rebalance waits until it has its share",
+        changed.node.as_str()
+    ))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn remove(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let changed = change(client, "remove", matches).await?;
+    let node = changed.node.clone();
+    let after = format!(
+        "node {} is removed, and its replicas are still being rebuilt: pharos cluster status shows the progress",
+        node.as_str()
+    );
+    wait(client, matches, changed.revision, after, move |status| wait_state::removal(status, &node)).await
+}
+
+async fn rebalance(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let after = "the cluster continues by itself: pharos cluster status shows the progress".to_owned();
+    wait(client, matches, 0, after, wait_state::rebalance).await
+}
+
+async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let node = match client.get("status/cluster").await {
+        Ok(mut response) => response["data"]["node"].take(),
+        Err(error) if error.is_transient() => {
+            print_line(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let node: NodeName =
+        serde_json::from_value(node).context("the server is of an older release: use `pharos cluster status`")?;
+    let after = "stopping the node now would cost a quorum".to_owned();
+    wait(client, matches, 0, after, move |status| safety::can_stop(status, &node)).await
+}
+
+async fn can_shrink(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let nodes = *matches.get_one::<usize>("nodes").expect("clap requires it");
+    let after = "the cluster did not report its status".to_owned();
+    wait(client, matches, 0, after, move |status| safety::can_shrink(status, nodes)).await
+}
+
+/// The node that was changed, and the first status revision that includes the change.
+struct Changed {
+    node: NodeName,
+    revision: u64,
+}
+
+async fn change(client: &Client, what: &str, matches: &ArgMatches) -> anyhow::Result<Changed> {
+    let mut form = vec![("node", matches.get_one::<String>("node").cloned().unwrap_or_default())];
+    if what == "remove" {
+        form.push(("force", matches.get_flag("force").to_string()));
+    }
+    let answer = client.post(&format!("admin/cluster/{what}"), &form).await?;
+    let node = serde_json::from_value(answer["data"]["node"].clone()).context("the response does not name the node")?;
+    Ok(Changed { node, revision: answer["data"]["revision"].as_u64().unwrap_or_default() })
+}
+
+async fn wait(
+    client: &Client,
+    matches: &ArgMatches,
+    revision: u64,
+    after: String,
+    look: impl Fn(&ClusterStatus) -> wait_state::WaitState,
+) -> anyhow::Result<ExitCode> {
+    let timeout = matches.get_one::<Duration>("timeout").copied();
+    Wait { client, timeout, revision, after }.until_done(|status, _| look(status)).await
+}
+
+fn read(data: Value) -> anyhow::Result<ClusterStatus> {
+    serde_json::from_value(data).context("cannot parse the status, the server runs a different version of Pharos")
+}

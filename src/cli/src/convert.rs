@@ -1,0 +1,129 @@
+//! `pharos convert`: converts Prometheus Operator objects into files that `prometheus.yml` can reference, either once
+//! or periodically.
+
+mod folder;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_discovery::DiscoveryMetrics;
+use pharos_discovery::monitors::{Converted, MonitorCluster, MonitorObjects, convert};
+use pharos_fs::{Disk, read_text};
+use pharos_model::clock::SystemClock;
+use pharos_model::duration;
+use pharos_node::{client_context, discovery_options, log};
+use pharos_promql::ParserOptions;
+use pharos_rules::check::{UnknownKeys, read_groups};
+use prometheus::Registry;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{eprint_line, features, files, files_arg, print_line};
+use folder::Folder;
+
+pub fn command() -> Command {
+    let text = |name: &'static str, value: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(value).help(help).conflicts_with("file")
+    };
+    Command::new("convert")
+        .about("Turn ServiceMonitor, PodMonitor, Probe and PrometheusRule objects into files for prometheus.yml")
+        .arg(files_arg().required(false).help("Files with objects in YAML or JSON. Default: read the objects from a Kubernetes cluster"))
+        .arg(
+            Arg::new("output")
+                .long("output")
+                .value_name("FOLDER")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("Output directory for scrape_configs.yml and for rules/, which gets one file per PrometheusRule"),
+        )
+        .arg(text("kubeconfig", "FILE", "Kubeconfig of the cluster to read. Default: the cluster that this pod runs in"))
+        .arg(text("namespace", "NAME", "Convert only objects in this namespace. Repeatable").action(ArgAction::Append))
+        .arg(text("selector", "LABELS", "Convert only objects that match this label selector, as in kubectl get --selector"))
+        .arg(
+            text("every", "DURATION", "Keep running, and check for changes at this interval")
+                .value_parser(|text: &str| duration::parse_ms(text).map(|ms| Duration::from_millis(ms.max(1000) as u64))),
+        )
+        .arg(features::argument())
+        .after_help(
+            "Examples:\n  \
+             kubectl get servicemonitors,podmonitors,probes,prometheusrules --all-namespaces --output=yaml | pharos convert /dev/stdin --output=monitors\n  \
+             pharos convert --kubeconfig=$HOME/.kube/config --selector=release=stack --output=monitors --every=30s\n\n\
+             In prometheus.yml:\n  \
+             scrape_config_files: [monitors/scrape_configs.yml]\n  \
+             rule_files: [monitors/rules/*.yaml]",
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    super::server::install_crypto();
+    log::init("warn", log::Format::Logfmt);
+    let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
+    let parser = features::parser_options(matches)?;
+    let mut objects = MonitorObjects::default();
+    for file in files(matches) {
+        let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+    }
+    if files(matches).next().is_some() {
+        return Ok(write(&folder, checked(&objects, &parser), &mut Vec::new())?);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        // PID 1 of a container ignores signals for which it has no handler.
+        let mut terminated = signal(SignalKind::terminate())?;
+        tokio::select! {
+            ended = follow(matches, &folder, &parser) => ended,
+            _ = terminated.recv() => Ok(ExitCode::SUCCESS),
+        }
+    })
+}
+
+async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -> anyhow::Result<ExitCode> {
+    let given = |name: &str| matches.get_one::<String>(name).cloned().unwrap_or_default();
+    let namespaces = matches.get_many("namespace").into_iter().flatten().cloned().collect();
+    let metrics = DiscoveryMetrics::new(&Registry::new())?;
+    let options = discovery_options(client_context(Arc::new(SystemClock::default())), metrics);
+    let cluster = MonitorCluster::new(given("kubeconfig"), namespaces, given("selector"), &options)?;
+    let every: Option<&Duration> = matches.get_one("every");
+    let mut known = Vec::new();
+    loop {
+        // The existing files are kept while the Kubernetes cluster is unreachable.
+        match (cluster.objects().await, every) {
+            (Ok(objects), None) => return Ok(write(folder, checked(&objects, parser), &mut known)?),
+            (Ok(objects), Some(_)) => drop(write(folder, checked(&objects, parser), &mut known)?),
+            (Err(error), None) => return Err(error.into()),
+            (Err(error), Some(_)) => eprint_line(format_args!("error: {error}")),
+        }
+        tokio::time::sleep(*every.expect("it returns without")).await;
+    }
+}
+
+/// Converts the objects and drops invalid rule files, because one invalid file would stop a server from loading any of
+/// them.
+fn checked(objects: &MonitorObjects, parser: &ParserOptions) -> Converted {
+    let mut converted = convert(objects);
+    let problems = &mut converted.problems;
+    converted.rule_files.retain(|name, text| match read_groups(text, UnknownKeys::Rejected, parser) {
+        Ok(_) => true,
+        Err(errors) => {
+            problems.extend(errors.iter().map(|error| format!("PrometheusRule {name}: {error}")));
+            false
+        }
+    });
+    converted
+}
+
+/// Writes the files and reports how many changed. Also reports the skipped objects if they differ from `known`.
+fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std::io::Result<ExitCode> {
+    let changes = folder.write(&converted)?;
+    if changes > 0 {
+        print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
+    }
+    if *known != converted.problems {
+        converted.problems.iter().for_each(|problem| eprint_line(format_args!("skipped: {problem}")));
+    }
+    *known = converted.problems;
+    Ok(if known.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

@@ -1,0 +1,141 @@
+//! Splits one partition's series in a block into parts, first by day and then by size.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pharos_maintenance::import_part::{PartBuilder, PartHeader};
+use pharos_model::{BlockSpan, LabelSet, Layout, TenantId, TimestampMs};
+use pharos_storage::manifest::ImportPosition;
+use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
+
+/// The time range of one data file. It equals that of the files which the first compaction level produces.
+const WINDOW_MS: i64 = 24 * 3600 * 1000;
+/// The size at which a part is sent.
+const PART_BYTES: usize = 8 << 20;
+
+/// The series of a block, grouped by partition and sorted by labels.
+#[derive(Debug)]
+pub struct SeriesByPartition(pub Vec<Vec<SeriesRef>>);
+
+impl SeriesByPartition {
+    /// Reads the whole index once. The result takes eight bytes per series.
+    pub fn read(
+        files: &BlockFiles,
+        external_labels: &LabelSet,
+        tenant: &TenantId,
+        layout: &Layout,
+    ) -> Result<Self, BlockError> {
+        let mut all = vec![Vec::new(); usize::from(layout.cluster_partitions())];
+        for series in files.index.series() {
+            let (position, series) = series?;
+            let labels = with_external(&series.labels, external_labels);
+            all[usize::from(layout.of_series(tenant, &labels).0)].push(position);
+        }
+        // Adding external labels can change the sort order.
+        if !external_labels.is_empty() {
+            for series in &mut all {
+                let mut reader = files.index.series();
+                let labels = |position: &SeriesRef| {
+                    let series = reader.get(*position)?;
+                    Ok::<_, BlockError>((with_external(&series.labels, external_labels), *position))
+                };
+                let mut sorted = series.iter().map(labels).collect::<Result<Vec<_>, BlockError>>()?;
+                sorted.sort_unstable();
+                *series = sorted.into_iter().map(|(_, position)| position).collect();
+            }
+        }
+        Ok(Self(all))
+    }
+}
+
+/// Adds the external labels. An external label overrides a series label of the same name.
+fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
+    if external.is_empty() {
+        return labels.clone();
+    }
+    LabelSet::from_pairs(labels.iter().chain(external.iter()).map(|label| (label.name, label.value)))
+}
+
+/// The state that all parts of a block share.
+#[derive(Debug)]
+pub struct PartSource {
+    pub name: String,
+    pub files: BlockFiles,
+    pub external_labels: LabelSet,
+    /// The time range to import. Samples outside it are skipped.
+    pub span: BlockSpan,
+}
+
+/// Produces the parts of one partition in order.
+#[derive(Debug)]
+pub struct Parts {
+    source: Arc<PartSource>,
+    segments: Segments<File>,
+    partition: u16,
+    series: Vec<SeriesRef>,
+    /// The position up to which the cluster has the data.
+    imported: Option<ImportPosition>,
+    /// The position at which the next part starts.
+    next: ImportPosition,
+}
+
+impl Parts {
+    pub fn new(
+        source: Arc<PartSource>,
+        segments: Segments<File>,
+        partition: u16,
+        series: Vec<SeriesRef>,
+        imported: Option<ImportPosition>,
+    ) -> Self {
+        let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
+        // Skip the data that has passed retention since the previous run.
+        let next = imported.map_or(start, |position| position.max(start));
+        Self { source, segments, partition, series, imported, next }
+    }
+
+    /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
+    pub fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
+        let end_ms = self.source.span.end_ms;
+        while self.next.until_ms < end_ms {
+            let start_ms = self.next.until_ms;
+            let window = BlockSpan { start_ms, end_ms: BlockSpan::aligned(start_ms, WINDOW_MS).end_ms.min(end_ms) };
+            let mut part = PartBuilder::default();
+            self.next = self.fill(window, &mut part)?;
+            if part.bytes() > 0 {
+                let (from, to) = (self.imported, self.next);
+                self.imported = Some(self.next);
+                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, from, to))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds series to `part` from the current position on, and returns the position at which the next part starts.
+    fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
+        let PartSource { files, external_labels, .. } = &*self.source;
+        let mut reader = files.index.series();
+        let mut last = None;
+        for (i, position) in self.series.iter().enumerate().skip(self.next.series as usize) {
+            let series = reader.get(*position)?;
+            let is_in = |min_ts: TimestampMs, max_ts: TimestampMs| min_ts < window.end_ms && window.start_ms <= max_ts;
+            let mut chunks = series.chunks.iter().filter(|chunk| is_in(chunk.min_ts, chunk.max_ts)).peekable();
+            if chunks.peek().is_none() {
+                continue;
+            }
+            let labels = with_external(&series.labels, external_labels);
+            // Series that differ only in a label that an external label overrides are merged.
+            if last.as_ref() != Some(&labels) {
+                if part.bytes() >= PART_BYTES {
+                    return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });
+                }
+                part.begin_series(&labels, files.tombstones.of(*position));
+                last = Some(labels);
+            }
+            for chunk in chunks {
+                part.push_chunk(&self.segments.read(chunk)?);
+            }
+        }
+        Ok(ImportPosition { until_ms: window.end_ms, series: 0 })
+    }
+}

@@ -1,0 +1,84 @@
+//! `pharos server`.
+
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+use clap::ArgMatches;
+use pharos_http::process;
+use pharos_http::process::ServerError;
+use pharos_node::flags::{FlagError, ServerFlags};
+use pharos_node::{StartError, log};
+use pharos_template::local_zone;
+use tracing::{error, info, warn};
+
+use super::{EXIT_USAGE, EXIT_WRONG_MODE};
+
+pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    serve(ServerFlags::from_matches(matches))
+}
+
+/// Like [`run`], but takes the Alertmanager's flags.
+pub fn run_alertmanager(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let system = rustix::system::uname();
+    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()))
+}
+
+fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
+    let flags = match flags {
+        Ok(flags) => flags,
+        Err(error @ FlagError::Value { .. }) => {
+            eprintln!("Error parsing command line arguments: {error}");
+            return Ok(ExitCode::from(EXIT_USAGE));
+        }
+        Err(error @ (FlagError::Agent | FlagError::AgentOnly(_))) => {
+            eprintln!("{error}");
+            return Ok(ExitCode::from(EXIT_WRONG_MODE));
+        }
+    };
+    log::init(&flags.log_level, flags.log_format);
+    for warning in &flags.warnings {
+        warn!("{warning}");
+    }
+    for option in &flags.unknown_features {
+        warn!(option, "Unknown option for --enable-feature");
+    }
+    if let Some(value) = std::env::var("TZ").ok().filter(|value| local_zone::find(Some(value)).is_none()) {
+        warn!(value, "TZ names no known time zone, so local times are in UTC");
+    }
+    install_crypto();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("pharos")
+        .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
+        .build()?;
+    let outcome = runtime.block_on(process::run(flags));
+    Ok(match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(ServerError::App(error @ StartError::Config { .. })) => {
+            error!("{error}");
+            ExitCode::from(EXIT_USAGE)
+        }
+        Err(ServerError::App(reason @ StartError::Moving(_))) => {
+            info!("restarting, because {reason}");
+            return Err(anyhow::Error::new(restart()).context("cannot restart the process"));
+        }
+        Err(error) => {
+            error!(error = &error as &dyn std::error::Error, "node is exiting because of an error");
+            ExitCode::FAILURE
+        }
+    })
+}
+
+/// Replaces the process by a new one with the same arguments and process id. It returns only on failure.
+fn restart() -> std::io::Error {
+    let mut args = std::env::args_os();
+    // The path of the binary keeps the name of the process, but is invalid if the binary has been replaced.
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
+}
+
+/// Installs ring as the crypto provider for all TLS connections of the process.
+pub fn install_crypto() {
+    // This fails only if a provider is already installed, which is fine.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}

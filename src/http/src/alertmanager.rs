@@ -1,0 +1,69 @@
+//! The Alertmanager API at `/api/v2`, for its clients, `amtool` and Grafana. Paths, fields and errors are those of the
+//! Alertmanager, except for `silences/import`.
+
+mod alerts;
+mod answer;
+mod body;
+mod choice;
+mod go_json;
+mod import;
+mod silences;
+mod status;
+mod time;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get, post};
+use http::{HeaderValue, Method, header};
+use pharos_node::App;
+
+use crate::alerting_tenant::AlertingTenant;
+use crate::{HttpState, metrics};
+use answer::Rejection;
+
+/// Returns the routes below `/api/v2`.
+pub(crate) fn routes(state: &HttpState) -> Router<HttpState> {
+    let routes = [
+        ("/status", "GET", get(status::status)),
+        ("/receivers", "GET", get(status::receivers)),
+        ("/alerts", "GET,POST", get(alerts::alerts).post(alerts::post)),
+        ("/alerts/groups", "GET", get(alerts::groups)),
+        ("/silences", "GET,POST", get(silences::silences).post(silences::post)),
+        ("/silences/import", "POST", post(import::silences)),
+        ("/silence/{id}", "DELETE,GET", get(silences::silence).delete(silences::expire)),
+    ];
+    let mut router = Router::new();
+    for (path, allowed, methods) in routes {
+        let methods = methods.fallback(move |method: Method| async move { answer::wrong_method(&method, allowed) });
+        // Clients also send paths with a trailing slash.
+        router = router.route(path, methods.clone()).route(&format!("{path}/"), methods);
+    }
+    router
+        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))
+        // This is a wildcard route, because below a route prefix the server's own fallback would win over a fallback
+        // here.
+        .route("/{*path}", any(answer::unknown_path))
+        .layer(middleware::from_fn_with_state(state.clone(), guard))
+}
+
+/// Passes the request's Alertmanager to the handler as an extension, and marks all responses as not cacheable.
+async fn guard(State(app): State<Arc<App>>, tenant: AlertingTenant, mut request: Request, next: Next) -> Response {
+    let mut response = match tenant.alertmanager(&app).await {
+        Ok(Some(instance)) => {
+            request.extensions_mut().insert(instance);
+            next.run(request).await
+        }
+        Ok(None) if tenant.0.is_some() => Rejection::tenant_not_configured().into_response(),
+        Ok(None) => Rejection::not_configured().into_response(),
+        Err(error) => Rejection::from(error).into_response(),
+    };
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+#[cfg(test)]
+mod tests;

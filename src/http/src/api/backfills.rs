@@ -1,0 +1,91 @@
+//! `rules/backfills`: starts, shows and cancels the backfill jobs of a tenant.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::HeaderMap;
+use pharos_cluster::meta::{Backfill, BackfillChange, Backfills};
+use pharos_model::TenantId;
+use pharos_node::{App, backfill};
+use serde_json::{Value, json};
+
+use super::backtest::past_range;
+use super::{success, warned};
+use crate::error::{ApiError, ErrorType};
+use crate::params::Params;
+use crate::tenant_header::tenant_of;
+
+pub(super) async fn create(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<Response, ApiError> {
+    if !app.flags.web_remote_write {
+        let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
+        return Err(ApiError::new(ErrorType::NotFound, reason));
+    }
+    let (tenant, range) = (tenant_of(&headers)?, past_range(&app, &params, None)?);
+    let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
+    let file = params.get("file").unwrap_or_default();
+    let (job, warnings) = backfill::prepare(&app, tenant, file, rules.into(), range).await?;
+    let job = Arc::new(job);
+    let jobs = app.node.meta().change_backfill(BackfillChange::Create(Arc::clone(&job))).await?;
+    Ok(warned(&status(jobs.get(&job.tenant, &job.id).unwrap_or(&job), &jobs), &warnings))
+}
+
+pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
+    let tenant = tenant_of(&headers)?;
+    let jobs = app.node.meta().read_backfills().await?;
+    let own = jobs.iter().filter(|job| job.tenant == tenant.as_str());
+    Ok(success(&own.map(|job| status(job, &jobs)).collect::<Vec<_>>()))
+}
+
+pub(super) async fn show(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let tenant = tenant_of(&headers)?;
+    let jobs = app.node.meta().read_backfills().await?;
+    Ok(success(&status(find(&jobs, &tenant, &id)?, &jobs)))
+}
+
+pub(super) async fn cancel(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let tenant = tenant_of(&headers)?;
+    let mut jobs = app.node.meta().read_backfills().await?;
+    if find(&jobs, &tenant, &id)?.is_running() {
+        let change = BackfillChange::Cancel { tenant: tenant.to_string(), id: id.clone() };
+        jobs = app.node.meta().change_backfill(change).await?;
+    }
+    Ok(success(&status(find(&jobs, &tenant, &id)?, &jobs)))
+}
+
+fn find<'a>(jobs: &'a Backfills, tenant: &TenantId, id: &str) -> Result<&'a Backfill, ApiError> {
+    let job = jobs.get(tenant.as_str(), id).map(|job| &**job);
+    job.ok_or_else(|| ApiError::new(ErrorType::NotFound, "the tenant has no backfill with this id"))
+}
+
+fn status(job: &Backfill, jobs: &Backfills) -> Value {
+    let (progress, seconds) = (&job.progress, |ms: i64| ms as f64 / 1000.0);
+    let state = if job.is_running() && !jobs.is_current(job) { json!("queued") } else { json!(progress.state) };
+    let filled_ms = progress.next_ms.min(job.end_ms);
+    json!({
+        "id": job.id,
+        "file": job.file,
+        "state": state,
+        "createdAt": seconds(job.created_ms),
+        "start": seconds(job.start_ms),
+        "end": seconds(job.end_ms),
+        "filledUntil": seconds(filled_ms),
+        "progress": (filled_ms - job.start_ms) as f64 / (job.end_ms - job.start_ms) as f64,
+        "samples": progress.samples,
+        "failedEvaluations": progress.failed_evaluations,
+        "ruleError": progress.rule_error,
+        "error": progress.error,
+    })
+}

@@ -1,0 +1,67 @@
+//! `import`: receives the parts of TSDB blocks that `pharos import` sends.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use http::HeaderMap;
+use pharos_maintenance::import::ImportRefused;
+use pharos_maintenance::import_part::{PART_BYTES_MAX, is_block_name};
+use pharos_model::TimestampMs;
+use pharos_node::App;
+use serde_json::json;
+
+use super::super::body::BodyError;
+use super::super::error::{ApiError, ErrorType};
+use super::super::params::Params;
+use super::success;
+use crate::HttpState;
+use crate::tenant_header::tenant_of;
+
+/// Checks that the remote-write receiver is enabled, because an import also ingests samples.
+fn enabled(app: &App) -> Result<(), ApiError> {
+    let reason =
+        "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, which imports also require";
+    if app.flags.web_remote_write { Ok(()) } else { Err(ApiError::new(ErrorType::NotFound, reason)) }
+}
+
+/// Returns the import progress of `block`, and the time from which samples would be retained once samples up to
+/// `newest` and `bytes` more bytes are imported.
+pub(crate) async fn state(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<Response, ApiError> {
+    enabled(&app)?;
+    let block = params.get("block").filter(|name| is_block_name(name));
+    let block = block.ok_or_else(|| ApiError::bad_data("parameter \"block\" must be the name of a block"))?;
+    let newest_ms = params.time_or("newest", TimestampMs::MIN)?;
+    let bytes = params.get("bytes").unwrap_or("0").parse::<u64>();
+    let bytes = bytes.map_err(|error| ApiError::invalid_parameter("bytes", error))?;
+    let state = app.node.admin().import_state(&tenant_of(&headers)?, block, newest_ms, bytes).await.map_err(refused)?;
+    Ok(success(&state))
+}
+
+/// Imports one part, and responds once the part is in the object store.
+pub(crate) async fn part(
+    State(HttpState { app, bodies, .. }): State<HttpState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    enabled(&app)?;
+    let tenant = tenant_of(&headers)?;
+    let part = bodies.read(body, PART_BYTES_MAX).await.map_err(|error| match error {
+        BodyError::TooLarge { .. } => ApiError::new(ErrorType::TooLarge, error.to_string()),
+        _ => ApiError { message: error.to_string(), ..error.into() },
+    })?;
+    let samples = app.node.admin().import(&tenant, part.bytes.clone()).await.map_err(refused)?;
+    Ok(success(&json!({"samples": samples})))
+}
+
+fn refused(refused: ImportRefused) -> ApiError {
+    match refused.is_temporary {
+        true => ApiError::temporary(refused.reason),
+        false => ApiError::new(ErrorType::Execution, refused.reason),
+    }
+}

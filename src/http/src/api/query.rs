@@ -1,0 +1,223 @@
+//! The `query`, `query_range`, `query_exemplars`, `format_query` and `parse_query` endpoints.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::{HeaderMap, header};
+use pharos_model::LabelSet;
+use pharos_node::json::StatsDetail;
+use pharos_node::{App, IndexRequest, look_up};
+use pharos_promql::ast::Expr;
+use pharos_query::engine::QueryRange;
+use pharos_query::resolution::{Resolution, UnknownResolution};
+use pharos_query::{QueryOptions, QueryOutcome, Value};
+
+use super::super::error::ApiError;
+use super::super::guarded_body::until_sent;
+use super::super::json;
+use super::super::params::Params;
+use super::super::patterns::parse_params;
+use super::super::request_origin::RequestOrigin;
+use super::tenants::{annotated, empty_tenant_annotation};
+use super::{json_response, success};
+use crate::read_scope::Scope;
+
+/// Maximum number of points per series in a range query.
+const POINTS_MAX: i64 = 11_000;
+
+pub(crate) async fn instant(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    headers: HeaderMap,
+    RequestOrigin(origin): RequestOrigin,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let limit = params.limit()?;
+    let ts = params.time_or("time", app.clock.now_ms())?;
+    let (options, stats) = options(&params, &headers)?;
+    let query = params.get("query").unwrap_or_default();
+    let options = QueryOptions {
+        origin: Some(origin),
+        scope: Some(scope.clone()),
+        resolution: resolution(&app, &params)?,
+        ..options
+    };
+    app.node.limits().check_scoped_query(&scope, query, 0)?;
+    let outcome = app.engine.instant(scope.first(), query, ts, options).await.map_err(|it| app.node.counted(it))?;
+    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
+}
+
+pub(crate) async fn range(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    headers: HeaderMap,
+    RequestOrigin(origin): RequestOrigin,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let limit = params.limit()?;
+    let range = steps(&params)?;
+    let (options, stats) = options(&params, &headers)?;
+    let query = params.get("query").unwrap_or_default();
+    let options = QueryOptions {
+        origin: Some(origin),
+        scope: Some(scope.clone()),
+        resolution: resolution(&app, &params)?,
+        ..options
+    };
+    app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
+    let outcome = app.engine.range(scope.first(), query, range, options).await.map_err(|it| app.node.counted(it))?;
+    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
+}
+
+/// Parses and validates the start, end and step of a range query.
+pub(super) fn steps(params: &Params) -> Result<QueryRange, ApiError> {
+    let start_ms = params.required_time("start")?;
+    let end_ms = params.required_time("end")?;
+    if end_ms < start_ms {
+        return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
+    }
+    let step_ms = params
+        .duration_ms("step")?
+        .ok_or_else(|| ApiError::invalid_parameter("step", "cannot parse \"\" to a valid duration"))?;
+    if step_ms <= 0 {
+        return Err(ApiError::invalid_parameter(
+            "step",
+            "zero or negative query resolution step widths are not accepted. Try a positive integer",
+        ));
+    }
+    if end_ms.saturating_sub(start_ms) / step_ms > POINTS_MAX {
+        return Err(ApiError::bad_data(
+            "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)",
+        ));
+    }
+    Ok(QueryRange { start_ms, end_ms, step: Duration::from_millis(step_ms as u64) })
+}
+
+/// Parses the query options other than the expression and its times. The results cache is bypassed with `nocache=1`,
+/// with `Cache-Control: no-store`, and when statistics are requested, because they must describe the whole query.
+pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOptions, StatsDetail), ApiError> {
+    let duration = |name| -> Result<Option<Duration>, ApiError> {
+        match params.duration_ms(name)? {
+            Some(ms) if ms < 0 => Err(ApiError::invalid_parameter(name, "must not be negative")),
+            Some(ms) => Ok(Some(Duration::from_millis(ms as u64))),
+            None => Ok(None),
+        }
+    };
+    let stats = match params.get("stats") {
+        None => StatsDetail::None,
+        Some("all") => StatsDetail::All,
+        Some(_) => StatsDetail::Basic,
+    };
+    let options = QueryOptions {
+        timeout: duration("timeout")?,
+        lookback: duration("lookback_delta")?.filter(|delta| !delta.is_zero()),
+        per_step_stats: stats == StatsDetail::All,
+        bypass_cache: params.flag("nocache")? || is_no_store(headers) || stats != StatsDetail::None,
+        ..QueryOptions::default()
+    };
+    Ok((options, stats))
+}
+
+/// Returns the resolution to read, from the `resolution` parameter or from Thanos' `max_source_resolution`.
+pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiError> {
+    let given = ["resolution", "max_source_resolution"].into_iter().find_map(|name| Some((name, params.get(name)?)));
+    let wanted = match given {
+        Some((name, text)) => {
+            text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
+        }
+        // With downsampling off, downsampled files exist only if it was enabled in an earlier run.
+        None if !app.flags.node.downsampling.is_on => Resolution::Raw,
+        None => app.flags.query_resolution,
+    };
+    Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })
+}
+
+fn is_no_store(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(header::CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|directive| directive.trim().eq_ignore_ascii_case("no-store"))
+}
+
+fn limited(mut outcome: QueryOutcome, limit: Option<usize>) -> QueryOutcome {
+    let warnings = match &mut outcome.value {
+        Value::Vector(elements) => super::truncate(elements.len(), limit, |limit| elements.truncate(limit)),
+        Value::Matrix(series) => super::truncate(series.len(), limit, |limit| series.truncate(limit)),
+        Value::Scalar(_) | Value::String { .. } => Vec::new(),
+    };
+    outcome.warnings.extend(warnings);
+    outcome
+}
+
+pub(crate) async fn format(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.pretty()));
+    Ok(parse_params(&app, &params, answer).await?.0)
+}
+
+pub(crate) async fn parse(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.to_json()));
+    Ok(parse_params(&app, &params, answer).await?.0)
+}
+
+fn parsed(app: &App, params: &Params) -> Result<Expr, ApiError> {
+    pharos_promql::parse_expr(params.get("query").unwrap_or_default(), &app.parser_options)
+        .map_err(|error| ApiError::invalid_parameter("query", error))
+}
+
+pub(crate) async fn exemplars(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let range = params.range()?;
+    if range.is_empty() {
+        return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
+    }
+    let mut selectors = Vec::new();
+    let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
+    collect_selectors(&tree, &mut selectors);
+    let asked = |memory| {
+        let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
+        IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
+    };
+    let (found, memory) = look_up(&app, |memory| app.node.scoped(&scope).exemplars(asked(memory))).await?;
+    let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
+    let infos: Vec<String> = annotation.into_iter().collect();
+    Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))
+}
+
+fn collect_selectors(expr: &Expr, out: &mut Vec<Vec<pharos_model::Matcher>>) {
+    expr.walk(&mut |node| out.extend(node.selector().map(|selector| selector.matchers.clone())));
+}
+
+/// Converts a label set to a JSON object.
+pub(crate) fn label_map(labels: &LabelSet) -> serde_json::Map<String, serde_json::Value> {
+    labels.iter().map(|label| (label.name.to_owned(), label.value.into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn the_results_cache_is_passed_over_on_demand() {
+        let bypasses = |query: &str, cache_control: Option<&'static str>| {
+            let mut headers = HeaderMap::new();
+            headers.extend(cache_control.map(|value| (header::CACHE_CONTROL, HeaderValue::from_static(value))));
+            options(&Params::of(query), &headers).unwrap().0.bypass_cache
+        };
+        assert!(!bypasses("", None) && !bypasses("nocache=0&stats=", Some("no-cache, max-age=0")));
+        for (query, cache_control) in [
+            ("nocache=1", None),
+            ("nocache=true", None),
+            ("", Some("no-store")),
+            ("", Some("max-age=0, No-Store")),
+            ("stats=all", None),
+            ("stats=true", None),
+        ] {
+            assert!(bypasses(query, cache_control), "{query} {cache_control:?}");
+        }
+    }
+}

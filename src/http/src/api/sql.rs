@@ -1,0 +1,101 @@
+//! The `sql` endpoint, and Arrow Flight SQL on the same listener.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use futures::{Stream, StreamExt, stream};
+use http::{HeaderMap, header};
+use pharos_model::TimeRange;
+use pharos_node::{App, SqlCaller};
+use pharos_query::sql::{Format, Output, StartSql, serve_flight};
+use pharos_query::{QueryError, QueryOptions};
+
+use super::query::{options, resolution};
+use crate::HttpState;
+use crate::error::ApiError;
+use crate::params::Params;
+use crate::read_scope::Scope;
+use crate::request_origin::RequestOrigin;
+
+/// The status is sent only after this much output, so that most failures get an ordinary error response.
+const BUFFERED_BYTES: usize = 1 << 20;
+const FLIGHT_REQUEST_BYTES_MAX: usize = 1 << 20;
+const EMPTY_GRPC_MESSAGE: &[u8] = &[0; 5];
+
+pub(crate) async fn run(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    headers: HeaderMap,
+    RequestOrigin(origin): RequestOrigin,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let format = Format::named(params.get("format").unwrap_or("json"))
+        .ok_or_else(|| ApiError::invalid_parameter("format", "must be json, csv, arrow or parquet"))?;
+    let text =
+        params.get("query").ok_or_else(|| ApiError::invalid_parameter("query", "a SQL statement is required"))?;
+    let range = params.range()?;
+    if range.is_empty() {
+        return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
+    }
+    let options =
+        QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
+    let rows = SqlCaller { app, scope, range, options }.start(text.to_owned(), params.limit()?.unwrap_or(usize::MAX));
+    let rows = rows.await.map_err(|error| match error {
+        QueryError::Parse(reason) => ApiError::bad_data(reason),
+        other => other.into(),
+    })?;
+    let body = body(Output::new(rows, format)?, format).await?;
+    Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
+}
+
+async fn body(mut output: Output, format: Format) -> Result<Body, QueryError> {
+    let mut start = Vec::new();
+    while start.len() < BUFFERED_BYTES {
+        match output.next().await? {
+            Some(bytes) => start.extend(bytes),
+            None => return Ok(start.into()),
+        }
+    }
+    Ok(Body::from_stream(stream::iter([Ok(start)]).chain(rest(output, format))))
+}
+
+/// Streams the output. A failure is written into it, and then aborts the response.
+fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Vec<u8>, QueryError>> {
+    stream::try_unfold(Ok(output), move |state: Result<Output, QueryError>| async move {
+        if state.is_err() {
+            // This lets the server flush the error text.
+            tokio::task::yield_now().await;
+        }
+        let mut output = state?;
+        loop {
+            match output.next().await {
+                Ok(Some(bytes)) if bytes.is_empty() => {}
+                Ok(bytes) => return Ok(bytes.map(|bytes| (bytes, Ok(output)))),
+                Err(error) => return Ok(Some((format.broken_end(&error), Err(error)))),
+            }
+        }
+    })
+}
+
+pub(crate) async fn flight(
+    State(state): State<HttpState>,
+    Scope(scope): Scope,
+    RequestOrigin(origin): RequestOrigin,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (parts, body) = request.into_parts();
+    // Only these calls read their request. In the others, the client may wait for a response before it ends its own.
+    let is_read =
+        ["/GetFlightInfo", "/GetSchema", "/DoGet", "/DoAction"].iter().any(|it| parts.uri.path().ends_with(it));
+    let message = state
+        .bodies
+        .read(if is_read { body } else { Body::from(EMPTY_GRPC_MESSAGE) }, FLIGHT_REQUEST_BYTES_MAX)
+        .await?;
+    let resolution = resolution(&state.app, &Params::default())?;
+    let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
+    let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
+    let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
+    Ok(serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await.map(Body::new))
+}

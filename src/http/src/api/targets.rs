@@ -1,0 +1,241 @@
+//! The `targets`, `targets/metadata`, `scrape_pools` and `metadata` endpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use chrono::{DateTime, SecondsFormat};
+use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
+use pharos_model::{Metadata, TenantId, duration};
+use pharos_node::{App, look_up};
+use serde_json::{Map, Value, json};
+
+use super::super::error::ApiError;
+use super::super::params::Params;
+use super::super::patterns::parse_params;
+use super::query::label_map;
+use super::{success, warned};
+use crate::authorization::TargetTenant;
+use crate::read_scope::Scope;
+
+/// Go's zero time, reported for an event that has not happened.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+pub(crate) async fn targets(
+    State(app): State<Arc<App>>,
+    TargetTenant(tenant): TargetTenant,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let state = params.get("state").map(str::to_lowercase).unwrap_or_default();
+    let (active, dropped) = match state.as_str() {
+        "" | "any" => (true, true),
+        "active" => (true, false),
+        "dropped" => (false, true),
+        _ => (false, false),
+    };
+    let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
+    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.targets(&tenant, &choice).await) }).await?;
+    Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
+}
+
+/// Builds the `data` of a `targets` response from the filtered pools.
+fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
+    let active: Vec<Value> =
+        pools.iter().flat_map(|(name, pool)| pool.active.iter().map(move |target| shown(name, target))).collect();
+    let dropped: Vec<Value> = pools
+        .iter()
+        .flat_map(|(name, pool)| pool.dropped.iter().map(move |target| (name, target)))
+        .map(|(name, target)| json!({"discoveredLabels": label_map(&target.discovered), "scrapePool": name}))
+        .collect();
+    let dropped_counts: Map<String, Value> =
+        pools.iter().filter(|_| choice.dropped).map(|(name, pool)| (name.clone(), pool.dropped_count.into())).collect();
+    json!({
+        "activeTargets": active,
+        "droppedTargets": dropped,
+        "droppedTargetCounts": dropped_counts,
+    })
+}
+
+fn shown(pool: &str, target: &TargetSnapshot) -> Value {
+    let last = &target.last;
+    let at = last.at.and_then(DateTime::from_timestamp_millis);
+    json!({
+        "discoveredLabels": label_map(&target.discovered),
+        "labels": label_map(&target.labels),
+        "scrapePool": pool,
+        "scrapeNode": target.node.map(|node| node.to_string()),
+        "scrapeUrl": target.url,
+        "globalUrl": target.global_url,
+        "lastError": last.error,
+        "lastScrape": at.map_or_else(|| NEVER.to_owned(), |at| at.to_rfc3339_opts(SecondsFormat::Millis, true)),
+        "lastScrapeDuration": last.took.as_secs_f64(),
+        "health": last.health.to_string(),
+        "scrapeInterval": duration::format_ms(target.interval_ms as i64),
+        "scrapeTimeout": duration::format_ms(target.timeout_ms as i64),
+    })
+}
+
+pub(crate) async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenant): TargetTenant) -> Response {
+    let config = app.config();
+    let mut names: BTreeSet<&str> = config.loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
+    if tenant != TenantId::anonymous() {
+        let own = app.node.scrape_status().map(|status| status.pools_of(&tenant)).unwrap_or_default();
+        names.retain(|name| own.contains_key(*name));
+    }
+    success(&json!({"scrapePools": names}))
+}
+
+pub(crate) async fn target_metadata(
+    State(app): State<Arc<App>>,
+    TargetTenant(tenant): TargetTenant,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let limit = params.count("limit")?.unwrap_or(usize::MAX);
+    let (matchers, _patterns) = parse_params(&app, &params, |app, params| match params.get("match_target") {
+        Some(selector) => pharos_promql::parse_metric_selector(selector, &app.parser_options)
+            .map_err(|error| ApiError::invalid_parameter("match_target", error)),
+        None => Ok(Vec::new()),
+    })
+    .await?;
+    let metric = params.get("metric");
+    let (gathered, _) =
+        look_up(&app, |_| async { Ok(app.node.target_metadata(&tenant, &matchers, metric, limit).await) }).await?;
+    Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
+}
+
+/// Builds the `data` of a `targets/metadata` response. The metric name is omitted if the request selected a single
+/// metric.
+fn target_metadata_data(gathered: &[TargetMetadata], with_names: bool) -> Vec<Value> {
+    let families = gathered.iter().flat_map(|target| target.families.iter().map(move |family| (target, family)));
+    let entry = |(target, family): (&TargetMetadata, &Family)| {
+        let mut entry = json!({"target": label_map(&target.labels)});
+        if with_names {
+            entry["metric"] = family.name.as_str().into();
+        }
+        fill(&mut entry, &family.metadata);
+        entry
+    };
+    families.map(entry).collect()
+}
+
+pub(crate) async fn metadata(
+    State(app): State<Arc<App>>,
+    Scope(scope): Scope,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let limit = params.count("limit")?.unwrap_or(usize::MAX);
+    let per_metric = params.count("limit_per_metric")?.filter(|limit| *limit > 0);
+    let metric = params.get("metric");
+    let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
+    let mut warnings = BTreeSet::new();
+    for part in scope.tenants() {
+        let (gathered, _) = look_up(&app, |_| async { Ok(app.node.families(&part.tenant, metric).await) }).await?;
+        for Family { name, metadata } in gathered.merged {
+            families.entry(name).or_default().insert(metadata);
+        }
+        warnings.extend(gathered.warnings);
+    }
+    let data: Map<String, Value> = families
+        .into_iter()
+        .take(limit)
+        .map(|(family, known)| {
+            let entries = known.iter().take(per_metric.unwrap_or(usize::MAX)).map(|metadata| {
+                let mut entry = json!({});
+                fill(&mut entry, metadata);
+                entry
+            });
+            (family, entries.collect())
+        })
+        .collect();
+    Ok(warned(&data, &Vec::from_iter(warnings)))
+}
+
+fn fill(entry: &mut Value, metadata: &Metadata) {
+    entry["type"] = metadata.metric_type.as_str().into();
+    entry["help"] = metadata.help.as_str().into();
+    entry["unit"] = metadata.unit.as_str().into();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use pharos_ingest::scrape::Health;
+    use pharos_ingest::scrape::status::LastScrape;
+    use pharos_ingest::scrape::target_report::{DroppedSnapshot, PoolSnapshot};
+    use pharos_model::{LabelSet, MetricType, NodeId};
+
+    use super::*;
+
+    fn pools() -> PoolSnapshots {
+        let labels = LabelSet::from_pairs([("instance", "localhost:9100"), ("job", "j")]);
+        let discovered = LabelSet::from_pairs([("__address__", "localhost:9100"), ("job", "j")]);
+        let never = TargetSnapshot {
+            discovered: discovered.clone(),
+            labels,
+            url: "http://localhost:9100/metrics".into(),
+            global_url: "http://node:9100/metrics".into(),
+            interval_ms: 90_000,
+            timeout_ms: 10_000,
+            last: LastScrape::default(),
+            node: Some(NodeId(31)),
+        };
+        let (error, took) = ("refused".to_owned(), Duration::from_millis(1500));
+        let last = LastScrape { health: Health::Down, error, at: Some(1_700_000_000_120), took };
+        let active = vec![never.clone(), TargetSnapshot { last, ..never }];
+        let pool =
+            PoolSnapshot { active, elsewhere: 1, dropped: vec![DroppedSnapshot { discovered }], dropped_count: 2 };
+        PoolSnapshots::from([("j".to_owned(), pool)])
+    }
+
+    #[test]
+    fn targets_are_shown_as_prometheus_does() {
+        let choice = TargetFilter { pool: None, active: true, dropped: true };
+        let mut down = json!({
+            "discoveredLabels": {"__address__": "localhost:9100", "job": "j"},
+            "labels": {"instance": "localhost:9100", "job": "j"},
+            "scrapePool": "j",
+            "scrapeNode": "000000000000001f",
+            "scrapeUrl": "http://localhost:9100/metrics",
+            "globalUrl": "http://node:9100/metrics",
+            "lastError": "refused",
+            "lastScrape": "2023-11-14T22:13:20.120Z",
+            "lastScrapeDuration": 1.5,
+            "health": "down",
+            "scrapeInterval": "1m30s",
+            "scrapeTimeout": "10s",
+        });
+        let data = targets_data(&pools(), &choice);
+        assert_eq!(data["activeTargets"][1], down);
+        for (key, value) in [("lastError", ""), ("lastScrape", NEVER), ("health", "unknown")] {
+            down[key] = value.into();
+        }
+        down["lastScrapeDuration"] = 0.0.into();
+        assert_eq!(data["activeTargets"][0], down);
+        let dropped = json!([{"discoveredLabels": {"__address__": "localhost:9100", "job": "j"}, "scrapePool": "j"}]);
+        assert_eq!((&data["droppedTargets"], &data["droppedTargetCounts"]), (&dropped, &json!({"j": 2})));
+    }
+
+    #[test]
+    fn counts_of_dropped_targets_come_with_them_alone() {
+        let choice = TargetFilter { pool: None, active: true, dropped: false };
+        assert_eq!(targets_data(&pools(), &choice)["droppedTargetCounts"], json!({}));
+    }
+
+    #[test]
+    fn a_question_about_one_metric_is_answered_without_its_name() {
+        let metadata = Metadata { metric_type: MetricType::Counter, help: "Help.".into(), unit: "s".into() };
+        let gathered = TargetMetadata {
+            pool: "j".into(),
+            labels: LabelSet::from_pairs([("job", "j")]),
+            url: "http://h/metrics".into(),
+            scraped_at: None,
+            families: vec![Family { name: "a_total".into(), metadata }],
+        };
+        let mut entry = json!({"target": {"job": "j"}, "type": "counter", "help": "Help.", "unit": "s"});
+        assert_eq!(target_metadata_data(std::slice::from_ref(&gathered), false), [entry.clone()]);
+        entry["metric"] = "a_total".into();
+        assert_eq!(target_metadata_data(&[gathered], true), [entry]);
+    }
+}

@@ -1,0 +1,65 @@
+//! `user_stats` and `status/tenants`: the usage of the request's tenant, and of all tenants against their limits.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::HeaderMap;
+use pharos_model::TenantId;
+use pharos_node::App;
+use pharos_replica::off_thread;
+use serde_json::json;
+
+use super::super::error::ApiError;
+use super::{json_response, warned};
+use crate::tenant_header::tenant_of;
+
+/// The response has Mimir's fields, and no envelope.
+pub(super) async fn user_stats(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
+    let tenant = tenant_of(&headers)?;
+    let mut all = app.node.usage().collect(Some(&tenant)).await;
+    if !all.has_all_series {
+        return Err(ApiError::temporary("the leaders of some partitions have not reported their series: retry later"));
+    }
+    let usage = all.tenants.remove(tenant.as_str()).unwrap_or_default();
+    let stats = json!({
+        "numSeries": usage.series(),
+        "ingestionRate": usage.ingestion_rate,
+        "APIIngestionRate": (usage.ingestion_rate - usage.rule_rate).max(0.0),
+        "RuleIngestionRate": usage.rule_rate,
+    });
+    Ok(json_response(stats.to_string()))
+}
+
+pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
+    let mut all = app.node.usage().collect(None).await;
+    off_thread(move || {
+        let configs = app.node.meta().tenant_configs().borrow().clone();
+        let mut names: BTreeSet<String> = all.tenants.keys().chain(configs.tenants.keys()).cloned().collect();
+        names.extend(app.node.meta().local_manifests().into_iter().map(|row| row.tenant));
+        let deletions = app.node.meta().deletions();
+        names.extend(deletions.iter().filter(|(_, it)| !it.is_finished).map(|(tenant, _)| tenant.to_owned()));
+        let row = |tenant: TenantId| {
+            let (usage, keys) =
+                (all.tenants.remove(tenant.as_str()).unwrap_or_default(), app.node.limits().of(&tenant));
+            let (metric, metric_series) = usage.largest_metric().unwrap_or_default();
+            json!({
+                "tenant": tenant.as_str(),
+                "state": if deletions.is_deleting(tenant.as_str()) { "deleting" } else { "active" },
+                "series": usage.series(),
+                "seriesLimit": keys.max_global_series_per_user.unwrap_or(0),
+                "largestMetric": metric,
+                "largestMetricSeries": metric_series,
+                "seriesPerMetricLimit": keys.max_global_series_per_metric.unwrap_or(0),
+                "ingestionRate": usage.ingestion_rate,
+                "ingestionRateLimit": keys.rates().samples.map_or(0.0, |rate| rate.per_second),
+                "ruleGroups": configs.tenants.get(tenant.as_str()).map_or(0, |config| config.groups().count()),
+                "ruleGroupsLimit": keys.ruler_max_rule_groups_per_tenant.unwrap_or(0),
+            })
+        };
+        let rows: Vec<_> = names.iter().filter_map(|name| TenantId::new(name).ok()).map(row).collect();
+        warned(&rows, &all.warnings)
+    })
+    .await
+}

@@ -1,0 +1,33 @@
+//! The configuration API of a tenant's Alertmanager. An upload is returned as it was written.
+
+use axum::body::Body;
+use axum::response::Response;
+use http::StatusCode;
+use pharos_cluster::meta::TenantChange;
+
+use super::upload::{ConfigStore, PlainError, yaml};
+
+/// What a tenant without a configuration is shown. Grafana's editor would take a 404 for a failure.
+const UNCONFIGURED: &str = "template_files: {}
+alertmanager_config: |
+  route: {receiver: nobody}
+  receivers: [{name: nobody}]
+";
+
+pub(super) async fn show(store: ConfigStore) -> Result<Response, PlainError> {
+    Ok(yaml(store.read().await?.alertmanager.as_deref().unwrap_or(UNCONFIGURED).to_owned()))
+}
+
+pub(super) async fn set(store: ConfigStore, body: Body) -> Result<StatusCode, PlainError> {
+    let tenant = store.tenant.clone();
+    let checked = store.parse(body, move |app, upload| {
+        app.node.limits().check_alertmanager_config(&tenant, upload.len()).map_err(|error| error.to_string())?;
+        app.tenants.check_alertmanager(&tenant, &upload).map(|()| upload)
+    });
+    store.change(TenantChange::PutAlertmanager(checked.await?.into())).await?;
+    Ok(StatusCode::CREATED)
+}
+
+pub(super) async fn remove(store: ConfigStore) -> Result<(), PlainError> {
+    Ok(store.change(TenantChange::DeleteAlertmanager).await?)
+}

@@ -1,0 +1,25 @@
+//! Decides whether the author of a rule group may make it read other tenants.
+
+use pharos_auth::{Identity, Requirement};
+use pharos_model::TenantId;
+
+use super::upload::ConfigStore;
+use crate::error::{ApiError, ErrorType};
+
+/// `author` is `None` without an enforced policy.
+pub(super) fn check(store: &ConfigStore, author: Option<&Identity>, sources: &[TenantId]) -> Result<(), ApiError> {
+    if sources.iter().all(|source| *source == store.tenant) {
+        return Ok(());
+    }
+    if let Some(author) = author {
+        let access = author.access(Requirement::Tenants, sources.to_vec());
+        return access.map(drop).map_err(|why| ApiError::new(ErrorType::Forbidden, format!("source_tenants: {why}")));
+    }
+    // A proxy that sets the tenant of each request does not check the tenants in a body.
+    if store.state.app.node.limits().of(&store.tenant).ruler_tenant_federation_enabled == Some(true) {
+        return Ok(());
+    }
+    Err(ApiError::bad_data(
+        "source_tenants needs an enforced auth.yml, or ruler_tenant_federation_enabled in limits.yml",
+    ))
+}

@@ -1,0 +1,113 @@
+//! The OTLP receiver, at `/api/v1/otlp/v1/metrics` and at Mimir's `/otlp/v1/metrics`.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
+use pharos_ingest::receive::{WriteError, WriteSummary};
+use prost::Message as _;
+use serde::Serialize;
+
+use super::body::BodyError;
+use super::error::{ApiError, with_retry_after};
+use super::tenant_header::tenant_of;
+use super::write::RateCharge;
+use crate::HttpState;
+
+const PROTOBUF: &str = "application/x-protobuf";
+const JSON: &str = "application/json";
+
+pub(crate) async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+    if !state.app.flags.web_otlp {
+        let text = "otlp write receiver needs to be enabled with --web.enable-otlp-receiver\n";
+        return (StatusCode::NOT_FOUND, text).into_response();
+    }
+    match store(&state, &headers, body).await {
+        Ok(format) => success(format),
+        Err(rejection) => rejection.respond(format_of(&headers)),
+    }
+}
+
+/// Returns an empty `ExportMetricsServiceResponse`.
+fn success(format: Format) -> Response {
+    let (media_type, body) = match format {
+        Format::Protobuf => (PROTOBUF, ""),
+        Format::Json => (JSON, "{}"),
+    };
+    ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
+}
+
+/// The reason why an export was rejected.
+enum Rejection {
+    Tenant(ApiError),
+    Body(BodyError),
+    Export(ExportError),
+}
+
+/// Stores an export. All checks that do not need the body run before it is read.
+async fn store(
+    HttpState { app, bodies, .. }: &HttpState,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Format, Rejection> {
+    let tenant = tenant_of(headers).map_err(Rejection::Tenant)?;
+    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+    let about =
+        ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
+    let admission = Admission::new(&app.receiver, &tenant, about, app.otlp_settings()).map_err(Rejection::Export)?;
+    app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
+    let admission = admission.with_rules(app.tenant_rules(&tenant));
+    let format = admission.format();
+    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
+    let charge = RateCharge::new(app.node.limits(), &tenant, admission.submitted());
+    let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
+    charge.finish(stored_samples(&written));
+    written.map(|_| format).map_err(Rejection::Export)
+}
+
+/// Returns the number of samples that an export has stored, or `None` if it failed as a whole. If some points were not
+/// translated, it counts the others.
+fn stored_samples(written: &Result<WriteSummary, ExportError>) -> Option<usize> {
+    match written {
+        Ok(stored) | Err(ExportError::Write(WriteError::PartlyRejected { stored, .. })) => Some(stored.samples),
+        Err(ExportError::Untranslated { refused, points, .. }) => Some(points.saturating_sub(*refused)),
+        Err(_) => None,
+    }
+}
+
+/// Returns the format of a request, or `None` if it is not one of OTLP.
+fn format_of(headers: &HeaderMap) -> Option<Format> {
+    let content_type = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    match content_type.split(';').next()?.trim().to_ascii_lowercase().as_str() {
+        PROTOBUF => Some(Format::Protobuf),
+        JSON => Some(Format::Json),
+        _ => None,
+    }
+}
+
+/// A `google.rpc.Status`, which is the only form in which collectors and SDKs show the reason for an error. OTLP does
+/// not use its `code`.
+#[derive(prost::Message, Serialize)]
+struct Status {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+impl Rejection {
+    /// Builds the response in the format of the request. A partly rejected request gets an error status, as in
+    /// Prometheus, rather than 200 with `partial_success`, because 200 promises that every point is stored.
+    fn respond(self, format: Option<Format>) -> Response {
+        let (status, retry_after, message) = match self {
+            Self::Tenant(error) => (error.status(), error.retry_after, error.message),
+            Self::Body(error) => (error.status(), error.retry_after(), error.to_string()),
+            Self::Export(error) => (error.status(), error.retry_after(), error.to_string()),
+        };
+        let (media_type, body) = match format {
+            Some(Format::Protobuf) => (PROTOBUF, Status { message }.encode_to_vec()),
+            Some(Format::Json) => (JSON, serde_json::to_vec(&Status { message }).expect("a status is plain data")),
+            None => ("text/plain; charset=utf-8", format!("{message}\n").into_bytes()),
+        };
+        with_retry_after((status, [(header::CONTENT_TYPE, media_type)], body).into_response(), retry_after)
+    }
+}

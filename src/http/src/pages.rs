@@ -1,0 +1,103 @@
+//! The web UI, which `npm run build` builds from `ui/src` and which is embedded in the binary.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use pharos_node::App;
+use twox_hash::XxHash3_64;
+
+use crate::{HttpState, long_query};
+
+/// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
+const PAGES: &str = include_str!("../ui/pages.txt");
+const INDEX: &str = include_str!("../ui/index.html");
+
+/// Name, content type and content of every file below `/assets`.
+const ASSETS: &[(&str, &str, &str)] = &[
+    ("main.js", JAVASCRIPT, include_str!("../ui/main.js")),
+    ("editor.js", JAVASCRIPT, include_str!("../ui/editor.js")),
+    ("style.css", "text/css; charset=utf-8", include_str!("../ui/style.css")),
+    ("runbooks.json", "application/json", include_str!("../ui/runbooks.json")),
+    ("icon.svg", "image/svg+xml", include_str!("../ui/icon.svg")),
+    ("licenses.txt", "text/plain; charset=utf-8", include_str!("../ui/licenses.txt")),
+];
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// The content security policy. The UI loads nothing from other origins, and inline scripts and styles are forbidden.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+    base-uri 'self'; form-action 'none'";
+
+/// Returns a route for each page.
+pub(crate) fn routes() -> Router<HttpState> {
+    PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
+}
+
+/// Returns whether a path below the route prefix is a page, a redirect to one, or an asset. They hold no data, and a
+/// browser needs them to show the login form.
+pub(super) fn is_static(path: &str) -> bool {
+    matches!(path, "" | "/" | "/graph" | "/alertmanager-discovery" | "/favicon.svg" | "/favicon.ico")
+        || PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
+        || ASSETS.iter().any(|(name, _, _)| path.strip_prefix("/assets/") == Some(*name))
+}
+
+/// Serves the same HTML document for every page. Its script renders the page that the path names.
+async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
+    let title = escape(&app.flags.web_page_title);
+    let base = escape(&format!("{}/", app.flags.web_external_prefix));
+    let page = INDEX.replace("BASE_HREF", &base).replace("PAGE_TITLE", &title);
+    ([(header::CONTENT_SECURITY_POLICY, POLICY)], Html(page))
+}
+
+/// Redirects `/` and `/graph` to the query page. The query string is preserved so that old links work.
+pub(crate) async fn to_query_page(State(app): State<Arc<App>>, request: Parts) -> Response {
+    found(&format!("{}/query{}", app.flags.web_external_prefix, long_query::suffix(&request)))
+}
+
+/// Redirects `/alertmanager-discovery`, which is a separate page in Prometheus, to the notifications page.
+pub(crate) async fn to_notifications_page(State(app): State<Arc<App>>) -> Response {
+    found(&format!("{}/notifications", app.flags.web_external_prefix))
+}
+
+/// Redirects `/` to the route prefix.
+pub(crate) async fn to_prefix(State(app): State<Arc<App>>) -> Response {
+    found(&format!("{}/", app.flags.web_route_prefix))
+}
+
+fn found(location: &str) -> Response {
+    match HeaderValue::from_str(location) {
+        Ok(location) => (StatusCode::FOUND, [(header::LOCATION, location)]).into_response(),
+        Err(_) => StatusCode::BAD_REQUEST.into_response(),
+    }
+}
+
+/// Serves the icon at the paths that browsers request by default.
+pub(crate) async fn icon(headers: HeaderMap) -> Response {
+    asset(Path("icon.svg".to_owned()), headers).await
+}
+
+/// Serves an asset. Browsers cache it but revalidate it on every use, because other releases have different files with
+/// the same names.
+pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
+    let Some((_, content_type, content)) = ASSETS.iter().find(|(known, _, _)| *known == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    // Compare only the opaque part, because a proxy or client may have removed the weak tag prefix.
+    let opaque = format!("\"{:016x}\"", XxHash3_64::oneshot(content.as_bytes()));
+    let tag = format!("W/{opaque}");
+    let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
+    let is_known = known.is_some_and(|tags| tags.contains(&opaque));
+    let caching: [(HeaderName, &str); 2] = [(header::ETAG, &tag), (header::CACHE_CONTROL, "no-cache")];
+    match is_known {
+        true => (StatusCode::NOT_MODIFIED, caching).into_response(),
+        false => (caching, [(header::CONTENT_TYPE, *content_type)], *content).into_response(),
+    }
+}
+
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}

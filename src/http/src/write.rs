@@ -1,0 +1,123 @@
+//! The remote-write receiver, at `/api/v1/write` and `/api/v1/push`.
+
+mod rate_charge;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use pharos_ingest::receive::{WriteError, WriteSummary};
+use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
+use pharos_model::TenantId;
+use pharos_node::App;
+use pharos_remote_write::manager::CLUSTER_HEADER;
+
+pub(super) use self::rate_charge::RateCharge;
+use super::body::BodyError;
+use super::error::{ApiError, with_retry_after};
+use super::tenant_header::tenant_of;
+use crate::HttpState;
+
+pub(crate) async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+    if !state.app.flags.web_remote_write {
+        return (
+            StatusCode::NOT_FOUND,
+            "remote write receiver needs to be enabled with --web.enable-remote-write-receiver",
+        )
+            .into_response();
+    }
+    let (version, written) = write(&state, &headers, body).await;
+    let stored = stored(&written).unwrap_or_default();
+    let mut response = match written {
+        Ok(summary) if summary.is_wholly_deduplicated() => StatusCode::ACCEPTED.into_response(),
+        Ok(_) => StatusCode::NO_CONTENT.into_response(),
+        Err(rejection) => rejection.into_response(),
+    };
+    if version == Some(Version::Two) {
+        put_counts(response.headers_mut(), stored);
+    }
+    response
+}
+
+/// Returns what a request has stored, or `None` if it failed as a whole.
+fn stored(written: &Result<WriteSummary, WriteRejection>) -> Option<WriteSummary> {
+    match written {
+        Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => Some(*summary),
+        Err(_) => None,
+    }
+}
+
+/// Adds the counts of written data, which remote write 2.0 requires in every response. They include the duplicates of
+/// an HA pair, which the standby would otherwise report as failures.
+fn put_counts(headers: &mut HeaderMap, stored: WriteSummary) {
+    for (name, count) in [
+        ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms + stored.deduplicated.floats),
+        ("x-prometheus-remote-write-histograms-written", stored.histograms + stored.deduplicated.histograms),
+        ("x-prometheus-remote-write-exemplars-written", stored.exemplars + stored.deduplicated.exemplars),
+    ] {
+        headers.insert(name, HeaderValue::from(count));
+    }
+}
+
+/// The reason why a write was rejected.
+enum WriteRejection {
+    Tenant(ApiError),
+    Body(BodyError),
+    Write(WriteError),
+}
+
+/// Handles a write. Also returns the protocol version if the request was admitted.
+async fn write(
+    state: &HttpState,
+    headers: &HeaderMap,
+    body: Body,
+) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
+    match admit(&state.app, headers) {
+        Ok((tenant, admission)) => {
+            let charge = RateCharge::new(state.app.node.limits(), &tenant, admission.submitted());
+            let (version, written) = (admission.version(), receive(state, admission, body).await);
+            charge.finish(stored(&written).map(|stored| stored.samples));
+            (Some(version), written)
+        }
+        Err(rejection) => (None, Err(rejection)),
+    }
+}
+
+/// Runs all checks that do not need the body, before it is read.
+fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
+    let tenant = tenant_of(headers).map_err(WriteRejection::Tenant)?;
+    // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
+    // loop.
+    if tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())
+    {
+        app.receiver.count_refused(&WriteError::OwnSender);
+        return Err(WriteRejection::Write(WriteError::OwnSender));
+    }
+    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+    let about =
+        RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
+    let admission = Admission::new(&app.receiver, &tenant, about).map_err(WriteRejection::Write)?;
+    app.node.limits().admit_write(&tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
+    let admission = admission.with_rules(app.tenant_rules(&tenant));
+    Ok((tenant, admission))
+}
+
+async fn receive(
+    HttpState { app, bodies, .. }: &HttpState,
+    admission: Admission,
+    body: Body,
+) -> Result<WriteSummary, WriteRejection> {
+    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
+    admission.with_memory(body.memory()).write(body.bytes.clone()).await.map_err(WriteRejection::Write)
+}
+
+impl IntoResponse for WriteRejection {
+    fn into_response(self) -> Response {
+        let error = match self {
+            Self::Tenant(error) => return error.into_response(),
+            Self::Body(error) => return error.into_response(),
+            Self::Write(error) => error,
+        };
+        with_retry_after((error.status(), format!("{error}\n")).into_response(), error.retry_after())
+    }
+}

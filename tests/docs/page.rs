@@ -12,13 +12,13 @@ fn path(name: &str) -> PathBuf {
 }
 
 /// Returns the text of a manual page.
-pub fn read(name: &str) -> String {
+pub(super) fn read(name: &str) -> String {
     let path = path(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Fails if a page differs from `expected`. Under `make reference`, writes the page instead.
-pub fn check(name: &str, expected: &str) {
+pub(super) fn check(name: &str, expected: &str) {
     if std::env::var_os(WRITES).is_some() {
         std::fs::write(path(name), expected).unwrap();
         return;

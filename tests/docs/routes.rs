@@ -40,12 +40,12 @@ fn of_pages() -> Vec<String> {
 }
 
 fn routes() -> BTreeSet<String> {
-    let root = include_str!("../../src/http.rs");
+    let root = include_str!("../../src/http/src/lib.rs");
     let (api, root) = root.split_once("let root = ").expect("routes of the API come first");
-    let api = [api, include_str!("../../src/http/api.rs")].map(|source| of_chain("/api/v1", source)).concat();
-    let alertmanager = of_alertmanager(include_str!("../../src/http/alertmanager.rs"));
-    let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/pushgateway.rs"));
-    let mimir = of_chain("/mimir", include_str!("../../src/http/mimir.rs"));
+    let api = [api, include_str!("../../src/http/src/api.rs")].map(|source| of_chain("/api/v1", source)).concat();
+    let alertmanager = of_alertmanager(include_str!("../../src/http/src/alertmanager.rs"));
+    let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/src/pushgateway.rs"));
+    let mimir = of_chain("/mimir", include_str!("../../src/http/src/mimir.rs"));
     [api, of_chain("", root), of_pages(), alertmanager, pushgateway, mimir].concat().into_iter().collect()
 }
 

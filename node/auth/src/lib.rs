@@ -197,6 +197,7 @@ impl Authenticator {
 #[cfg(test)]
 mod tests {
     use pharos_http_client::EnvironmentProxies;
+    use pharos_model::Clock;
     use pharos_model::clock::ManualClock;
 
     use super::*;
@@ -206,7 +207,7 @@ mod tests {
 
     pub(crate) fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
         let (proxies, user_agent) = (EnvironmentProxies::from_lookup(|_: &str| None), "test".parse().unwrap());
-        ClientContext { fs: Arc::new(pharos_fs::Disk), clock, proxies, user_agent }
+        ClientContext { fs: Arc::new(Disk), clock, proxies, user_agent }
     }
 
     fn authenticator(operator: Option<TokenHash>) -> Authenticator {

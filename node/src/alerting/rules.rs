@@ -23,7 +23,8 @@ use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use crate::flags::ServerFlags;
-pub(crate) use store::{ClusterStore, elements};
+pub(crate) use store::ClusterStore;
+pub use store::elements;
 
 /// An invalid rule file, with all of its errors.
 #[derive(Debug, thiserror::Error)]

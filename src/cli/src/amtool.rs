@@ -11,7 +11,7 @@ mod show;
 mod values;
 
 mod alert;
-pub mod check;
+pub(crate) mod check;
 mod render;
 mod routes;
 mod silence;
@@ -31,11 +31,11 @@ use self::session::{Session, wait_for};
 use super::{EXIT_USAGE, eprint_line, print_text, report_usage};
 
 /// The amtool commands that `pharos` also offers, under the same names.
-pub const COMMANDS_OF_PHAROS: [fn() -> Command; 2] = [alert::command, silence::command];
+pub(crate) const COMMANDS_OF_PHAROS: [fn() -> Command; 2] = [alert::command, silence::command];
 
 /// Settings that depend on the name under which the binary was invoked.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller {
+pub(crate) struct Caller {
     name: &'static str,
     /// Exit code for invalid arguments.
     usage: u8,
@@ -43,11 +43,11 @@ pub struct Caller {
     url: Option<&'static str>,
 }
 
-pub const AMTOOL: Caller = Caller { name: "amtool", usage: 1, url: None };
-pub const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some("http://localhost:9090") };
+pub(crate) const AMTOOL: Caller = Caller { name: "amtool", usage: 1, url: None };
+pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some("http://localhost:9090") };
 
 /// Runs the command in `args`. The first argument is the program name.
-pub fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
+pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
     let fail = |error: &anyhow::Error| {
         eprint_line(format_args!("{}: error: {error:#}", caller.name));
         ExitCode::FAILURE

@@ -9,14 +9,14 @@ use pharos_maintenance::open_error::random_bytes;
 
 use super::{eprint_line, print_line};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let token = Command::new("token")
         .about("Print a new token to standard output, and its line for auth.yml to standard error")
         .after_help("Example: pharos auth token > team-a.token");
     Command::new("auth").about("Create credentials for auth.yml").subcommand_required(true).subcommand(token)
 }
 
-pub fn run() -> anyhow::Result<ExitCode> {
+pub(crate) fn run() -> anyhow::Result<ExitCode> {
     let token = new_token(random_bytes()?);
     let hash = TokenHash::of(token.as_bytes()).context("the new token is malformed")?;
     print_line(format_args!("{token}"))?;

@@ -2,10 +2,10 @@
 //! in [`documents`], [`rules`], [`server`], [`service_discovery`] and [`web_config`].
 
 mod documents;
-pub mod rules;
+pub(crate) mod rules;
 mod server;
-pub mod service_discovery;
-pub mod web_config;
+pub(crate) mod service_discovery;
+pub(crate) mod web_config;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ const EXIT_LINT: u8 = 3;
 /// The default lookback delta of queries. A series that is scraped less often has gaps.
 const LOOKBACK: PromDuration = PromDuration::from_secs(5 * 60);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("check")
         .about("Validate files, or check the health of a server")
         .subcommand_required(true)
@@ -65,11 +65,11 @@ pub fn command() -> Command {
         )
 }
 
-pub fn flag(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
         Some(("config", matches)) => check_configs(matches),
         Some(("rules", matches)) => rules::run(matches),

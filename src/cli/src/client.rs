@@ -11,11 +11,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use pharos_http::tenant_header::TENANT_HEADER;
 use serde_json::Value;
 
-pub use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
+pub(crate) use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
 
 /// A client for one server.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     base: String,
     http: Transport,
     tenant: Option<HeaderValue>,
@@ -24,7 +24,7 @@ pub struct Client {
 
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub enum ClientError {
+pub(crate) enum ClientError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
@@ -39,7 +39,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// Returns whether a retry may succeed, for example because the server is starting or a Raft group has no leader.
-    pub fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } => true,
             Self::Unauthorized { .. } => false,
@@ -51,34 +51,34 @@ impl ClientError {
 impl Client {
     /// Creates a client from a URL such as `http://localhost:9090`, or from a bare address, with the settings of
     /// [`config_file_arg`].
-    pub fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
+    pub(crate) fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let http = Transport::new(matches)?;
         let base = format!("{}/api/v1", base(url));
         Ok(Self { base, http, tenant: None, timeout: None })
     }
 
-    pub fn with_tenant(self, tenant: Option<String>) -> anyhow::Result<Self> {
+    pub(crate) fn with_tenant(self, tenant: Option<String>) -> anyhow::Result<Self> {
         let tenant = tenant.map(|tenant| HeaderValue::try_from(tenant).context("--tenant")).transpose()?;
         Ok(Self { tenant, ..self })
     }
 
     /// Sets the timeout of each request.
-    pub fn with_timeout(self, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
     /// Sends a GET request for a path below `/api/v1` and returns the whole JSON response.
-    pub async fn get(&self, path: &str) -> Result<Value, ClientError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, ClientError> {
         self.send(Method::GET, path, None, Bytes::new()).await
     }
 
-    pub async fn post(&self, path: &str, form: &[(&str, String)]) -> Result<Value, ClientError> {
+    pub(crate) async fn post(&self, path: &str, form: &[(&str, String)]) -> Result<Value, ClientError> {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         self.send(Method::POST, path, Some("application/x-www-form-urlencoded"), body.into()).await
     }
 
     /// Posts a form, and returns a successful response before its body has been read.
-    pub async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
+    pub(crate) async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let url = format!("{}/{path}", self.base);
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let headers = self.headers(Some("application/x-www-form-urlencoded"));
@@ -94,20 +94,20 @@ impl Client {
         }
     }
 
-    pub async fn post_bytes(&self, path: &str, body: Bytes) -> Result<Value, ClientError> {
+    pub(crate) async fn post_bytes(&self, path: &str, body: Bytes) -> Result<Value, ClientError> {
         self.send(Method::POST, path, Some("application/octet-stream"), body).await
     }
 
-    pub async fn delete(&self, path: &str) -> Result<Value, ClientError> {
+    pub(crate) async fn delete(&self, path: &str) -> Result<Value, ClientError> {
         self.send(Method::DELETE, path, None, Bytes::new()).await
     }
 
-    pub async fn put(&self, path: &str, body: String) -> Result<Value, ClientError> {
+    pub(crate) async fn put(&self, path: &str, body: String) -> Result<Value, ClientError> {
         self.send(Method::PUT, path, None, body.into()).await
     }
 
     /// Sends a request for a path outside of `/api/v1`, whose response is empty or JSON without an envelope.
-    pub async fn call_plain(&self, method: Method, path: &str) -> Result<Value, ClientError> {
+    pub(crate) async fn call_plain(&self, method: Method, path: &str) -> Result<Value, ClientError> {
         let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
         let (status, text) = self.exchange(method, &url, None, Bytes::new()).await?;
         match serde_json::from_str(if text.is_empty() { "null" } else { &text }) {
@@ -169,7 +169,7 @@ fn open_envelope(url: String, status: StatusCode, text: String) -> Result<Value,
 
 /// Returns the base URL of a server without a trailing slash. A bare address such as `localhost:9090` gets the scheme
 /// `http`.
-pub fn base(url: &str) -> String {
+pub(crate) fn base(url: &str) -> String {
     let scheme = if url.contains("://") { "" } else { "http://" };
     format!("{scheme}{}", url.trim_end_matches('/'))
 }

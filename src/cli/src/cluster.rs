@@ -32,7 +32,7 @@ use progress::Wait;
 /// Timeout of one request. It is longer than the metadata group's own timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let node = || {
         let help = "The node's id, a prefix of the id (at least four digits), or its peer or HTTP address.";
         Arg::new("node").value_name("NODE").required(true).help(help)
@@ -143,7 +143,7 @@ fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let url = matches.get_one::<String>("url").expect("it has a default");
     let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);

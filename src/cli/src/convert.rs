@@ -23,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{eprint_line, features, files, files_arg, print_line};
 use folder::Folder;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let text = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help).conflicts_with("file")
     };
@@ -56,7 +56,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::server::install_crypto();
     log::init("warn", log::Format::Logfmt);
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));

@@ -16,7 +16,7 @@ const FEATURES: [&str; 5] = [
     "promql-extended-range-selectors",
 ];
 
-pub fn argument() -> Arg {
+pub(crate) fn argument() -> Arg {
     Arg::new("enable-feature")
         .long("enable-feature")
         .value_name("FEATURES")
@@ -26,14 +26,14 @@ pub fn argument() -> Arg {
 }
 
 /// Returns the parser options for the enabled features, and warns about unknown features.
-pub fn parser_options(matches: &ArgMatches) -> io::Result<ParserOptions> {
+pub(crate) fn parser_options(matches: &ArgMatches) -> io::Result<ParserOptions> {
     for unknown in given(matches).filter(|name| !name.is_empty() && !FEATURES.contains(name)) {
         print_line(format_args!("  WARNING: Unknown feature passed to --enable-feature: {unknown}"))?;
     }
     Ok(pharos_node::parser_options(|feature| has(matches, feature)))
 }
 
-pub fn has(matches: &ArgMatches, feature: &str) -> bool {
+pub(crate) fn has(matches: &ArgMatches, feature: &str) -> bool {
     given(matches).any(|name| name == feature)
 }
 

@@ -26,7 +26,7 @@ use transfer::{BlockOutcome, Transfer, TransferError};
 /// Timeout of one request. It is longer than the node's own timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(360);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("import")
         .about("Import Prometheus, Thanos or Mimir blocks into a running cluster")
         .arg(Arg::new("folder").value_name("FOLDER").required(true).value_parser(value_parser!(PathBuf)).help(
@@ -65,7 +65,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = matches.get_one::<PathBuf>("folder").expect("clap requires the folder");
     let download_dir = matches.get_one::<PathBuf>("download-dir").expect("it has a default");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_complete::Shell;
 
-pub fn commands() -> [Command; 2] {
+pub(crate) fn commands() -> [Command; 2] {
     [
         Command::new("completion")
             .about("Print the completion script for a shell")
@@ -22,7 +22,7 @@ pub fn commands() -> [Command; 2] {
 }
 
 /// Prints the shell completion script for `program`.
-pub fn complete(matches: &ArgMatches, mut program: Command) -> anyhow::Result<ExitCode> {
+pub(crate) fn complete(matches: &ArgMatches, mut program: Command) -> anyhow::Result<ExitCode> {
     let shell = *matches.get_one::<Shell>("shell").expect("clap requires the shell");
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut program, "pharos", &mut script);
@@ -31,7 +31,7 @@ pub fn complete(matches: &ArgMatches, mut program: Command) -> anyhow::Result<Ex
 }
 
 /// Writes `pharos.1`, `pharos-server.1` and so on.
-pub fn write_man(matches: &ArgMatches, program: Command) -> anyhow::Result<ExitCode> {
+pub(crate) fn write_man(matches: &ArgMatches, program: Command) -> anyhow::Result<ExitCode> {
     let folder = matches.get_one::<PathBuf>("dir").expect("clap requires the folder");
     let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(program, folder));
     written.with_context(|| format!("write manual pages to {}", folder.display()))?;

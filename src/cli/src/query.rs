@@ -19,7 +19,7 @@ const RANGE_COLUMNS: [&str; 3] = ["series", "time", "value"];
 /// The arguments that select a time range.
 const RANGE_ARGS: [&str; 3] = ["start", "end", "step"];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let common = |name: &'static str| {
         Command::new(name)
             .arg(
@@ -79,7 +79,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (kind, matches) = matches.subcommand().expect("clap requires the subcommand");
     let mut form = vec![("query", text(matches, "expr").unwrap_or_default())];
     let path = match kind {

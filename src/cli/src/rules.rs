@@ -12,7 +12,7 @@ use clap::{ArgMatches, Command};
 
 use super::client::{Client, config_file_arg};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("rules")
         .about("Evaluate a rule file over stored samples")
         .subcommand_required(true)
@@ -27,7 +27,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (name, matches) = matches.subcommand().expect("clap requires the subcommand");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {

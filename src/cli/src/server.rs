@@ -13,12 +13,12 @@ use tracing::{error, info, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     serve(ServerFlags::from_matches(matches))
 }
 
 /// Like [`run`], but takes the Alertmanager's flags.
-pub fn run_alertmanager(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run_alertmanager(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let system = rustix::system::uname();
     serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()))
 }
@@ -78,7 +78,7 @@ fn restart() -> std::io::Error {
 }
 
 /// Installs ring as the crypto provider for all TLS connections of the process.
-pub fn install_crypto() {
+pub(crate) fn install_crypto() {
     // This fails only if a provider is already installed, which is fine.
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

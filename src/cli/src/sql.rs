@@ -20,7 +20,7 @@ const PARAMETERS: [(&str, &str, &str); 4] = [
     ("timeout", "DURATION", "A timeout shorter than that of the server."),
 ];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let output = Arg::new("output").short('o').long("output").value_name("FORMAT").help("Output format.");
     Command::new("sql")
         .about("Run a SQL query against a server")
@@ -37,7 +37,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let text = |name: &str| matches.get_one::<String>(name).cloned();
     let [url, mut statement, format] = ["url", "statement", "output"].map(|name| text(name).unwrap_or_default());
     if statement == "-" {

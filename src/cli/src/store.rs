@@ -18,7 +18,7 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use opened::OpenedStore;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let store = || {
         Arg::new("store").value_name("STORE").required(true).help(
             "The object store: s3://BUCKET/PREFIX as in --object-store, the store's directory, or the --storage.path of a node.",
@@ -119,7 +119,7 @@ fn time(text: &str) -> Result<TimestampMs, String> {
         .map_err(|_| "neither Unix seconds nor a time such as 2026-01-31T00:00:00Z".to_owned())
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match command {

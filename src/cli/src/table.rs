@@ -4,7 +4,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use pharos_model::TimestampMs;
 
 /// Creates a borderless table with two spaces between columns.
-pub fn plain(columns: &[&str]) -> Table {
+pub(crate) fn plain(columns: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(columns.iter().copied());
     table.column_iter_mut().for_each(|column| {
@@ -14,7 +14,7 @@ pub fn plain(columns: &[&str]) -> Table {
 }
 
 /// Right-aligns the given columns.
-pub fn right(table: &mut Table, columns: &[usize]) {
+pub(crate) fn right(table: &mut Table, columns: &[usize]) {
     for column in columns {
         if let Some(column) = table.column_mut(*column) {
             column.set_cell_alignment(CellAlignment::Right);
@@ -23,18 +23,18 @@ pub fn right(table: &mut Table, columns: &[usize]) {
 }
 
 /// Renders the table without trailing spaces.
-pub fn shown(table: &Table) -> String {
+pub(crate) fn shown(table: &Table) -> String {
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats a time in RFC 3339, to the second.
-pub fn time(ms: TimestampMs) -> String {
+pub(crate) fn time(ms: TimestampMs) -> String {
     let time = chrono::DateTime::from_timestamp_millis(ms);
     time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
 }
 
 /// Formats a size, using binary units from 10,000 bytes on.
-pub fn bytes(bytes: u64) -> String {
+pub(crate) fn bytes(bytes: u64) -> String {
     let mut rest = bytes as f64;
     if rest < 10_000.0 {
         return format!("{bytes} B");

@@ -16,7 +16,7 @@ use super::{eprint_line, print_line, table};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let url = Arg::new("url").long("url").value_name("URL").default_value("http://localhost:9090");
     let connection = [url.help("URL of any node of the cluster."), config_file_arg()];
     let list = Command::new("list")
@@ -32,7 +32,7 @@ pub fn command() -> Command {
     Command::new("tenant").about("List and delete tenants").subcommand_required(true).subcommands([list, delete])
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let url = matches.get_one::<String>("url").expect("it has a default");
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {

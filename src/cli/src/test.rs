@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::{files, files_arg, print_line};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let promql = Command::new("promql")
         .about("Run PromQL test scripts. Prints `FILE passed/total` for each file, followed by the evals that failed")
         .arg(files_arg())
@@ -23,7 +23,7 @@ pub fn command() -> Command {
     Command::new("test").about("Run tests").subcommand_required(true).subcommand(rules::command()).subcommand(promql)
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
         Some(("promql", matches)) => run_scripts(matches),
         Some(("rules", matches)) => rules::run(matches),

@@ -107,7 +107,7 @@ async fn multipart(content_type: &str, body: Bytes) -> Result<Vec<(String, Strin
 
 impl Params {
     #[cfg(test)]
-    pub fn of(query: &str) -> Self {
+    pub(crate) fn of(query: &str) -> Self {
         Self { pairs: pairs(query.as_bytes()).unwrap().into(), ..Self::default() }
     }
 

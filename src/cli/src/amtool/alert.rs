@@ -12,7 +12,7 @@ use super::{Session, values};
 /// parameter.
 const STATES: [(&str, char); 4] = [("inhibited", 'i'), ("silenced", 's'), ("active", 'a'), ("unprocessed", 'u')];
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     let repeated = |name| Arg::new(name).long(name).value_name("NAME=VALUE").action(ArgAction::Append);
     let time = |name, help| Arg::new(name).long(name).value_name("TIME").help(help);
     Command::new("alert")
@@ -60,14 +60,14 @@ pub fn command() -> Command {
 }
 
 /// Returns the positional argument for the matchers that select alerts or silences.
-pub fn matchers() -> Arg {
+pub(super) fn matchers() -> Arg {
     Arg::new("matchers")
         .value_name("MATCHER")
         .action(ArgAction::Append)
         .help("Matchers such as node=a, node!=a, node=~a.* or node!~a.*; a first argument that is not a matcher is the alertname")
 }
 
-pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
         Some(("add", matches)) => add(session, matches).await,
         Some((_, matches)) => query(session, matches).await,

@@ -13,13 +13,13 @@ use super::super::client::{self, CONFIG_FILE, NoAnswer, Transport};
 use super::model::{Alert, KnownSilence, PostableAlert, Status};
 
 #[derive(Debug)]
-pub struct Api {
+pub(super) struct Api {
     base: String,
     http: Transport,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ApiError {
+pub(super) enum ApiError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
@@ -34,14 +34,14 @@ pub enum ApiError {
 }
 
 impl ApiError {
-    pub fn is_not_found(&self) -> bool {
+    pub(super) fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::NOT_FOUND)
     }
 }
 
 impl Api {
     /// Creates a client for the Alertmanager at `url`, with the HTTP settings of `--http.config.file`.
-    pub fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
+    pub(super) fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let base = format!("{}/api/v2", client::base(url));
         let has_user = reqwest::Url::parse(&base).is_ok_and(|url| !url.username().is_empty());
         if has_user && matches.contains_id(CONFIG_FILE) {
@@ -50,26 +50,26 @@ impl Api {
         Ok(Self { base, http: Transport::new(matches)? })
     }
 
-    pub async fn alerts(&self, query: &[(&str, &str)]) -> Result<Vec<Alert>, ApiError> {
+    pub(super) async fn alerts(&self, query: &[(&str, &str)]) -> Result<Vec<Alert>, ApiError> {
         self.get("alerts", query).await
     }
 
-    pub async fn post_alert(&self, alert: &PostableAlert) -> Result<(), ApiError> {
+    pub(super) async fn post_alert(&self, alert: &PostableAlert) -> Result<(), ApiError> {
         self.send(Method::POST, "alerts", Some(&[alert])).await.map(drop)
     }
 
     /// Returns the silences that have all of the given matchers.
-    pub async fn silences(&self, filter: &[String]) -> Result<Vec<KnownSilence>, ApiError> {
+    pub(super) async fn silences(&self, filter: &[String]) -> Result<Vec<KnownSilence>, ApiError> {
         let query: Vec<_> = filter.iter().map(|matcher| ("filter", matcher.as_str())).collect();
         self.get("silences", &query).await
     }
 
-    pub async fn silence(&self, id: &str) -> Result<KnownSilence, ApiError> {
+    pub(super) async fn silence(&self, id: &str) -> Result<KnownSilence, ApiError> {
         self.get(&silence_path(id), &[]).await
     }
 
     /// Posts a silence and returns its id, which may differ from the id that was sent.
-    pub async fn post_silence(&self, silence: &impl Serialize) -> Result<String, ApiError> {
+    pub(super) async fn post_silence(&self, silence: &impl Serialize) -> Result<String, ApiError> {
         #[derive(serde::Deserialize)]
         struct Posted {
             #[serde(rename = "silenceID")]
@@ -80,16 +80,16 @@ impl Api {
     }
 
     /// Imports silences with their ids and times. Only Pharos has this endpoint.
-    pub async fn take_over_silences(&self, silences: &[GettableSilence]) -> Result<ImportedSilences, ApiError> {
+    pub(super) async fn take_over_silences(&self, silences: &[GettableSilence]) -> Result<ImportedSilences, ApiError> {
         let (url, text) = self.send(Method::POST, "silences/import", Some(silences)).await?;
         read(url, &text)
     }
 
-    pub async fn expire_silence(&self, id: &str) -> Result<(), ApiError> {
+    pub(super) async fn expire_silence(&self, id: &str) -> Result<(), ApiError> {
         self.send(Method::DELETE, &silence_path(id), None::<&()>).await.map(drop)
     }
 
-    pub async fn status(&self) -> Result<Status, ApiError> {
+    pub(super) async fn status(&self) -> Result<Status, ApiError> {
         self.get("status", &[]).await
     }
 

@@ -15,7 +15,7 @@ const DEFAULTS: [(&str, &str); 4] = [("alert", "query"), ("silence", "query"), (
 const OLD_KEY: (&str, &str) = ("comment_required", "require-comment");
 
 /// Inserts the default subcommand if the arguments name no subcommand.
-pub fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
+pub(super) fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
     let (mut commands, mut begin) = (vec![root], 1);
     loop {
         let current = commands[commands.len() - 1];
@@ -74,7 +74,7 @@ fn asks_for_help(args: &[OsString]) -> bool {
 }
 
 /// Sets the defaults of flags to the values from the user's and the system's configuration files.
-pub fn with_settings(command: Command, settings: &BTreeMap<String, String>) -> Command {
+pub(super) fn with_settings(command: Command, settings: &BTreeMap<String, String>) -> Command {
     let command = command.mut_args(|arg| match arg.get_long().and_then(|name| settings.get(name)) {
         // Switches take no default: they are off unless they are on the command line.
         Some(value) if takes_value(&arg) => arg.default_value(value.clone()).required(false),
@@ -84,13 +84,13 @@ pub fn with_settings(command: Command, settings: &BTreeMap<String, String>) -> C
 }
 
 /// Returns the paths of the configuration files, highest precedence first.
-pub fn files() -> Vec<PathBuf> {
+pub(super) fn files() -> Vec<PathBuf> {
     let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config/amtool/config.yml"));
     home.into_iter().chain([PathBuf::from("/etc/amtool/config.yml")]).collect()
 }
 
 /// Reads flag values, keyed by flag name, from those files that exist.
-pub fn settings(files: &[PathBuf]) -> anyhow::Result<BTreeMap<String, String>> {
+pub(super) fn settings(files: &[PathBuf]) -> anyhow::Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     for file in files.iter().filter(|file| file.exists()) {
         let context = || format!("could not load config file {}", file.display());

@@ -15,18 +15,18 @@ use super::{features, grammar, load};
 /// The path that is read if no file is given.
 const STANDARD_INPUT: &str = "/dev/stdin";
 
-pub fn command(name: &'static str) -> Command {
+pub(crate) fn command(name: &'static str) -> Command {
     Command::new(name)
         .about("Check alertmanager.yml files and the templates they reference")
         .arg(files_arg().required(false).help("Files to check. Default: standard input"))
 }
 
 /// Returns the command as a subcommand of `pharos check`.
-pub fn command_of_pharos() -> Command {
+pub(crate) fn command_of_pharos() -> Command {
     command("alertmanager").arg(features()).after_help("Example: pharos check alertmanager alertmanager.yml")
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let grammar = grammar(matches)?;
     let mut files: Vec<PathBuf> = files(matches).cloned().collect();
     want_files(&files)?;

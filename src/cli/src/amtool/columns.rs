@@ -4,7 +4,7 @@ const SPACE: usize = 2;
 
 /// Aligns the cells of `text`. A column consists of the tab-terminated cells of consecutive lines and is as wide as its
 /// widest cell. Text after the last tab of a line belongs to no column.
-pub fn align(text: &str) -> String {
+pub(super) fn align(text: &str) -> String {
     let lines: Vec<Vec<&str>> = text.split('\n').map(|line| line.split('\t').collect()).collect();
     let mut out = String::with_capacity(text.len() * 2);
     write(&lines, &mut Vec::new(), &mut out);

@@ -7,11 +7,11 @@ use std::fmt;
 use chrono::{DateTime, FixedOffset, SecondsFormat};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-pub type Labels = BTreeMap<String, String>;
+pub(super) type Labels = BTreeMap<String, String>;
 
 /// A time, formatted as RFC 3339 with milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Time(pub DateTime<FixedOffset>);
+pub(super) struct Time(pub DateTime<FixedOffset>);
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,7 +34,7 @@ impl<'de> Deserialize<'de> for Time {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Alert {
+pub(super) struct Alert {
     pub annotations: Labels,
     pub ends_at: Time,
     pub fingerprint: String,
@@ -48,13 +48,13 @@ pub struct Alert {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Receiver {
+pub(super) struct Receiver {
     pub name: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct AlertStatus {
+pub(super) struct AlertStatus {
     pub inhibited_by: Vec<String>,
     /// Servers older than 0.28 do not report this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,7 +65,7 @@ pub struct AlertStatus {
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PostableAlert {
+pub(super) struct PostableAlert {
     #[serde(skip_serializing_if = "Labels::is_empty")]
     pub annotations: Labels,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,7 +79,7 @@ pub struct PostableAlert {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Silence {
+pub(super) struct Silence {
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub annotations: Labels,
     pub comment: String,
@@ -91,7 +91,7 @@ pub struct Silence {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Matcher {
+pub(super) struct Matcher {
     /// Servers older than 0.22 omit this field, because they have no negative matchers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_equal: Option<bool>,
@@ -102,7 +102,7 @@ pub struct Matcher {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct KnownSilence {
+pub(super) struct KnownSilence {
     pub id: String,
     pub status: SilenceStatus,
     pub updated_at: Time,
@@ -111,13 +111,13 @@ pub struct KnownSilence {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SilenceStatus {
+pub(super) struct SilenceStatus {
     pub state: String,
 }
 
 /// A silence to post. An empty id creates a new silence.
 #[derive(Clone, Debug, Serialize)]
-pub struct PostableSilence {
+pub(super) struct PostableSilence {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub id: String,
     #[serde(flatten)]
@@ -126,7 +126,7 @@ pub struct PostableSilence {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Status {
+pub(super) struct Status {
     pub cluster: ClusterStatus,
     pub config: ConfigStatus,
     pub uptime: Time,
@@ -134,7 +134,7 @@ pub struct Status {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ClusterStatus {
+pub(super) struct ClusterStatus {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(default)]
@@ -143,19 +143,19 @@ pub struct ClusterStatus {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Peer {
+pub(super) struct Peer {
     pub address: String,
     pub name: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ConfigStatus {
+pub(super) struct ConfigStatus {
     pub original: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct VersionInfo {
+pub(super) struct VersionInfo {
     pub branch: String,
     pub build_date: String,
     pub build_user: String,

@@ -18,7 +18,7 @@ const TEXT: &str = "template.text";
 const TYPE: &str = "template.type";
 const DATA: &str = "template.data";
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     let arg = |name, value| Arg::new(name).long(name).value_name(value);
     Command::new("template").about("Test notification templates").subcommand_required(true).subcommand(
         Command::new("render")
@@ -42,7 +42,7 @@ pub fn command() -> Command {
     )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (_, matches) = matches.subcommand().expect("clap requires the subcommand");
     let now = Utc::now();
     let data = match values::one(matches, DATA) {

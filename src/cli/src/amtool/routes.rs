@@ -16,7 +16,7 @@ use super::session::{self, Session, wait_for};
 use super::tree::Branch;
 use super::{config_file, grammar, load};
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("routes")
         .about("Print the routing tree")
         .arg(config_file())
@@ -35,7 +35,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let chosen = matches.subcommand();
     let flags = chosen.map_or(matches, |(_, matches)| matches);
     let grammar = grammar(flags)?;

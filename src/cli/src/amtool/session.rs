@@ -14,14 +14,14 @@ use super::api::Api;
 use super::show::{Output, Show};
 use super::{features, grammar, values};
 
-pub const URL: &str = "alertmanager.url";
+pub(super) const URL: &str = "alertmanager.url";
 const DATE_FORMAT: &str = "date.format";
 const TIMEOUT: &str = "timeout";
 const VERSION_CHECK: &str = "version-check";
 const NO_VERSION_CHECK: &str = "no-version-check";
 
 #[derive(Debug)]
-pub struct Session {
+pub(super) struct Session {
     pub api: Api,
     pub show: Show,
     pub grammar: Grammar,
@@ -29,7 +29,7 @@ pub struct Session {
 }
 
 /// Returns the flags that all commands accept.
-pub fn flags() -> Vec<Arg> {
+pub(super) fn flags() -> Vec<Arg> {
     let text = |name, value| Arg::new(name).long(name).value_name(value).global(true);
     let switch = |name| Arg::new(name).long(name).action(ArgAction::SetTrue).global(true);
     let unused = |name| switch(name).hide(true);
@@ -50,12 +50,12 @@ pub fn flags() -> Vec<Arg> {
 }
 
 /// Returns the Alertmanager URL, if one was given.
-pub fn url(matches: &ArgMatches) -> Option<&str> {
+pub(super) fn url(matches: &ArgMatches) -> Option<&str> {
     values::one(matches, URL)
 }
 
 impl Session {
-    pub fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
+    pub(super) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
         let url = url(matches).ok_or_else(|| anyhow!("required flag --{URL} not provided"))?;
         let output = match values::one(matches, "output").unwrap_or_default() {
             "simple" => Output::Simple,
@@ -71,7 +71,7 @@ impl Session {
 
     /// Warns if the Alertmanager's release differs from the release that this amtool implements. If the status request
     /// fails, the command runs without a warning.
-    pub async fn compare_versions(&self) {
+    pub(super) async fn compare_versions(&self) {
         if !self.checks_version {
             return;
         }
@@ -91,7 +91,7 @@ fn release(version: &str) -> Vec<&str> {
 }
 
 /// Runs `work` to completion, or fails when `--timeout` expires.
-pub fn wait_for<T>(matches: &ArgMatches, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub(super) fn wait_for<T>(matches: &ArgMatches, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let text = values::one(matches, TIMEOUT).unwrap_or_default();
     let limit: Duration =
         values::span(text)?.to_std().map_err(|_| anyhow!("--{TIMEOUT}={text}: must not be negative"))?;

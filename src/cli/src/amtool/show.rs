@@ -12,7 +12,7 @@ use super::columns::align;
 use super::model::{Alert, ClusterStatus, KnownSilence, Labels, Matcher, Status, Time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Output {
+pub(super) enum Output {
     Simple,
     Extended,
     Json,
@@ -20,14 +20,14 @@ pub enum Output {
 
 /// Output settings.
 #[derive(Clone, Debug)]
-pub struct Show {
+pub(super) struct Show {
     pub output: Output,
     /// A Go time layout, which shows how the reference time 2006-01-02 15:04:05 is written.
     pub date_format: String,
 }
 
 impl Show {
-    pub fn alerts(&self, alerts: &mut [Alert]) -> String {
+    pub(super) fn alerts(&self, alerts: &mut [Alert]) -> String {
         if self.output == Output::Json {
             return json(alerts);
         }
@@ -52,7 +52,7 @@ impl Show {
         align(&text)
     }
 
-    pub fn silences(&self, silences: &mut [KnownSilence]) -> String {
+    pub(super) fn silences(&self, silences: &mut [KnownSilence]) -> String {
         if self.output == Output::Json {
             return json(silences);
         }
@@ -76,7 +76,7 @@ impl Show {
         align(&text)
     }
 
-    pub fn cluster(&self, cluster: &mut ClusterStatus) -> String {
+    pub(super) fn cluster(&self, cluster: &mut ClusterStatus) -> String {
         if self.output == Output::Json {
             return json(cluster);
         }
@@ -91,7 +91,7 @@ impl Show {
         align(&text)
     }
 
-    pub fn config(&self, status: &Status) -> String {
+    pub(super) fn config(&self, status: &Status) -> String {
         let mut text = match self.output {
             Output::Json => return json(status),
             Output::Simple | Output::Extended => format!("{}\n", status.config.original),

@@ -14,7 +14,7 @@ use super::alert::matchers;
 
 const REQUIRE_COMMENT: &str = "require-comment";
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     let text = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
@@ -86,7 +86,7 @@ pub fn command() -> Command {
         )
 }
 
-pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
         Some(("add", matches)) => change::add(session, matches).await?,
         Some(("update", matches)) => change::update(session, matches).await?,

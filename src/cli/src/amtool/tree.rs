@@ -2,14 +2,14 @@
 
 /// A line of text and its children.
 #[derive(Debug, Default)]
-pub struct Branch {
+pub(super) struct Branch {
     pub text: String,
     pub below: Vec<Branch>,
 }
 
 impl Branch {
     /// Draws the tree below a `.` root. Every line ends with a newline.
-    pub fn draw(&self) -> String {
+    pub(super) fn draw(&self) -> String {
         let mut out = ".\n".to_owned();
         draw(std::slice::from_ref(self), "", &mut out);
         out

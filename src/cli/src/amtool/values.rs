@@ -10,17 +10,17 @@ use pharos_model::{duration, go_duration};
 use super::model::{Labels, Time};
 
 /// Returns all values of a repeated argument.
-pub fn all(matches: &ArgMatches, name: &str) -> Vec<String> {
+pub(super) fn all(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().cloned().collect()
 }
 
 /// Returns the value of an argument. An empty value counts as absent, because scripts pass one for an unset variable.
-pub fn one<'m>(matches: &'m ArgMatches, name: &str) -> Option<&'m str> {
+pub(super) fn one<'m>(matches: &'m ArgMatches, name: &str) -> Option<&'m str> {
     matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
 }
 
 /// Returns the matchers as they were typed. If the first one does not parse, it is taken to be an alert name.
-pub fn matcher_texts(matches: &ArgMatches, name: &str, grammar: Grammar) -> Vec<String> {
+pub(super) fn matcher_texts(matches: &ArgMatches, name: &str, grammar: Grammar) -> Vec<String> {
     let mut texts = all(matches, name);
     if let Some(first) = texts.first_mut().filter(|first| parse_matcher(first, grammar).is_err()) {
         *first = format!("alertname={}", quote(first));
@@ -28,12 +28,12 @@ pub fn matcher_texts(matches: &ArgMatches, name: &str, grammar: Grammar) -> Vec<
     texts
 }
 
-pub fn matchers(texts: &[String], grammar: Grammar) -> anyhow::Result<Vec<Matcher>> {
+pub(super) fn matchers(texts: &[String], grammar: Grammar) -> anyhow::Result<Vec<Matcher>> {
     texts.iter().map(|text| Ok(parse_matcher(text, grammar)?.value)).collect()
 }
 
 /// Parses `name=value` pairs. `what` names them in the error message.
-pub fn labels(what: &str, texts: &[String], grammar: Grammar) -> anyhow::Result<Labels> {
+pub(super) fn labels(what: &str, texts: &[String], grammar: Grammar) -> anyhow::Result<Labels> {
     let pairs = matchers(texts, grammar)?;
     if pairs.iter().any(|pair| pair.op != MatchOp::Equal) {
         anyhow::bail!("{what} must be specified as key=value pairs");
@@ -41,7 +41,7 @@ pub fn labels(what: &str, texts: &[String], grammar: Grammar) -> anyhow::Result<
     Ok(pairs.into_iter().map(|pair| (pair.name, pair.value)).collect())
 }
 
-pub fn time(matches: &ArgMatches, name: &str) -> anyhow::Result<Option<Time>> {
+pub(super) fn time(matches: &ArgMatches, name: &str) -> anyhow::Result<Option<Time>> {
     let Some(text) = one(matches, name) else { return Ok(None) };
     let time = DateTime::parse_from_rfc3339(text)
         .map_err(|error| anyhow::anyhow!("--{name}={text}: {error}, write it as 2006-01-02T15:04:05-07:00"))?;
@@ -49,7 +49,7 @@ pub fn time(matches: &ArgMatches, name: &str) -> anyhow::Result<Option<Time>> {
 }
 
 /// Parses a duration in the syntax of Prometheus (`1d`) or Go (`1.5h`).
-pub fn span(text: &str) -> anyhow::Result<TimeDelta> {
+pub(super) fn span(text: &str) -> anyhow::Result<TimeDelta> {
     match (duration::parse_ms(text), go_duration::parse_ns(text)) {
         (Ok(ms), _) => Ok(TimeDelta::milliseconds(ms)),
         (_, Ok(ns)) => Ok(TimeDelta::nanoseconds(ns)),
@@ -58,7 +58,7 @@ pub fn span(text: &str) -> anyhow::Result<TimeDelta> {
 }
 
 /// Returns `start` plus the duration in `text`.
-pub fn after(start: Time, text: &str) -> anyhow::Result<Time> {
+pub(super) fn after(start: Time, text: &str) -> anyhow::Result<Time> {
     let span = span(text)?;
     if span.is_zero() {
         anyhow::bail!("silence duration must be greater than 0");

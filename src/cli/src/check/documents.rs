@@ -11,7 +11,7 @@ use pharos_write::tenant_limits::Limits;
 
 use super::super::{features, files, files_arg, print_line};
 
-pub fn commands() -> [Command; 3] {
+pub(super) fn commands() -> [Command; 3] {
     let command = |name: &'static str| {
         Command::new(name)
             .about(format!("Check files for the cluster's document {name}.yml"))
@@ -21,16 +21,16 @@ pub fn commands() -> [Command; 3] {
     [command("retention").arg(features::argument()), command("limits"), command("auth")]
 }
 
-pub fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let options = features::parser_options(matches)?;
     check_files(matches, |text| RetentionRules::read_new(text, &options).map(drop))
 }
 
-pub fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     check_files(matches, |text| Limits::read(text, None).map(drop))
 }
 
-pub fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     check_files(matches, |text| Policy::read(text).map(drop))
 }
 

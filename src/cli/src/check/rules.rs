@@ -15,7 +15,7 @@ use pharos_rules::check::{Checked, UnknownKeys, duplicates, read_groups};
 use super::super::{eprint_line, features, files, files_arg, print_line, want_files};
 use super::{EXIT_LINT, flag};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("rules")
         .about("Check rule files")
         .arg(files_arg().required(false).help("Rule files. Default: standard input"))
@@ -32,17 +32,17 @@ pub fn command() -> Command {
         .after_help("Example: pharos check rules rules/*.yml")
 }
 
-pub fn ignore_unknown_fields() -> Arg {
+pub(crate) fn ignore_unknown_fields() -> Arg {
     flag("ignore-unknown-fields", "Ignore unknown keys in rule files; a server rejects them")
 }
 
-pub fn unknown_keys(matches: &ArgMatches) -> UnknownKeys {
+pub(crate) fn unknown_keys(matches: &ArgMatches) -> UnknownKeys {
     if matches.get_flag("ignore-unknown-fields") { UnknownKeys::Ignored } else { UnknownKeys::Rejected }
 }
 
 /// The result of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     #[default]
     Holds,
     /// The file has lint findings, but a server would accept it.
@@ -51,7 +51,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub fn exit_code(self, is_lint_fatal: bool) -> ExitCode {
+    pub(crate) fn exit_code(self, is_lint_fatal: bool) -> ExitCode {
         match self {
             Self::Fails => ExitCode::FAILURE,
             Self::Lint if is_lint_fatal => ExitCode::from(EXIT_LINT),
@@ -60,7 +60,7 @@ impl Outcome {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let mut lints_duplicates = false;
     for lint in matches.get_one::<String>("lint").into_iter().flat_map(|lints| lints.split(',')) {
         match lint {
@@ -79,7 +79,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 /// Options for checking rule files.
 #[derive(Clone, Copy, Debug)]
-pub struct Checks {
+pub(crate) struct Checks {
     pub lints_duplicates: bool,
     pub unknown: UnknownKeys,
     pub parser: ParserOptions,
@@ -87,7 +87,7 @@ pub struct Checks {
 
 impl Checks {
     /// Checks the files, prints the result for each, and returns the worst outcome.
-    pub fn files(&self, files: &[PathBuf]) -> io::Result<Outcome> {
+    pub(crate) fn files(&self, files: &[PathBuf]) -> io::Result<Outcome> {
         let mut worst = Outcome::Holds;
         for file in files {
             print_line(format_args!("Checking {}", file.display()))?;

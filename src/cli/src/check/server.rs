@@ -14,7 +14,7 @@ use super::super::eprint_line;
 /// Timeout of the request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub fn commands() -> [Command; 2] {
+pub(super) fn commands() -> [Command; 2] {
     [("healthy", "Check whether a server is alive"), ("ready", "Check whether a server is ready to serve requests")]
         .map(|(name, about)| {
             let url = Arg::new("url").long("url").value_name("URL").default_value("http://localhost:9090");
@@ -23,7 +23,7 @@ pub fn commands() -> [Command; 2] {
 }
 
 /// Requests `/-/healthy` or `/-/ready`, depending on the name of the command.
-pub fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = format!("{}/-/{name}", base(matches.get_one::<String>("url").map_or("", String::as_str)));
     let http = Transport::new(matches)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

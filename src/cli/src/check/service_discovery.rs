@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::{eprint_line, print_text};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("service-discovery")
         .about("Show the targets that a job's service discovery finds, before and after relabelling")
         .arg(
@@ -41,7 +41,7 @@ pub fn command() -> Command {
         .after_help("Example: pharos check service-discovery prometheus.yml node --timeout=5s")
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::super::server::install_crypto();
     log::init("info", log::Format::Logfmt);
     let file: &PathBuf = matches.get_one("file").expect("clap requires it");

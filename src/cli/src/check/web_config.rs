@@ -8,14 +8,14 @@ use pharos_http::web_config;
 
 use super::super::{files, files_arg, print_line};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("web-config")
         .about("Check files for --web.config.file and the certificates they reference")
         .arg(files_arg())
         .after_help("Example: pharos check web-config web.yml")
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let mut code = ExitCode::SUCCESS;
     for file in files(matches) {
         match web_config::check(file, &Disk) {

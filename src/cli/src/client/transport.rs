@@ -15,11 +15,11 @@ use pharos_fs::{Disk, read_text};
 use pharos_http_client::{HttpClient, RequestError};
 use pharos_model::clock::SystemClock;
 
-pub const CONFIG_FILE: &str = "http.config.file";
+pub(crate) const CONFIG_FILE: &str = "http.config.file";
 
 /// The HTTP client that is used to reach servers.
 #[derive(Debug)]
-pub enum Transport {
+pub(crate) enum Transport {
     /// The default client, which uses the proxies from the environment.
     Plain(reqwest::Client),
     /// A client with the settings of `--http.config.file`.
@@ -28,7 +28,7 @@ pub enum Transport {
 
 /// The reason why no response was received.
 #[derive(Debug, thiserror::Error)]
-pub enum NoAnswer {
+pub(crate) enum NoAnswer {
     #[error(transparent)]
     Plain(#[from] reqwest::Error),
     #[error(transparent)]
@@ -40,7 +40,7 @@ pub enum NoAnswer {
 }
 
 /// Returns the flag that gives commands the credentials and TLS settings for a protected server.
-pub fn config_file_arg() -> Arg {
+pub(crate) fn config_file_arg() -> Arg {
     Arg::new(CONFIG_FILE).long(CONFIG_FILE).value_name("FILE").global(true).value_parser(value_parser!(PathBuf)).help(
         "HTTP client configuration file with basic_auth, authorization, tls_config and more, as in a scrape job of prometheus.yml.",
     )
@@ -48,7 +48,7 @@ pub fn config_file_arg() -> Arg {
 
 impl Transport {
     /// Creates the transport that [`config_file_arg`] configures.
-    pub fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
+    pub(crate) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
         super::super::server::install_crypto();
         Ok(match matches.get_one::<PathBuf>(CONFIG_FILE) {
             Some(file) => {
@@ -58,7 +58,7 @@ impl Transport {
         })
     }
 
-    pub async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         method: Method,
         url: &str,
@@ -70,7 +70,7 @@ impl Transport {
     }
 
     /// Returns the response before its body has been read.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         url: &str,

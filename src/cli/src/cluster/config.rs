@@ -21,7 +21,7 @@ use super::duration;
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     let name = || Arg::new("name").value_name("NAME").required(true).help("The document, such as prometheus.yml.");
     let number = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("N").value_parser(value_parser!(u64)).help(help)
@@ -80,7 +80,7 @@ pub fn command() -> Command {
         )
 }
 
-pub async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     match command {
         "list" => list(client).await,

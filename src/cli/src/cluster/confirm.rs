@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 
 use super::super::print_line;
 
-pub fn args() -> [Arg; 2] {
+pub(crate) fn args() -> [Arg; 2] {
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     [
         flag("yes", "Do not ask for confirmation."),
@@ -16,7 +16,7 @@ pub fn args() -> [Arg; 2] {
 }
 
 /// Returns whether to carry out the plan that was just printed. Fails if the user does not confirm it.
-pub fn proceed(matches: &ArgMatches) -> anyhow::Result<bool> {
+pub(crate) fn proceed(matches: &ArgMatches) -> anyhow::Result<bool> {
     if matches.get_flag("dry-run") {
         print_line("\nThis was a dry run: nothing was changed.")?;
         return Ok(false);

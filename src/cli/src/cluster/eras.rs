@@ -14,7 +14,7 @@ use super::super::table::time;
 use super::wait;
 use super::wait_state::{WaitState, count};
 
-pub fn commands() -> [Command; 3] {
+pub(super) fn commands() -> [Command; 3] {
     let partitions = Arg::new("partitions")
         .long("partitions")
         .value_name("N")
@@ -49,7 +49,7 @@ pub fn commands() -> [Command; 3] {
     .map(|command| command.args(common.clone()))
 }
 
-pub async fn run(client: &Client, command: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(client: &Client, command: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let mut form = vec![("force", matches.get_flag("force").to_string())];
     let texts: &[&str] = if command == "grow" { &["start"] } else { &["start", "job", "instance", "tenant"] };
     form.extend(texts.iter().filter_map(|name| Some((*name, matches.get_one::<String>(name)?.clone()))));
@@ -72,7 +72,7 @@ fn progress(status: &ClusterStatus, number: usize) -> WaitState {
 }
 
 /// Returns the lines about the newest era, the next one, and whether the cluster should grow.
-pub fn status_lines(status: &ClusterStatus) -> Vec<String> {
+pub(super) fn status_lines(status: &ClusterStatus) -> Vec<String> {
     let mut lines = Vec::from_iter(status.eras.last().map(describe));
     if let Some(next) = &status.next_era {
         lines.push(format!("being prepared ({}):\n{}", remaining_work(status), describe(&next.era)));

@@ -22,7 +22,7 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 const WIDTH_DEFAULT: usize = 80;
 
 /// The parameters of a wait for a cluster change.
-pub struct Wait<'a> {
+pub(super) struct Wait<'a> {
     pub client: &'a Client,
     pub timeout: Option<Duration>,
     /// The first status revision that includes the change.
@@ -34,7 +34,10 @@ pub struct Wait<'a> {
 impl Wait<'_> {
     /// Polls until `look` reports success or failure, the user presses Ctrl-C, or the timeout expires. `look` receives
     /// the status both parsed and as raw JSON.
-    pub async fn until_done(self, look: impl Fn(&ClusterStatus, &Value) -> WaitState) -> anyhow::Result<ExitCode> {
+    pub(super) async fn until_done(
+        self,
+        look: impl Fn(&ClusterStatus, &Value) -> WaitState,
+    ) -> anyhow::Result<ExitCode> {
         let mut line = Line::default();
         let interrupted = tokio::signal::ctrl_c();
         let given_up = async {

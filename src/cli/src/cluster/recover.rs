@@ -15,7 +15,7 @@ use super::super::server::install_crypto;
 use super::confirm;
 use super::wait_state::count;
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("recover")
         .about("Make a working cluster from one stopped node, after the disks of a quorum are lost")
         .arg(
@@ -40,7 +40,7 @@ pub fn command() -> Command {
         )
 }
 
-pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     install_crypto();
     // Damage that is found on the disk is reported in the log.
     log::init("warn", log::Format::Logfmt);

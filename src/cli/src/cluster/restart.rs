@@ -13,7 +13,7 @@ use super::super::print_line;
 use super::wait_state::{WaitState, count};
 use super::{confirm, wait};
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("restart-partitions")
         .about("Restart lost partitions from a surviving replica, or else from the object store")
         .arg(
@@ -43,7 +43,7 @@ struct Restart {
     source: RestartSource,
 }
 
-pub async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let asked: Vec<u16> = matches.get_many("partition").into_iter().flatten().copied().collect();
     let planned = request(client, &asked, Some(("dry_run", "true".to_owned()))).await?.partitions;
     if planned.is_empty() {

@@ -6,7 +6,7 @@ use pharos_cluster::status::{ClusterStatus, NodeName, PartitionStatus};
 use super::wait_state::{WaitState, count};
 
 /// Returns whether `node` can stop now.
-pub fn can_stop(status: &ClusterStatus, node: &NodeName) -> WaitState {
+pub(super) fn can_stop(status: &ClusterStatus, node: &NodeName) -> WaitState {
     let partitions = status.partitions.iter().filter(|partition| partition_needs(status, partition, node)).count();
     let voters: Vec<_> = status.metadata.voters.iter().map(|voter| (voter, is_up(status, voter))).collect();
     let mut groups = Vec::new();
@@ -20,7 +20,7 @@ pub fn can_stop(status: &ClusterStatus, node: &NodeName) -> WaitState {
 }
 
 /// Returns whether the cluster can be cut to `nodes` nodes without stopping one that holds replicas.
-pub fn can_shrink(status: &ClusterStatus, nodes: usize) -> WaitState {
+pub(super) fn can_shrink(status: &ClusterStatus, nodes: usize) -> WaitState {
     match status.nodes.iter().filter(|node| node.replicas + node.coming > 0).count() {
         holding if holding <= nodes => WaitState::Done(format!("the replicas are on {}", count(holding, "node"))),
         holding => WaitState::Failed(format!(

@@ -22,7 +22,7 @@ const REMARKABLE_MAX: usize = 10;
 
 /// Formats the whole status. Lists every partition if `all_partitions` is set, and otherwise only those with a problem
 /// or a move.
-pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: bool) -> String {
+pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: bool) -> String {
     let mut parts = vec![headline(status), summary(status)];
     let problems = status.problems();
     parts.extend((!problems.is_empty()).then(|| problems.join("\n")));

@@ -8,7 +8,7 @@ use super::wait_state::WaitState;
 
 /// The configuration that the nodes are expected to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExpectedConfig {
+pub(super) enum ExpectedConfig {
     /// This version of the document, or a newer one.
     Document(u64),
     /// Each node's own file, because the document was removed.
@@ -17,7 +17,7 @@ pub enum ExpectedConfig {
 
 /// Returns how far the nodes are with applying `wanted`. Unreachable nodes are not waited for, because they apply the
 /// newest version when they return. `status_json` is the raw JSON of the status.
-pub fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfig) -> WaitState {
+pub(super) fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfig) -> WaitState {
     let (mut waited_for, mut refusing, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for (at, node) in status.nodes.iter().enumerate() {
         let name = node.id.short(status.nodes.iter().map(|node| &node.id));

@@ -8,7 +8,7 @@ const NAMED_MAX: usize = 4;
 
 /// The result of one poll of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WaitState {
+pub(super) enum WaitState {
     Waits {
         /// The remaining work.
         left: String,
@@ -19,7 +19,7 @@ pub enum WaitState {
     Failed(String),
 }
 
-pub fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
+pub(super) fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
     let name = node.as_str();
     let Some(member) = status.nodes.iter().find(|member| member.id == *node) else {
         return WaitState::Failed(format!("node {name} was removed during the drain"));
@@ -46,7 +46,7 @@ pub fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
     waits(left, moves(status.partitions.iter().filter(own)), status)
 }
 
-pub fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
+pub(super) fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
     let name = node.as_str();
     if status.nodes.iter().any(|member| member.id == *node) {
         return WaitState::Failed(format!("node {name} is still a member"));
@@ -76,7 +76,7 @@ fn names(partition: &PartitionStatus, node: &NodeName) -> bool {
 }
 
 /// Returns the progress towards the target placement.
-pub fn rebalance(status: &ClusterStatus) -> WaitState {
+pub(super) fn rebalance(status: &ClusterStatus) -> WaitState {
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some());
     let (in_flight, left) = (moving.clone().count(), status.left);
     let draining = status.drains.iter().filter(|drain| !drain.done).count();

@@ -8,17 +8,17 @@ use pharos_discovery::monitors::Converted;
 /// The first line of every generated file. Files without it were not generated here and are never deleted.
 const MARK: &str = "# Made by `pharos convert`: changes get lost.\n";
 
-pub struct Folder {
+pub(super) struct Folder {
     path: PathBuf,
 }
 
 impl Folder {
-    pub fn new(path: &Path) -> Self {
+    pub(super) fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
     /// Writes the converted files and deletes stale generated ones. Returns the number of files that changed.
-    pub fn write(&self, converted: &Converted) -> io::Result<usize> {
+    pub(super) fn write(&self, converted: &Converted) -> io::Result<usize> {
         let rules = self.path.join("rules");
         std::fs::create_dir_all(&rules)?;
         let mut changes = 0;

@@ -16,11 +16,11 @@ const PART_BYTES: usize = 8 << 20;
 
 /// The series of a block, grouped by partition and sorted by labels.
 #[derive(Debug)]
-pub struct SeriesByPartition(pub Vec<Vec<SeriesRef>>);
+pub(super) struct SeriesByPartition(pub Vec<Vec<SeriesRef>>);
 
 impl SeriesByPartition {
     /// Reads the whole index once. The result takes eight bytes per series.
-    pub fn read(
+    pub(super) fn read(
         files: &BlockFiles,
         external_labels: &LabelSet,
         tenant: &TenantId,
@@ -59,7 +59,7 @@ fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
 
 /// The state that all parts of a block share.
 #[derive(Debug)]
-pub struct PartSource {
+pub(super) struct PartSource {
     pub name: String,
     pub files: BlockFiles,
     pub external_labels: LabelSet,
@@ -69,7 +69,7 @@ pub struct PartSource {
 
 /// Produces the parts of one partition in order.
 #[derive(Debug)]
-pub struct Parts {
+pub(super) struct Parts {
     source: Arc<PartSource>,
     segments: Segments<File>,
     partition: u16,
@@ -81,7 +81,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    pub fn new(
+    pub(super) fn new(
         source: Arc<PartSource>,
         segments: Segments<File>,
         partition: u16,
@@ -95,7 +95,7 @@ impl Parts {
     }
 
     /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
-    pub fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
+    pub(super) fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
         let end_ms = self.source.span.end_ms;
         while self.next.until_ms < end_ms {
             let start_ms = self.next.until_ms;

@@ -11,7 +11,7 @@ use super::super::eprint_line;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub struct Progress {
+pub(super) struct Progress {
     began: Instant,
     printed_at: Mutex<Instant>,
     /// The size of all blocks. `bytes_done` is the size of the finished ones.
@@ -21,14 +21,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(bytes: u64) -> Self {
+    pub(super) fn new(bytes: u64) -> Self {
         let (began, none) = (Instant::now(), AtomicU64::default);
         Self { began, printed_at: Mutex::new(began), bytes, bytes_done: none(), samples: none() }
     }
 
     /// Counts newly imported samples and periodically prints the progress. `sent` is the number of bytes sent of the
     /// current block.
-    pub fn add(&self, samples: u64, sent: u64) {
+    pub(super) fn add(&self, samples: u64, sent: u64) {
         let all = self.samples.fetch_add(samples, Ordering::Relaxed) + samples;
         let mut printed_at = self.printed_at.lock();
         if printed_at.elapsed() >= INTERVAL {
@@ -39,11 +39,11 @@ impl Progress {
         }
     }
 
-    pub fn end_block(&self, bytes: u64) {
+    pub(super) fn end_block(&self, bytes: u64) {
         self.bytes_done.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let (samples, seconds) = (self.samples.load(Ordering::Relaxed), self.began.elapsed().as_secs_f64());
         format!("imported {samples} samples in {seconds:.1} s")
     }

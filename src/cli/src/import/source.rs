@@ -16,7 +16,7 @@ use prometheus::Registry;
 use super::super::server::install_crypto;
 
 #[derive(Debug)]
-pub enum BlockSource {
+pub(super) enum BlockSource {
     Folder,
     Bucket {
         bucket: Box<Bucket>,
@@ -26,7 +26,7 @@ pub enum BlockSource {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct RemoteBlock {
+pub(super) struct RemoteBlock {
     /// The key prefix of the block. It is empty or ends with a slash.
     prefix: String,
     /// The files that the import reads, with their sizes in bytes.
@@ -34,7 +34,7 @@ pub struct RemoteBlock {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum DownloadError {
+pub(super) enum DownloadError {
     #[error(transparent)]
     Object(#[from] ObjectError),
     #[error("cannot write to {}: --download-dir needs room for the largest block", .0.display())]
@@ -43,7 +43,7 @@ pub enum DownloadError {
 
 /// A downloaded block, which is deleted on drop.
 #[derive(Debug)]
-pub struct Download(PathBuf);
+pub(super) struct Download(PathBuf);
 
 impl Drop for Download {
     fn drop(&mut self) {
@@ -54,7 +54,10 @@ impl Drop for Download {
 
 impl BlockSource {
     /// Opens the source. Also returns each block, or the reason why it cannot be read.
-    pub async fn open(location: &Path, download_dir: &Path) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
+    pub(super) async fn open(
+        location: &Path,
+        download_dir: &Path,
+    ) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
         let Some(url) = location.to_str().filter(|location| location.contains("://")) else {
             let open = |path: PathBuf| {
                 Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
@@ -79,7 +82,7 @@ impl BlockSource {
     }
 
     /// Downloads the files of a block to `block.path`. Does nothing for a local directory.
-    pub async fn fetch(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
+    pub(super) async fn fetch(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
         let Self::Bucket { bucket, blocks } = self else { return Ok(None) };
         let (remote, failed) = (&blocks[&block.path], |error| DownloadError::Disk(block.path.clone(), error));
         let download = Download(block.path.clone());

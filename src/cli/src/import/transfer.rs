@@ -33,7 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The reason why a block was not imported, or only in part.
 #[derive(Debug, thiserror::Error)]
-pub enum TransferError {
+pub(super) enum TransferError {
     #[error(transparent)]
     Block(#[from] BlockError),
     #[error(transparent)]
@@ -44,7 +44,7 @@ pub enum TransferError {
 
 /// The result of importing a block.
 #[derive(Debug)]
-pub enum BlockOutcome {
+pub(super) enum BlockOutcome {
     /// The block was imported. `refused` describes the samples that were rejected, and why.
     Imported {
         samples: u64,
@@ -63,7 +63,7 @@ struct Totals {
 
 /// An import into one cluster.
 #[derive(Debug)]
-pub struct Transfer {
+pub(super) struct Transfer {
     source: BlockSource,
     client: Client,
     tenant: TenantId,
@@ -72,11 +72,11 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    pub fn new(source: BlockSource, client: Client, tenant: TenantId, newest_ms: TimestampMs) -> Self {
+    pub(super) fn new(source: BlockSource, client: Client, tenant: TenantId, newest_ms: TimestampMs) -> Self {
         Self { source, client, tenant, newest_ms }
     }
 
-    pub async fn block(&self, block: &Block, progress: &Progress) -> Result<BlockOutcome, TransferError> {
+    pub(super) async fn block(&self, block: &Block, progress: &Progress) -> Result<BlockOutcome, TransferError> {
         let meta = &block.meta;
         if meta.resolution_ms() > 0 {
             return Ok(BlockOutcome::Refused("it is downsampled: import the raw blocks".to_owned()));

@@ -7,7 +7,7 @@ use serde_json::Value;
 const FIGURES: [&str; 3] = ["series", "samples", "bytes"];
 
 /// Formats the `data` of an `explain` response. The measured columns appear only if the query was run.
-pub fn table(plan: &Value) -> Table {
+pub(super) fn table(plan: &Value) -> Table {
     let analyzed = plan.get("measured").is_some();
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);

@@ -16,7 +16,7 @@ use super::opened::OpenedStore;
 /// Number of files that are checked concurrently.
 const FILES_AT_ONCE: usize = 8;
 
-pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let depth = if matches.get_flag("deep") { CheckDepth::Data } else { CheckDepth::Index };
     let files = opened.files();
     let checks = files.iter().map(|(manifest, file)| async move {
@@ -59,7 +59,7 @@ pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<E
 
 /// A problem with a file, and the tenant and partition that the file belongs to.
 #[derive(Serialize, Deserialize)]
-pub struct Problem {
+pub(super) struct Problem {
     pub tenant: String,
     pub partition: u16,
     #[serde(flatten)]
@@ -88,7 +88,7 @@ impl fmt::Display for OtherObjects {
     }
 }
 
-pub fn table(found: &[Problem]) -> String {
+pub(super) fn table(found: &[Problem]) -> String {
     let mut table = plain(&["problem", "tenant", "from", "to", "samples", "object", "reason"]);
     for Problem { tenant, finding, .. } in found {
         let problem = match finding.kind {

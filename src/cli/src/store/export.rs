@@ -24,7 +24,7 @@ const BLOCK_MS: i64 = 7 * 24 * 3600 * 1000;
 const STABLE_NAME_CHARS: usize = 18;
 
 /// Returns the `export` command. `store` already has the arguments that select the data.
-pub fn command(store: Command) -> Command {
+pub(super) fn command(store: Command) -> Command {
     store
         .about("Export samples as Prometheus TSDB blocks, which Thanos and Mimir can also read")
         .arg(
@@ -65,7 +65,7 @@ struct Export<'a> {
     matcher_sets: Vec<Vec<Matcher>>,
 }
 
-pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = matches.get_one::<PathBuf>("folder").expect("clap requires the folder");
     let selectors: Vec<String> = matches.get_many("match").into_iter().flatten().cloned().collect();
     let parse = |selector: &String| {

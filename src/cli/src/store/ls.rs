@@ -12,7 +12,7 @@ use super::super::{print_line, print_text};
 use super::opened::OpenedStore;
 use super::sql;
 
-pub fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let files = opened.files();
     if matches.get_flag("sql") {
         print_text(sql::statement(opened, &files)?)?;

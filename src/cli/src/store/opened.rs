@@ -20,7 +20,7 @@ const OBJECTS_DIR: &str = "objects";
 const ROOT: &str = "v1";
 
 /// An open store, with the tenant and time range that the user selected.
-pub struct OpenedStore {
+pub(super) struct OpenedStore {
     pub bucket: Bucket,
     /// The URL or directory that precedes the key of each object.
     pub base: String,
@@ -30,7 +30,7 @@ pub struct OpenedStore {
 }
 
 impl OpenedStore {
-    pub async fn open(location: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
+    pub(super) async fn open(location: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
         install_crypto();
         let tenant = tenant.map(TenantId::new).transpose()?;
         let (url, base) = match location.strip_prefix("file://").or((!location.contains("://")).then_some(location)) {
@@ -54,7 +54,7 @@ impl OpenedStore {
     }
 
     /// Reloads the list of data files.
-    pub async fn read_again(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn read_again(&mut self) -> anyhow::Result<()> {
         self.contents = StoreContents::read(&self.bucket).await?;
         Ok(())
     }
@@ -64,17 +64,17 @@ impl OpenedStore {
     }
 
     /// Returns the manifests of the selected tenants.
-    pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
+    pub(super) fn manifests(&self) -> impl Iterator<Item = &Manifest> {
         self.contents.manifests.iter().filter(|manifest| self.is_asked_for(&manifest.tenant))
     }
 
     /// Returns the unreadable manifests of the selected tenants.
-    pub fn unreadable(&self) -> impl Iterator<Item = &UnreadableManifest> {
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = &UnreadableManifest> {
         self.contents.unreadable.iter().filter(|lost| self.is_asked_for(&lost.tenant))
     }
 
     /// Returns the selected data files, including downsampled ones, sorted by tenant, time and partition.
-    pub fn files(&self) -> Vec<(&Manifest, &FileEntry)> {
+    pub(super) fn files(&self) -> Vec<(&Manifest, &FileEntry)> {
         let mut files: Vec<_> =
             self.manifests().flat_map(|manifest| manifest.all_files().map(move |file| (manifest, file))).collect();
         files.retain(|(_, file)| TimeRange::new(file.min_ts, file.max_ts).overlaps(self.range));

@@ -18,7 +18,7 @@ use super::check::{Problem, table};
 /// Timeout of one request. It is long because the node may have to read all data.
 const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("repair")
         .about("Rebuild corrupt indexes and remove lost data files from the manifests of a running cluster")
         .arg(
@@ -48,7 +48,7 @@ struct Checked {
     problems: Vec<Problem>,
 }
 
-pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = matches.get_one::<String>("url").expect("it has a default");
     let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
     let deep = matches.get_flag("deep");

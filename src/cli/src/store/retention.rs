@@ -21,7 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// How long a push waits for the preview.
 const REPORT_MAX: Duration = Duration::from_secs(20);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("retention")
         .about("Show the retention rules and the data that they would delete now")
         .arg(
@@ -47,7 +47,7 @@ pub fn command() -> Command {
         .arg(config_file_arg())
 }
 
-pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = matches.get_one::<String>("url").expect("it has a default");
     let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
     let read = |file: &PathBuf| read_text(&Disk, Path::new(file)).with_context(|| format!("read {}", file.display()));
@@ -65,7 +65,7 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 /// Prints to standard error what the rules in `text` would delete. A push must also work while the bucket is down, so
 /// a failure is only a warning.
-pub async fn report_deletions(client: &Client, text: &str) {
+pub(crate) async fn report_deletions(client: &Client, text: &str) {
     let form = [("rules", text.to_owned())];
     let problem = match tokio::time::timeout(REPORT_MAX, client.post("status/retention", &form)).await {
         Ok(Ok(answer)) => return eprint_line(table(answer["data"]["rules"].as_array().map_or(&[], Vec::as_slice))),

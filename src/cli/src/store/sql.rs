@@ -24,13 +24,13 @@ fn with_samples<'a>(files: &[Listed<'a>]) -> anyhow::Result<Vec<Listed<'a>>> {
 }
 
 /// Formats the paths of the raw data files, one per line.
-pub fn paths(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
+pub(super) fn paths(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
     Ok(with_samples(files)?.iter().map(|(_, file)| format!("{}/{}\n", opened.base, file.key)).collect())
 }
 
 /// Returns a DuckDB statement that yields one row per sample. Labels are laid out as in the files, where frequent
 /// labels have their own columns.
-pub fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
+pub(super) fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
     let files = with_samples(files)?;
     let (from, to) = (files.iter().map(|(_, file)| file.min_ts).min(), files.iter().map(|(_, file)| file.max_ts).max());
     let mut text = format!(

@@ -18,7 +18,7 @@ const FILES_AT_ONCE: usize = 8;
 /// Usage by tenant or by label value, largest first.
 type Ranking = Vec<(String, Usage)>;
 
-pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let label = matches.get_one::<String>("by").expect("it has a default");
     let limit = matches.get_one::<usize>("limit").copied().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let files = opened.files();

@@ -9,7 +9,7 @@ use pharos_template::go_duration;
 use super::super::eprint_line;
 use super::store::MemoryStore;
 
-pub async fn print_all(store: &MemoryStore, test: &Test) {
+pub(super) async fn print_all(store: &MemoryStore, test: &Test) {
     // Round the range up to whole seconds.
     let length_ms = (test.length_ms() / 1000 + 1) * 1000;
     let length = go_duration(length_ms * 1_000_000);

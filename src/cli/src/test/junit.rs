@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 /// The tests of one file.
 #[derive(Debug, Default)]
-pub struct Suite {
+pub(super) struct Suite {
     name: String,
     /// The start time, in the format `2006-01-02T15:04:05`.
     pub timestamp: String,
@@ -20,26 +20,26 @@ struct Case {
 }
 
 impl Suite {
-    pub fn new(name: String) -> Self {
+    pub(super) fn new(name: String) -> Self {
         Self { name, ..Self::default() }
     }
 
-    pub fn add(&mut self, name: String, failures: Vec<String>) {
+    pub(super) fn add(&mut self, name: String, failures: Vec<String>) {
         self.cases.push(Case { name, failures, error: None });
     }
 
     /// Records that none of the file's tests could be run.
-    pub fn abort(&mut self, error: String) {
+    pub(super) fn abort(&mut self, error: String) {
         self.cases.push(Case { name: "unknown".to_owned(), error: Some(error), ..Case::default() });
     }
 
     /// Returns all failures and errors.
-    pub fn problems(&self) -> Vec<&str> {
+    pub(super) fn problems(&self) -> Vec<&str> {
         self.cases.iter().flat_map(|case| case.failures.iter().chain(&case.error)).map(String::as_str).collect()
     }
 }
 
-pub fn xml(suites: &[Suite]) -> String {
+pub(super) fn xml(suites: &[Suite]) -> String {
     let mut out = "<testsuites>".to_owned();
     for suite in suites {
         let Suite { name, timestamp, cases } = suite;

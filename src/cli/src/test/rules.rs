@@ -25,7 +25,7 @@ use super::junit::{self, Suite};
 use super::store::MemoryStore;
 use super::{dump, runtime};
 
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("rules")
         .about("Run unit tests for rules")
         .arg(files_arg())
@@ -60,7 +60,7 @@ struct Settings {
     engine: EngineOptions,
 }
 
-pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let files: Vec<PathBuf> = files(matches).cloned().collect();
     want_files(&files)?;
     let patterns: Vec<&str> = matches.get_many::<String>("run").into_iter().flatten().map(String::as_str).collect();

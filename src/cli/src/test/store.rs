@@ -15,20 +15,20 @@ use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, Value};
 use pharos_rules::store::{NewSample, RejectedSample, Store};
 
 #[derive(Debug)]
-pub struct MemoryStore {
+pub(super) struct MemoryStore {
     series: MemorySource,
     engine: Engine,
     newest: Mutex<HashMap<LabelSet, (TimestampMs, Point)>>,
 }
 
 impl MemoryStore {
-    pub fn new(options: EngineOptions) -> Result<Self, QueryError> {
+    pub(super) fn new(options: EngineOptions) -> Result<Self, QueryError> {
         let series = MemorySource::new(1);
         let engine = Engine::new(Arc::new(series.clone()), options, Arc::new(SystemClock::default()))?;
         Ok(Self { series, engine, newest: Mutex::default() })
     }
 
-    pub async fn value(&self, expression: &str, at: TimestampMs) -> Result<Value, QueryError> {
+    pub(super) async fn value(&self, expression: &str, at: TimestampMs) -> Result<Value, QueryError> {
         let outcome = self.engine.instant(&TenantId::anonymous(), expression, at, QueryOptions::default()).await?;
         Ok(outcome.value)
     }

@@ -1,7 +1,7 @@
 //! Finds the name of the user who runs the command.
 
 /// Returns the user's name, or an empty string if the system does not know it.
-pub fn username() -> String {
+pub(super) fn username() -> String {
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     let id = rustix::process::getuid().as_raw().to_string();
     // Users from a directory service are not in `/etc/passwd`.

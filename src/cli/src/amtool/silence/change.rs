@@ -15,7 +15,7 @@ use super::query::show;
 /// The default duration of a silence.
 const DURATION: &str = "1h";
 
-pub async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
+pub(super) async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let texts = values::matcher_texts(matches, "matchers", session.grammar);
     let matchers: Vec<Matcher> = values::matchers(&texts, session.grammar)?.iter().map(to_api_matcher).collect();
     if matchers.is_empty() {
@@ -44,7 +44,7 @@ pub async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
     Ok(())
 }
 
-pub async fn update(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
+pub(super) async fn update(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let mut updated = Vec::new();
     for id in ids(matches)? {
         let mut known = session.api.silence(&id).await?;
@@ -66,7 +66,7 @@ pub async fn update(session: &Session, matches: &ArgMatches) -> anyhow::Result<(
     show(session, matches, &mut updated)
 }
 
-pub async fn expire(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
+pub(super) async fn expire(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     for id in ids(matches)? {
         session.api.expire_silence(&id).await?;
     }

@@ -24,7 +24,7 @@ const SILENCES_OF_REQUEST: usize = 100;
 /// The keys that a posted silence may have. All other keys are set by the Alertmanager.
 const KEYS: [&str; 7] = ["id", "annotations", "comment", "createdBy", "endsAt", "matchers", "startsAt"];
 
-pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
+pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let file = values::one(matches, "file");
     let bytes = read(file)?;
     if let Some(kept) = kept(file, &bytes) {

@@ -29,7 +29,7 @@ impl Choice<'_> {
     }
 }
 
-pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
+pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let choice = Choice {
         expired: matches.get_flag("expired"),
         within: values::one(matches, "within").map(values::span).transpose()?.filter(|within| !within.is_zero()),
@@ -44,7 +44,7 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
 }
 
 /// Prints the silences, or only their ids with `--quiet`.
-pub fn show(session: &Session, matches: &ArgMatches, silences: &mut [KnownSilence]) -> anyhow::Result<()> {
+pub(super) fn show(session: &Session, matches: &ArgMatches, silences: &mut [KnownSilence]) -> anyhow::Result<()> {
     if matches.get_flag("quiet") {
         silences.iter().try_for_each(|known| print_line(&known.id))?;
     } else {

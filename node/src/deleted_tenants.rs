@@ -14,8 +14,8 @@ use pharos_model::supervisor::Need;
 use pharos_model::{TenantId, metrics};
 use pharos_query::Engine;
 use pharos_replica::deletion_markers;
+use pharos_replica::tasks::Tasks;
 use prometheus::{IntGauge, Registry};
-use tokio_util::sync::CancellationToken;
 
 use crate::Node;
 
@@ -28,17 +28,15 @@ pub(crate) struct DeletionTasks {
 }
 
 impl DeletionTasks {
-    /// Runs until `stop` is cancelled. A step that is cut short is repeated later.
-    pub(crate) fn start(self, stop: CancellationToken, registry: &Registry) -> prometheus::Result<()> {
+    /// Starts the work. A step that is cut short is repeated later.
+    pub(crate) fn start(self, tasks: &Tasks, registry: &Registry) -> prometheus::Result<()> {
         let Self { node, engine, metadata, delete_delay } = self;
         let deleting = metrics::gauge(registry, "pharos_tenant_deletions", "Tenants whose deletion has not finished.")?;
-        let (supervisor, caches) =
-            (node.supervisor().clone(), Caches { node: node.clone(), engine, metadata, deleting });
-        let task = supervisor.run("tenant-deletion", Need::Optional, move || {
-            let (working, forgetting) = (Worker::new(node.local.clone(), delete_delay).run(), caches.clone().follow());
-            futures::future::join(working.boxed(), forgetting.boxed()).map(drop)
+        let caches = Caches { node, engine, metadata, deleting };
+        tasks.spawn("tenant-deletion", Need::Optional, caches, move |caches| {
+            let working = Worker::new(caches.node.local.clone(), delete_delay).run();
+            futures::future::join(working.boxed(), caches.follow().boxed()).map(drop)
         });
-        tokio::spawn(stop.run_until_cancelled_owned(task));
         Ok(())
     }
 }

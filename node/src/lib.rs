@@ -51,7 +51,6 @@ use pharos_maintenance::eras::Eras;
 use pharos_maintenance::open_error::OpenError;
 use pharos_maintenance::retention::Retention;
 use pharos_maintenance::store_monitor::StoreMonitor;
-use pharos_maintenance::tasks::Tasks;
 use pharos_maintenance::{Admin, retention_rules};
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, LabelSet, NodeId, Opaque, Supervisor, TenantId, TimestampMs};
@@ -63,6 +62,7 @@ use pharos_remote_write::manager::RemoteWrite;
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::ownership::OwnedPartitions;
+use pharos_replica::tasks::Tasks;
 use pharos_storage::manifest::{CommitError, Manifest};
 use pharos_write::guard::MemoryGuard;
 use pharos_write::pushgateway::Pushgateway;
@@ -71,7 +71,6 @@ use pharos_write::tenant_limits::{self, TenantLimits};
 use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::flags::ServerFlags;
 use alerting::alertmanager::OwnAlertmanager;
@@ -111,16 +110,13 @@ pub struct Node {
     peer_api: Arc<PeerApi>,
     router: Arc<WriteRouter>,
     guard: Arc<MemoryGuard>,
-    /// The task that renews the plan of the memory guard.
-    measuring: AbortOnDropHandle<()>,
     limits: Arc<TenantLimits>,
     usage: UsageSource,
-    /// The task that reports the usage of rate limits to the other nodes.
-    reporting: AbortOnDropHandle<()>,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
     memory: MemoryBudget,
     stall: parking_lot::Mutex<alerting::health::Stall>,
+    /// The tasks that run until the node closes.
     tasks: Tasks,
     eras: Eras,
     supervisor: Supervisor,
@@ -262,9 +258,7 @@ impl Node {
 
     /// Finishes the work that was accepted and closes the WAL.
     pub async fn close(&self) {
-        self.measuring.abort();
-        self.reporting.abort();
-        self.tasks.stop().await;
+        self.tasks.shutdown().await;
         match &self.member {
             Some(member) => member.shutdown().await,
             None => self.cluster.shutdown().await,
@@ -300,7 +294,8 @@ pub struct Services {
     pub alertmanager: Arc<OwnAlertmanager>,
     /// The rules and Alertmanagers of the tenants other than `anonymous`.
     pub tenants: tenants::Tenants,
-    _alerting_health: AbortOnDropHandle<()>,
+    /// The tasks that end as soon as the shutdown begins.
+    tasks: Tasks,
     /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,
     /// The senders that forward ingested samples to remote write endpoints.

@@ -43,7 +43,7 @@ pub async fn stop_accepting(app: &App) {
     app.stop.cancel();
     // Stop rules before scraping, or they would see the scraped series as missing.
     info!("Stopping rule manager...");
-    tokio::join!(app.rules.manager().stop(), app.tenants.stop_rules());
+    tokio::join!(app.rules.manager().stop(), app.tenants.stop_rules(), app.tasks.shutdown());
     let leaving = async {
         info!("Stopping scrape manager...");
         if let Some(scraping) = app.scraping.lock().await.take() {

@@ -19,7 +19,7 @@ use pharos_maintenance::retention::Retention;
 use pharos_maintenance::snapshot::SnapshotDir;
 use pharos_maintenance::state_backup::StateBackup;
 use pharos_maintenance::store_monitor::{StoreMonitor, open_bucket};
-use pharos_maintenance::tasks::{Damage, Maintenance, RaftHeadLog, Tasks, merges_at_once};
+use pharos_maintenance::tasks::{Damage, Maintenance, RaftHeadLog, merges_at_once};
 use pharos_memory::MemoryBudget;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, Supervisor};
@@ -32,6 +32,7 @@ use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::shippers::Shippers;
 use pharos_replica::stores::{StoreOptions, Stores};
+use pharos_replica::tasks::Tasks;
 use pharos_replica::{disk_cache, disk_space};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::disk_cache::DiskCacheMetrics;
@@ -48,7 +49,6 @@ use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::Node;
 use crate::memory_budget::MemoryShares;
@@ -123,11 +123,10 @@ impl Node {
             context;
         let guard =
             MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
-        let measuring = guard.clone();
-        let measuring = supervisor.run("memory", Need::Optional, move || measuring.clone().run());
+        let tasks = Tasks::new(supervisor.clone());
+        tasks.spawn("memory", Need::Optional, guard.clone(), MemoryGuard::run);
         let limits = Arc::new(TenantLimits::new(config.series_limit, clock.clone(), &registry)?);
-        let (reported, peers) = (limits.clone(), locator.clone());
-        let reporting = supervisor.run("rates", Need::Optional, move || reported.clone().report(peers.clone()));
+        tasks.spawn("rates", Need::Optional, (limits.clone(), locator.clone()), |(limits, peers)| limits.report(peers));
         let usage = UsageSource {
             local: local.clone(),
             limits: limits.clone(),
@@ -171,7 +170,8 @@ impl Node {
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
         };
-        let tasks = Tasks::start(maintenance, store_monitor.clone(), &supervisor);
+        maintenance.start(&tasks);
+        store_monitor.start(&tasks);
         let eras = Eras {
             local: local.clone(),
             liveness: locator.liveness.clone(),
@@ -182,8 +182,8 @@ impl Node {
             backed_up: state_backup.backed_up_era(),
         };
         if !config.is_only_alertmanager {
-            tasks.back_up_state(state_backup.clone(), bucket.clone(), &supervisor);
-            tasks.change_eras(eras.clone(), &supervisor);
+            tasks.spawn("state-backup", Need::Optional, (state_backup.clone(), bucket), |(backup, to)| backup.run(to));
+            tasks.spawn("eras", Need::Optional, eras.clone(), Eras::run);
         }
         let admin = Admin {
             local: local.clone(),
@@ -199,10 +199,8 @@ impl Node {
             eras,
             admin,
             guard,
-            measuring: AbortOnDropHandle::new(tokio::spawn(measuring)),
             limits,
             usage,
-            reporting: AbortOnDropHandle::new(tokio::spawn(reporting)),
             tasks,
             store_monitor,
             stall: Mutex::default(),

@@ -24,6 +24,7 @@ use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
 use pharos_remote_write::manager::{Origin, RemoteWrite};
 use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics};
 use pharos_replica::applied_version::AppliedVersion;
+use pharos_replica::tasks::Tasks;
 use pharos_write::ha_log::HomePartitions;
 use pharos_write::remote_write::LedPartitions;
 use pharos_write::tenant_limits;
@@ -218,7 +219,7 @@ pub async fn open(
         external_url,
         has_rules: !flags.node.is_only_alertmanager && !flags.node.is_query_node(),
     };
-    let alerting_health = health_monitor.start(&registry)?;
+    health_monitor.start(&registry)?;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     let deletions = DeletionTasks {
         node: node.clone(),
@@ -226,7 +227,8 @@ pub async fn open(
         metadata: receiver.metadata().clone(),
         delete_delay: flags.node.object_delete_delay,
     };
-    deletions.start(begun.stop.clone(), &registry)?;
+    let tasks = Tasks::new(node.supervisor().clone());
+    deletions.start(&tasks, &registry)?;
     config_metrics.show(&config);
     config::publish(&config, &node);
     let app = App::new(Services {
@@ -255,7 +257,7 @@ pub async fn open(
         alertmanagers,
         alertmanager,
         tenants,
-        _alerting_health: alerting_health,
+        tasks,
         remote_read_clients,
         remote_write,
         scraping: tokio::sync::Mutex::new(Some(scraping)),

@@ -14,7 +14,6 @@ use pharos_model::{BlockSpan, Clock, Era, NodeId, SpreadTarget, TenantId, Timest
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_write::guard::MemoryGuard;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 /// Series that move are in memory twice for some hours. Up to this part of the budget for heads, that stays below the
@@ -104,8 +103,8 @@ impl Eras {
         Ok(number)
     }
 
-    pub async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(futures::future::join(self.prepare_eras(), self.spread_huge_targets())).await;
+    pub async fn run(self) {
+        futures::future::join(self.prepare_eras(), self.spread_huge_targets()).await;
     }
 
     /// Returns the active nodes that are alive.

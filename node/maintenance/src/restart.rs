@@ -17,7 +17,6 @@ use pharos_replica::{deletion_markers, dropped_tenants, fence};
 use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::record::{self, AppendLimits, AppendRecordBuilder};
 use pharos_storage::shipping::{Replay, Replayed};
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 /// Interval between checks for partitions to restart.
@@ -25,22 +24,19 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed attempt, which may have read the whole partition.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Carries out the restarts that the metadata assigns to this node.
-pub(crate) async fn restart_loop(local: Arc<LocalPartitions>, stop: CancellationToken) {
-    let work = async {
-        loop {
-            let mut pause = CHECK_INTERVAL;
-            for partition in local.cluster.pending_restarts() {
-                if let Err(error) = restart(&local, partition).await {
-                    warn!(%partition, error = with_causes(&*error), "cannot restart a lost partition yet, retrying");
-                    pause = RETRY_INTERVAL;
-                }
+/// Carries out the restarts that the metadata assigns to this node. A restart that is cut short is repeated at the
+/// next start.
+pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
+    loop {
+        let mut pause = CHECK_INTERVAL;
+        for partition in local.cluster.pending_restarts() {
+            if let Err(error) = restart(&local, partition).await {
+                warn!(%partition, error = with_causes(&*error), "cannot restart a lost partition yet, retrying");
+                pause = RETRY_INTERVAL;
             }
-            tokio::time::sleep(pause).await;
         }
-    };
-    // A restart that is cut short is repeated at the next start.
-    stop.run_until_cancelled(work).await;
+        tokio::time::sleep(pause).await;
+    }
 }
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {

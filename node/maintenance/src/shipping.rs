@@ -15,7 +15,6 @@ use pharos_replica::peers::client::method;
 use pharos_storage::shipping::Shipper;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::Admin;
@@ -75,9 +74,12 @@ pub fn report(local: &LocalPartitions) -> ShippingReport {
     ShippingReport { interval_seconds, partitions: partitions.collect() }
 }
 
-/// Ships until `stop` is cancelled, and then ships what remains.
-pub(crate) async fn ship_loop(local: Arc<LocalPartitions>, stop: CancellationToken) {
-    stop.run_until_cancelled(futures::future::join(ship_all(&local), update_gauges(&local))).await;
+pub(crate) async fn ship_loop(local: Arc<LocalPartitions>) {
+    futures::future::join(ship_all(&local), update_gauges(&local)).await;
+}
+
+/// Ships what remains after [`ship_loop`] has been cancelled.
+pub(crate) async fn ship_remainder(local: Arc<LocalPartitions>) {
     let shippers = local.shippers.all();
     let finished = timeout(FINISH_TIMEOUT, join_all(shippers.iter().map(|shipper| shipper.finish()))).await;
     if !finished.is_ok_and(|results| results.iter().all(Result::is_ok)) {

@@ -23,7 +23,6 @@ use pharos_storage::restore::StateObjects;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::census;
@@ -92,8 +91,8 @@ impl StateBackup {
         self.next_era.subscribe()
     }
 
-    /// Keeps the backup in `bucket` up to date until `stop` is cancelled. The census runs here, because it waits for it.
-    pub async fn run(self, bucket: Bucket, stop: CancellationToken) {
+    /// Keeps the backup in `bucket` up to date. The census runs here, because it waits for it.
+    pub async fn run(self, bucket: Bucket) {
         let (registry, backed_up) = watch::channel(RegistryStatus::default());
         let backups = async {
             let (mut saved, mut is_failing) = (None, false);
@@ -123,7 +122,7 @@ impl StateBackup {
                 }
             }
         };
-        stop.run_until_cancelled(futures::future::join(backups, census::run(&self.cluster, backed_up))).await;
+        futures::future::join(backups, census::run(&self.cluster, backed_up)).await;
     }
 
     fn local_contents(&self) -> Contents {

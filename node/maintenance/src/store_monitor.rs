@@ -11,11 +11,12 @@ use std::time::Duration;
 use pharos_cluster::node::RaftNode;
 use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
+use pharos_model::supervisor::Need;
 use pharos_replica::config::NodeConfig;
+use pharos_replica::tasks::Tasks;
 use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics, UnverifiedBucket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::disk_counter::DiskCounter;
@@ -103,8 +104,14 @@ impl StoreMonitor {
         self.store_is_newer(found.expect("the sender outlives this call")).into()
     }
 
-    /// Checks the store periodically until `stop` is cancelled, and then ends the retries of other tasks' requests.
-    pub async fn run(self, stop: CancellationToken) {
+    /// Checks the store periodically. A shutdown ends the retries of all requests to the store.
+    pub fn start(&self, tasks: &Tasks) {
+        tasks.spawn("object-store", Need::Optional, self.clone(), Self::run);
+        let bucket = self.bucket().clone();
+        tasks.on_shutdown("object-store", async move { bucket.begin_shutdown() });
+    }
+
+    async fn run(self) {
         let checks = async {
             if !self.store.is_released() {
                 self.report(self.check().await.err());
@@ -115,8 +122,7 @@ impl StoreMonitor {
                 self.report(self.check().await.err());
             }
         };
-        stop.run_until_cancelled(futures::future::join(checks, self.count())).await;
-        self.bucket().begin_shutdown();
+        futures::future::join(checks, self.count()).await;
     }
 
     /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.

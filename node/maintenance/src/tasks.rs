@@ -17,31 +17,26 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, PartitionId, Supervisor, TenantId, TimestampMs};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::tasks::Tasks;
 use pharos_replica::{disk_cache, fence, file_sizes};
 use pharos_storage::manifest::PointerError;
 use pharos_storage::metrics::StorageMetrics;
-use pharos_storage::object::Bucket;
 use pharos_storage::retention::{Notice, SeriesExpiry, Verdict};
 use pharos_storage::seal::{HeadLog, HeadLogError};
 use pharos_storage::select::PartitionReader;
 use pharos_write::router::WriteRouter;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 pub use self::compaction::{has_downsampled, merges_at_once};
 pub use self::damage::Damage;
 use self::sealing::IdleTimes;
-use super::eras::Eras;
 use super::newest_samples::NewestSamples;
 use super::restart::restart_loop;
 use crate::retention::Retention;
-use crate::shipping::ship_loop;
-use crate::state_backup::StateBackup;
-use crate::store_monitor::StoreMonitor;
+use crate::shipping::{ship_loop, ship_remainder};
 
 /// Number of checks for sealing and compaction work per block duration. The interval is clamped to the bounds below.
 const SEAL_LOOKS_PER_BLOCK: u32 = 60;
@@ -78,102 +73,12 @@ pub struct Maintenance {
     pub expiry: SeriesExpiry,
 }
 
-/// The running maintenance tasks. When they are cancelled, they stop between two steps.
-#[derive(Debug)]
-pub struct Tasks {
-    stop: CancellationToken,
-    running: Mutex<Vec<JoinHandle<()>>>,
-}
-
-impl Tasks {
-    pub fn start(maintenance: Maintenance, store_monitor: StoreMonitor, supervisor: &Supervisor) -> Self {
-        let stop = CancellationToken::new();
-        let maintenance = Arc::new(maintenance);
-        let keeping = (maintenance.clock_file.clone(), stop.clone());
-        let restarting = (maintenance.local.clone(), stop.clone());
-        let restarting =
-            supervisor.run("restart", Need::Optional, move || restart_loop(restarting.0.clone(), restarting.1.clone()));
-        let compacting = (maintenance.clone(), stop.clone());
-        let aborting = (maintenance.clone(), stop.clone());
-        let late = (maintenance.clone(), stop.clone());
-        let shipping = (maintenance.local.clone(), stop.clone());
-        let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
-        let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
-        // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
-        let sealing =
-            supervisor.run("seal", Need::Optional, move || sealing::seal_loop(sealing.0.clone(), sealing.1.clone()));
-        let flushing =
-            supervisor.run("flush", Need::Optional, move || flush_loop(flushing.0.clone(), flushing.1.clone()));
-        let compacting = supervisor.run("compact", Need::Optional, move || {
-            compaction::compact_loop(compacting.0.clone(), compacting.1.clone())
-        });
-        let late =
-            supervisor.run("late", Need::Optional, move || late::flush_late_loop(late.0.clone(), late.1.clone()));
-        let keeping = supervisor.run("time", Need::Optional, move || keep_time(keeping.0.clone(), keeping.1.clone()));
-        let caching = supervisor.run("cache", Need::Optional, move || {
-            disk_cache::follow_loop(caching.0.clone(), caching.1, caching.2.clone())
-        });
-        let aborting = supervisor
-            .run("uploads", Need::Optional, move || abort_uploads_loop(aborting.0.clone(), aborting.1.clone()));
-        let shipping =
-            supervisor.run("ship", Need::Optional, move || ship_loop(shipping.0.clone(), shipping.1.clone()));
-        let checking = stop.clone();
-        let checking =
-            supervisor.run("object-store", Need::Optional, move || store_monitor.clone().run(checking.clone()));
-        let running = vec![
-            tokio::spawn(checking),
-            tokio::spawn(sealing),
-            tokio::spawn(late),
-            tokio::spawn(shipping),
-            tokio::spawn(flushing),
-            tokio::spawn(restarting),
-            tokio::spawn(compacting),
-            tokio::spawn(keeping),
-            tokio::spawn(caching),
-            tokio::spawn(aborting),
-        ];
-        Self { stop, running: Mutex::new(running) }
-    }
-
-    /// Adds the task that backs up documents and silences to `bucket`.
-    pub fn back_up_state(&self, backup: StateBackup, bucket: Bucket, supervisor: &Supervisor) {
-        let stop = self.stop.clone();
-        let task =
-            supervisor.run("state-backup", Need::Optional, move || backup.clone().run(bucket.clone(), stop.clone()));
-        self.running.lock().push(tokio::spawn(task));
-    }
-
-    /// Adds the task that prepares new eras and spreads huge targets.
-    pub fn change_eras(&self, eras: Eras, supervisor: &Supervisor) {
-        let stop = self.stop.clone();
-        let task = supervisor.run("eras", Need::Optional, move || eras.clone().run(stop.clone()));
-        self.running.lock().push(tokio::spawn(task));
-    }
-
-    /// Stops the tasks and waits for the steps in progress. Every step can be repeated, so no work stays half done
-    /// permanently.
-    pub async fn stop(&self) {
-        self.stop.cancel();
-        let running = std::mem::take(&mut *self.running.lock());
-        for task in running {
-            if let Err(error) = task.await {
-                warn!(%error, "a maintenance task failed");
-            }
-        }
-    }
-}
-
 /// Returns the interval between checks for work that each new block causes.
 fn look_pause(seal_interval: Duration) -> Duration {
     (seal_interval / SEAL_LOOKS_PER_BLOCK).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
 }
 
-/// Periodically persists the node's clock state, and once more on shutdown.
-async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = clock_file.clone().run() => {}
-    }
+async fn save_clock(clock_file: ClockFile) {
     match tokio::task::spawn_blocking(move || clock_file.save()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => warn!(%error, "cannot persist the clock state"),
@@ -183,25 +88,16 @@ async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
 
 /// Aborts abandoned uploads at startup and once a day. Every node does this, because the node that started an upload
 /// may never return.
-async fn abort_uploads_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    let work = async {
-        loop {
-            maintenance.local.catalogs.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
-            tokio::time::sleep(UPLOAD_SEARCH_PAUSE).await;
-        }
-    };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = work => {}
+async fn abort_uploads_loop(maintenance: Arc<Maintenance>) {
+    loop {
+        maintenance.local.catalogs.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
+        tokio::time::sleep(UPLOAD_SEARCH_PAUSE).await;
     }
 }
 
-async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+async fn flush_loop(maintenance: Arc<Maintenance>) {
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(FLUSH_RETRY) => {}
-        }
+        tokio::time::sleep(FLUSH_RETRY).await;
         let stores = maintenance.local.stores.all();
         for (_, partition) in stores.into_iter().filter(|(_, partition)| partition.check_writable().is_err()) {
             match tokio::task::spawn_blocking(move || partition.flush()).await {
@@ -214,6 +110,24 @@ async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
 }
 
 impl Maintenance {
+    /// Starts the tasks. A shutdown abandons the steps in progress, because every step can be repeated.
+    pub fn start(self, tasks: &Tasks) {
+        let (local, clock_file, pause) = (self.local.clone(), self.clock_file.clone(), look_pause(self.seal_interval));
+        let maintenance = Arc::new(self);
+        // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
+        tasks.spawn("seal", Need::Optional, maintenance.clone(), sealing::seal_loop);
+        tasks.spawn("late", Need::Optional, maintenance.clone(), late::flush_late_loop);
+        tasks.spawn("flush", Need::Optional, maintenance.clone(), flush_loop);
+        tasks.spawn("compact", Need::Optional, maintenance.clone(), compaction::compact_loop);
+        tasks.spawn("uploads", Need::Optional, maintenance, abort_uploads_loop);
+        tasks.spawn("restart", Need::Optional, local.clone(), restart_loop);
+        tasks.spawn("cache", Need::Optional, local.clone(), move |local| disk_cache::follow_loop(local, pause));
+        tasks.spawn("ship", Need::Optional, local.clone(), ship_loop);
+        tasks.on_shutdown("ship", ship_remainder(local));
+        tasks.spawn("time", Need::Optional, clock_file.clone(), ClockFile::run);
+        tasks.on_shutdown("time", save_clock(clock_file));
+    }
+
     /// Releases the partitions that this node does not lead. Their files are counted in the leader's gauges.
     fn resign(&self) {
         self.local.resign();
@@ -288,8 +202,39 @@ mod wrong_clock_tests;
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::Supervisor;
+    use prometheus::Registry;
+    use tokio::io::{AsyncBufReadExt, BufReader};
+    use tokio::net::TcpListener;
+    use tokio::time::{Instant, sleep};
+
     use super::wrong_clock_tests::{Cluster, HOUR_MS};
     use super::*;
+
+    #[tokio::test]
+    async fn a_shutdown_abandons_a_seal_while_the_object_store_hangs() {
+        let store = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut cluster = Cluster::with_store(1, Some(store.local_addr().unwrap())).await;
+        let now_ms = cluster.first.clock.now_ms();
+        assert_eq!(cluster.append("m", &[now_ms - 36 * HOUR_MS, now_ms - 30 * HOUR_MS]).await, 0);
+        cluster.first.seal_interval = SEAL_LOOK_MIN * SEAL_LOOKS_PER_BLOCK;
+        let clock_file = cluster.first.clock_file.clone();
+        let tasks = Tasks::new(Supervisor::register(&Registry::new(), cluster.first.clock.clone(), sleep).unwrap());
+        cluster.first.start(&tasks);
+        // The store never responds. Only the seal sends it a request that concerns the tenant.
+        let (mut connections, mut request) = (Vec::new(), String::new());
+        while !request.contains("anonymous") {
+            let mut connection = BufReader::new(store.accept().await.unwrap().0);
+            connection.read_line(&mut request).await.unwrap();
+            connections.push(connection);
+        }
+
+        tokio::time::pause();
+        let began = Instant::now();
+        tasks.shutdown().await;
+        assert_eq!(began.elapsed().as_secs(), 0);
+        assert!(clock_file.load().is_some(), "the final steps have run");
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_size_that_was_taken_back_gives_a_days_notice_again() {

@@ -7,7 +7,6 @@ use pharos_fs::Disk;
 use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
 use pharos_storage::manifest::CommitError;
 use pharos_storage::select::ReadError;
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::config::NodeConfig;
@@ -43,17 +42,13 @@ fn default_bytes(free: Option<u64>, cached: u64) -> u64 {
 }
 
 /// Keeps the indexes of this node's replicas in the disk cache, starting when the node starts.
-pub async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
-    let work = async {
-        while local.cache.has_disk() {
-            if let Err(error) = follow(&local).await {
-                warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch indexes on demand");
-            }
-            tokio::time::sleep(local.pass_pause(pause)).await;
+pub async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration) {
+    while local.cache.has_disk() {
+        if let Err(error) = follow(&local).await {
+            warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch indexes on demand");
         }
-        std::future::pending().await
-    };
-    stop.run_until_cancelled(work).await.unwrap_or(())
+        tokio::time::sleep(local.pass_pause(pause)).await;
+    }
 }
 
 async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {

@@ -22,5 +22,6 @@ pub mod disk_space;
 pub mod file_sizes;
 mod off_thread;
 pub mod peers;
+pub mod tasks;
 
 pub use off_thread::off_thread;

@@ -12,7 +12,8 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Clock, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
+
+use crate::tasks::Tasks;
 
 /// Interval for checking that the other replicas of a partition are still reachable. Leadership changes are seen
 /// immediately.
@@ -29,7 +30,7 @@ pub struct OwnedPartitions {
     meta: MetaClient,
     led: Arc<ArcSwap<Led>>,
     changes: watch::Receiver<u64>,
-    _watching: Arc<AbortOnDropHandle<()>>,
+    _watching: Arc<Tasks>,
 }
 
 /// The state that ownership depends on.
@@ -68,20 +69,13 @@ impl OwnedPartitions {
     ) -> Self {
         let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock)));
         let (sender, changes) = watch::channel(0);
-        let (leader, kept) = (Arc::clone(cluster), Arc::clone(&led));
-        let watching = supervisor.run("scrape-ownership", Need::Vital, move || {
-            keep(Arc::clone(&leader), Arc::clone(&kept), clock.clone(), sender.clone())
+        let watching = Tasks::new(supervisor.clone());
+        let state = (Arc::clone(cluster), Arc::clone(&led), clock, sender);
+        watching.spawn("scrape-ownership", Need::Vital, state, |(cluster, led, clock, sender)| {
+            keep(cluster, led, clock, sender)
         });
-        let watching = tokio::spawn(watching);
         let partitions = cluster.cluster().partitions;
-        Self {
-            tenant,
-            partitions,
-            meta: cluster.meta().clone(),
-            led,
-            changes,
-            _watching: Arc::new(AbortOnDropHandle::new(watching)),
-        }
+        Self { tenant, partitions, meta: cluster.meta().clone(), led, changes, _watching: Arc::new(watching) }
     }
 
     /// Returns the share of another tenant, which the same task keeps up to date.

@@ -21,7 +21,6 @@ use pharos_fs::{Disk, read_text};
 use pharos_model::supervisor::Need;
 use pharos_rules::configured_group::ConfiguredGroup;
 use prometheus::Registry;
-use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
 
 use crate::Node;
@@ -86,13 +85,7 @@ pub struct OwnAlertmanager {
     silences: Arc<ClusterSilences>,
     pub(super) history: Option<HistoryRecorder>,
     rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
-    running: OnceLock<Running>,
-}
-
-#[derive(Debug)]
-struct Running {
-    alertmanager: Alertmanager,
-    _tasks: [AbortOnDropHandle<()>; 2],
+    running: OnceLock<Alertmanager>,
 }
 
 impl OwnAlertmanager {
@@ -172,7 +165,7 @@ impl OwnAlertmanager {
 
     /// Returns the running Alertmanager, or `None` if there is no configuration.
     pub fn get(&self) -> Option<&Alertmanager> {
-        self.running.get().map(|running| &running.alertmanager)
+        self.running.get()
     }
 
     /// Reads and validates the configuration that should be in effect, if there is one.
@@ -248,7 +241,7 @@ impl OwnAlertmanager {
         let Some(Checked { source, config, senders, templates }) = checked else { return Ok(()) };
         let version = source.version;
         match self.running.get() {
-            Some(running) => running.alertmanager.apply(config, version, senders),
+            Some(running) => running.apply(config, version, senders),
             None => self.start(ActiveConfig::new(config, version), senders)?,
         }
         self.metrics.loaded(&source.text, self.node.clock().now_ms());
@@ -287,21 +280,17 @@ impl OwnAlertmanager {
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());
         alertmanager.set_rule_groups(&self.rule_groups.lock());
         self.take_over_log(&alertmanager);
-        let supervisor = self.node.supervisor();
-        let (running, following, node) = (alertmanager.clone(), alertmanager.clone(), self.node.clone());
         // Load the silences before the first flush, which would otherwise send notifications for silenced alerts.
-        let (silences, current) = (self.silences.clone(), self.silences.read(Clone::clone));
+        let current = self.silences.read(Clone::clone);
         alertmanager.change_silences(|silences| *silences = current);
-        let tasks = [
-            tokio::spawn(supervisor.run("alertmanager-dispatch", Need::Optional, move || running.clone().run())),
-            tokio::spawn(supervisor.run("alertmanager-silences", Need::Optional, move || {
-                follow_silences(node.clone(), following.clone(), silences.clone())
-            })),
-        ];
+        self.node.tasks.spawn("alertmanager-dispatch", Need::Optional, alertmanager.clone(), Alertmanager::run);
+        let state = (self.node.clone(), alertmanager.clone(), self.silences.clone());
+        self.node.tasks.spawn("alertmanager-silences", Need::Optional, state, |(node, alertmanager, silences)| {
+            follow_silences(node, alertmanager, silences)
+        });
         self.node.receive_alert_messages(alertmanager.clone());
         self.metrics.watch(&alertmanager);
-        let running = Running { alertmanager, _tasks: tasks.map(AbortOnDropHandle::new) };
-        assert!(self.running.set(running).is_ok(), "configurations are applied one after the other");
+        assert!(self.running.set(alertmanager).is_ok(), "configurations are applied one after the other");
         Ok(())
     }
 

@@ -74,12 +74,11 @@ struct Previous {
 }
 
 impl HealthMonitor {
-    pub(crate) fn start(self, registry: &Registry) -> Result<AbortOnDropHandle<()>, prometheus::Error> {
+    pub(crate) fn start(&self, registry: &Registry) -> prometheus::Result<()> {
         let help = "Whether rules keep their firing alerts from being resolved, because recent samples may be missing.";
         let held = metrics::register(registry, IntGauge::new("pharos_rule_alerts_held", help)?)?;
-        let supervisor = self.node.supervisor().clone();
-        let run = supervisor.run("alerting-health", Need::Optional, move || self.clone().run(held.clone()));
-        Ok(AbortOnDropHandle::new(tokio::spawn(run)))
+        self.node.tasks.spawn("alerting-health", Need::Optional, (self.clone(), held), |(it, held)| it.run(held));
+        Ok(())
     }
 
     async fn run(self, held: IntGauge) {

@@ -2,6 +2,7 @@
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
 use clap::ArgMatches;
 use pharos_http::process;
@@ -12,6 +13,9 @@ use pharos_template::local_zone;
 use tracing::{error, info, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
+
+/// How long the process waits for abandoned file operations before it exits. They may hang with their file system.
+const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     serve(ServerFlags::from_matches(matches))
@@ -52,6 +56,7 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
         .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
         .build()?;
     let outcome = runtime.block_on(process::run(flags));
+    runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
     Ok(match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(ServerError::App(error @ StartError::Config { .. })) => {

@@ -12,7 +12,6 @@ use pharos_storage::retention::{
     ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, SeriesRetention, newest_ms,
 };
 use pharos_storage::select::PartitionReader;
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
@@ -61,27 +60,21 @@ pub fn has_downsampled(protocol: u32) -> bool {
     protocol >= DOWNSAMPLED_FILES_SINCE
 }
 
-/// Runs compaction until `stop` is cancelled. A merge in progress is abandoned, and the next leader starts it again.
-pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+/// Runs compaction. A merge that a shutdown interrupts is repeated by the next leader.
+pub(super) async fn compact_loop(maintenance: Arc<Maintenance>) {
     let pause = look_pause(maintenance.seal_interval);
-    let work = async {
-        let mut had_space = true;
-        loop {
-            tokio::time::sleep(maintenance.local.pass_pause(pause)).await;
-            let has_space = maintenance.retention.available_bytes() != Some(0);
-            maintenance.metrics.compaction_paused.set(i64::from(!has_space));
-            if had_space && !has_space {
-                warn!(
-                    "compaction is paused: less than a tenth of the disk with the data files is free. No data is lost. Free disk space or shorten the retention"
-                );
-            }
-            had_space = has_space;
-            maintenance.compact().await;
+    let mut had_space = true;
+    loop {
+        tokio::time::sleep(maintenance.local.pass_pause(pause)).await;
+        let has_space = maintenance.retention.available_bytes() != Some(0);
+        maintenance.metrics.compaction_paused.set(i64::from(!has_space));
+        if had_space && !has_space {
+            warn!(
+                "compaction is paused: less than a tenth of the disk with the data files is free. No data is lost. Free disk space or shorten the retention"
+            );
         }
-    };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = work => {}
+        had_space = has_space;
+        maintenance.compact().await;
     }
 }
 

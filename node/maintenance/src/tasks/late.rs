@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_storage::seal::LateFlusher;
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Damage, Maintenance, RaftHeadLog};
@@ -18,15 +17,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// rewrite the files of its time more often, and its samples are as safe as those of the head.
 const AGE_PARTS: u64 = 4;
 
-/// Runs until `stop` is cancelled. A flush in progress is abandoned, and the next leader repeats it.
-pub(super) async fn flush_late_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+/// A flush that a shutdown interrupts is repeated by the next leader.
+pub(super) async fn flush_late_loop(maintenance: Arc<Maintenance>) {
     let damage = Damage::default();
-    let work = async {
-        loop {
-            tokio::time::sleep(maintenance.flush_late(&damage).await).await;
-        }
-    };
-    stop.run_until_cancelled(work).await;
+    loop {
+        tokio::time::sleep(maintenance.flush_late(&damage).await).await;
+    }
 }
 
 impl Maintenance {

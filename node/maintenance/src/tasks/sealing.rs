@@ -14,7 +14,6 @@ use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
 use pharos_storage::retention::Keep;
 use pharos_storage::seal::{SealReport, SealWork, Sealer};
 use pharos_storage::select::PartitionReader;
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, RaftHeadLog, SMALL_SERIES_MAX, look_pause};
@@ -48,25 +47,25 @@ impl IdleTimes {
     }
 }
 
-pub(super) async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+pub(super) async fn seal_loop(maintenance: Arc<Maintenance>) {
     let pause = look_pause(maintenance.seal_interval);
-    while stop.run_until_cancelled(tokio::time::sleep(maintenance.local.pass_pause(pause))).await.is_some() {
-        maintenance.seal(&stop).await;
+    loop {
+        tokio::time::sleep(maintenance.local.pass_pause(pause)).await;
+        maintenance.seal().await;
     }
 }
 
 impl Maintenance {
     /// Makes one pass. A failure is logged and retried in the next.
-    pub(super) async fn seal(&self, stop: &CancellationToken) {
+    pub(super) async fn seal(&self) {
         self.resign();
         let after_ms = self.expired_by_size_until().await;
         self.local.report_damage();
         let (newest, mut deferred) = (NewestSamples::default(), Vec::new());
         for (reader, owner) in self.local.led_partitions() {
             let partition = reader.catalog().partition();
-            let pass = PartitionPass { maintenance: self, newest: &newest, stop, reader, owner, after_ms };
-            let Some(planned) = stop.run_until_cancelled(pass.plan()).await else { return };
-            match planned {
+            let pass = PartitionPass { maintenance: self, newest: &newest, reader, owner, after_ms };
+            match pass.plan().await {
                 Ok(Plan { large, small, takeovers }) => {
                     pass.run_all(large, 1).await;
                     pass.run_all(small, SMALL_SEALS_AT_ONCE).await;
@@ -102,7 +101,6 @@ struct Listed {
 struct PartitionPass<'a> {
     maintenance: &'a Maintenance,
     newest: &'a NewestSamples,
-    stop: &'a CancellationToken,
     reader: PartitionReader,
     owner: WriterTerm,
     /// Files that end at or before this time exceed the retention size.
@@ -166,7 +164,7 @@ impl PartitionPass<'_> {
     async fn run(&self, tenant: TenantId) {
         let Maintenance { local, clock, damage, .. } = self.maintenance;
         let (partition, now) = (self.reader.catalog().partition(), clock.monotonic());
-        if self.stop.is_cancelled() || local.owner(partition) != Some(self.owner) {
+        if local.owner(partition) != Some(self.owner) {
             return;
         }
         let mut sealer = self.sealer(&tenant, self.reader.partition().extent(&tenant));
@@ -247,7 +245,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn sealed_tenants_have_no_work_and_a_new_leader_takes_them_over_in_batches() {
         let cluster = Cluster::of(1).await;
-        let (maintenance, stop, newest) = (&cluster.first, &CancellationToken::new(), &NewestSamples::default());
+        let (maintenance, newest) = (&cluster.first, &NewestSamples::default());
         let tenants = TAKEOVERS_MAX + 3;
         for (number, age_ms) in (0..tenants).flat_map(|number| [(number, 36 * HOUR_MS), (number, 30 * HOUR_MS)]) {
             let sample = Sample { ts: maintenance.clock.now_ms() - age_ms, value: 1.0 };
@@ -258,14 +256,14 @@ mod tests {
         let planned = async |later_terms: u64| {
             let (reader, mut owner) = maintenance.local.led_partitions().remove(0);
             owner.term += later_terms;
-            let plan = PartitionPass { maintenance, newest, stop, reader, owner, after_ms: None }.plan().await.unwrap();
+            let plan = PartitionPass { maintenance, newest, reader, owner, after_ms: None }.plan().await.unwrap();
             [plan.large.len(), plan.small.len(), plan.takeovers.len()]
         };
         assert_eq!(planned(0).await, [0, tenants, 0]);
-        maintenance.seal(stop).await;
+        maintenance.seal().await;
         assert_eq!(maintenance.metrics.blocks_loaded.get(), tenants as i64);
         // The second pass looks for orphans beside the first files.
-        maintenance.seal(stop).await;
+        maintenance.seal().await;
         assert_eq!(planned(0).await, [0, 0, 0]);
         assert_eq!(planned(1).await, [0, 0, TAKEOVERS_MAX]);
     }

@@ -4,6 +4,8 @@
 //! The first node has the wrong clock. It also does all the work: it scrapes, accepts pushed samples, seals and
 //! deletes. The other nodes only report their time.
 
+use std::net::SocketAddr;
+
 use pharos_append::{FreshSample, SampleBatch, Sink};
 use pharos_cluster::agreed_clock::{AgreedClock, Answers, ClockMetrics, OtherClock};
 use pharos_cluster::checkpoint::CheckpointPolicy;
@@ -12,7 +14,7 @@ use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNod
 use pharos_cluster::proposer::ProposerOptions;
 use pharos_fs::Disk;
 use pharos_model::clock::{Certainty, ManualClock};
-use pharos_model::{LabelSet, Matcher, NodeId, Sample, TimeRange};
+use pharos_model::{LabelSet, Matcher, NodeId, Sample, Supervisor, TimeRange};
 use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::shippers::Shippers;
@@ -59,6 +61,11 @@ fn clock() -> (Arc<ManualClock>, Arc<AgreedClock>) {
 
 impl Cluster {
     pub(super) async fn of(nodes: usize) -> Self {
+        Self::with_store(nodes, None).await
+    }
+
+    /// The object store is the S3 server at `s3`, or else a directory.
+    pub(super) async fn with_store(nodes: usize, s3: Option<SocketAddr>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let clocks: Vec<_> = (0..nodes).map(|_| clock()).collect();
         let first: Arc<dyn Clock> = clocks[0].1.clone();
@@ -84,12 +91,22 @@ impl Cluster {
         let node_dir = NodeDir::lock(Arc::new(Disk), &dir.path().join("node")).unwrap();
         let cluster = Arc::new(RaftNode::open(node_dir, options, stores.opener()).await.unwrap());
         let registry = Registry::new();
-        let (url, metrics) =
-            (format!("file://{}", dir.path().join("objects").display()), StorageMetrics::register(&registry));
+        let (url, environment) = match s3 {
+            Some(address) => {
+                let endpoint = format!("http://{address}");
+                let variables = [
+                    ("AWS_ENDPOINT_URL", &*endpoint),
+                    ("AWS_ACCESS_KEY_ID", "id"),
+                    ("AWS_SECRET_ACCESS_KEY", "secret"),
+                ];
+                ("s3://bucket".to_owned(), variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec())
+            }
+            None => (format!("file://{}", dir.path().join("objects").display()), Vec::new()),
+        };
         let object_metrics = ObjectMetrics::register(&registry).unwrap();
-        let bucket = Bucket::open(&url, [], Arc::new(Disk), object_metrics).unwrap();
+        let bucket = Bucket::open(&url, environment, Arc::new(Disk), object_metrics).unwrap();
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
-        let metrics = metrics.unwrap();
+        let metrics = StorageMetrics::register(&registry).unwrap();
         let shipping = ShippingContext::new(None, 0, first.clone(), &registry).unwrap();
         let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
@@ -134,7 +151,7 @@ impl Cluster {
         }
     }
 
-    async fn append(&self, name: &str, times: &[i64]) -> usize {
+    pub(super) async fn append(&self, name: &str, times: &[i64]) -> usize {
         let labels = LabelSet::from_pairs([("__name__", name)]);
         let fresh = times.iter().map(|&ts| FreshSample { labels: labels.clone(), sample: Sample { ts, value: 1.0 } });
         let batch = SampleBatch { fresh: fresh.collect(), ..SampleBatch::default() };
@@ -153,7 +170,7 @@ impl Cluster {
             self.compare();
             self.append("scraped", &[clock.now_ms()]).await;
             self.push(&clock).await;
-            self.first.seal(&CancellationToken::new()).await;
+            self.first.seal().await;
             self.first.compact().await;
         }
     }

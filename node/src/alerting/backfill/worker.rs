@@ -54,8 +54,7 @@ pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Re
             "Errors after which a backfill job was retried or has failed.",
         )?,
     };
-    let task = app.node.supervisor().run("backfill", Need::Optional, move || worker.clone().run());
-    tokio::spawn(app.stop.clone().run_until_cancelled_owned(task));
+    app.tasks.spawn("backfill", Need::Optional, worker, Worker::run);
     Ok(())
 }
 

@@ -18,9 +18,9 @@ use pharos_fs::{Disk, FileSystem};
 use pharos_model::TenantId;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
+use pharos_replica::tasks::Tasks;
 use pharos_write::tenant_limits::Keys;
 use tokio::task::block_in_place;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::group_names;
 use super::services::Service;
@@ -53,7 +53,7 @@ struct Running {
     instance: AlertmanagerInstance,
     /// The revision of the configuration, and the limits, that the instance was built from.
     built_from: (u64, Keys),
-    task: AbortOnDropHandle<()>,
+    task: Tasks,
 }
 
 impl Context {
@@ -170,10 +170,10 @@ impl TenantAlertmanager {
         Alertmanager::open(node.id().0, &dir, settings, config, senders, peers, node.clock().clone())
     }
 
-    fn run(&self, alertmanager: Alertmanager) -> AbortOnDropHandle<()> {
-        let supervisor = self.context.node.supervisor();
-        let run = supervisor.run("tenant-alertmanager", Need::Optional, move || alertmanager.clone().run());
-        AbortOnDropHandle::new(tokio::spawn(run))
+    fn run(&self, alertmanager: Alertmanager) -> Tasks {
+        let tasks = Tasks::new(self.context.node.supervisor().clone());
+        tasks.spawn("tenant-alertmanager", Need::Optional, alertmanager, Alertmanager::run);
+        tasks
     }
 
     fn set_rule_groups(&self, alertmanager: &Alertmanager, config: &TenantConfig) {

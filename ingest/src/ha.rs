@@ -11,7 +11,7 @@ mod pair;
 mod settings;
 mod tracker;
 
-pub use elections::{Elections, RECORD_KIND};
+pub use elections::Elections;
 pub use pair::{Pair, Slice};
 pub use settings::Settings;
 pub(crate) use tracker::Verdict;

@@ -1,6 +1,6 @@
 //! The commands that change a partition, as encoded in its Raft log, and the responses from applying them.
 //!
-//! The Raft log treats a command as an opaque byte string. The first byte is its kind. A new layout gets a new kind, so
+//! The Raft log treats a command as an opaque byte string. The first byte is its [`RecordKind`]. A new layout gets a new kind, so
 //! that logs written by older versions stay readable. Layout: `docs/format/append-record.md`. The decoder treats bytes
 //! from a disk or a peer as untrusted: its memory is bounded, and it returns errors instead of panicking.
 
@@ -25,7 +25,7 @@ pub use crate::start_timestamps::StartTimestampMode;
 pub(crate) use response::{encode_delete_answer, encode_malformed_answer, encode_reference_time};
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed};
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{RecordKind, TenantId, TimestampMs};
 
 /// Identifies a series within one partition. It is assigned when the first sample of the series is applied and is never
 /// reused. A reference to a removed series is reported as stale.
@@ -48,22 +48,6 @@ pub enum RecordError {
     #[error("the partition could not read the command")]
     RejectedAsMalformed,
 }
-
-const KIND_APPEND: u8 = 1;
-const KIND_SEAL_FLOOR: u8 = 2;
-const KIND_DROP_COVERED: u8 = 3;
-const KIND_DELETE_SERIES: u8 = 4;
-const KIND_APPEND_MIXED: u8 = 5;
-const KIND_APPEND_STARTED: u8 = 6;
-const KIND_APPEND_TIMED: u8 = 7;
-const KIND_APPEND_DELTA: u8 = 8;
-const KIND_APPEND_CEILING: u8 = 9;
-const KIND_REMOVE_SERIES: u8 = 10;
-const KIND_APPEND_VERSION_7: u8 = 14;
-const KIND_FREEZE_LATE: u8 = 15;
-const KIND_DROP_LATE: u8 = 16;
-const KIND_READ_REFERENCE_TIME: u8 = 17;
-const KIND_DROP_TENANT: u8 = 20;
 
 /// One decoded command.
 #[derive(Clone, Debug)]
@@ -105,26 +89,27 @@ pub enum Command {
 impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader::new(bytes);
-        let kind = reader.u8("command kind")?;
+        let byte = reader.u8("command kind")?;
         let tenant = decode_tenant(&mut reader)?;
+        let kind = RecordKind::from_byte(byte).ok_or(RecordError::UnknownKind(byte))?;
         match kind {
-            KIND_APPEND
-            | KIND_APPEND_MIXED
-            | KIND_APPEND_STARTED
-            | KIND_APPEND_TIMED
-            | KIND_APPEND_DELTA
-            | KIND_APPEND_CEILING
-            | KIND_APPEND_VERSION_7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
-            KIND_SEAL_FLOOR => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),
-            KIND_DROP_COVERED => Ok(Self::DropCovered { tenant, until_ms: reader.signed("drop floor")? }),
-            KIND_DELETE_SERIES | KIND_REMOVE_SERIES => {
+            RecordKind::Append
+            | RecordKind::AppendMixed
+            | RecordKind::AppendStarted
+            | RecordKind::AppendTimed
+            | RecordKind::AppendDelta
+            | RecordKind::AppendCeiling
+            | RecordKind::AppendVersion7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
+            RecordKind::SealFloor => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),
+            RecordKind::DropCovered => Ok(Self::DropCovered { tenant, until_ms: reader.signed("drop floor")? }),
+            RecordKind::DeleteSeries | RecordKind::RemoveSeries => {
                 DeleteCommand::decode_body(kind, tenant, &mut reader).map(Self::DeleteSeries)
             }
-            KIND_FREEZE_LATE => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
-            KIND_DROP_LATE => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
-            KIND_DROP_TENANT => Ok(Self::DropTenant { tenant }),
-            KIND_READ_REFERENCE_TIME => Ok(Self::ReadReferenceTime { tenant }),
-            other => Err(RecordError::UnknownKind(other)),
+            RecordKind::FreezeLate => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
+            RecordKind::DropLate => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
+            RecordKind::DropTenant => Ok(Self::DropTenant { tenant }),
+            RecordKind::ReadReferenceTime => Ok(Self::ReadReferenceTime { tenant }),
+            _ => Err(RecordError::UnknownKind(byte)),
         }
     }
 
@@ -147,18 +132,24 @@ impl Command {
 /// commands remove series.
 pub(crate) fn may_scan_head(command: &[u8]) -> bool {
     matches!(
-        command.first(),
-        Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES | KIND_REMOVE_SERIES | KIND_DROP_LATE | KIND_DROP_TENANT))
+        RecordKind::of(command),
+        Some(
+            RecordKind::DropCovered
+                | RecordKind::DeleteSeries
+                | RecordKind::RemoveSeries
+                | RecordKind::DropLate
+                | RecordKind::DropTenant
+        )
     )
 }
 
 /// Returns whether a command drops samples from a head because data files hold them.
 pub(crate) fn is_drop_covered(command: &[u8]) -> bool {
-    matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DROP_LATE)))
+    matches!(RecordKind::of(command), Some(RecordKind::DropCovered | RecordKind::DropLate))
 }
 
-fn begin(kind: u8, tenant: &TenantId) -> Vec<u8> {
-    let mut out = vec![kind];
+fn begin(kind: RecordKind, tenant: &TenantId) -> Vec<u8> {
+    let mut out = vec![kind as u8];
     put_prefixed(&mut out, tenant.as_str().as_bytes());
     out
 }

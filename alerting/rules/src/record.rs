@@ -18,7 +18,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::alert::{Alert, RestoredAlert};
 use super::group::{Group, Rule};
 
-pub use bytes::{Command, RECORD_KIND};
+pub use bytes::Command;
 pub use pharos_model::binary::Malformed;
 
 /// Identifies a tenant's rule group, by names that are the same on all nodes.

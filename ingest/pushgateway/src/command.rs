@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use pharos_model::RecordKind;
 use prost::Message;
 
 use crate::family::{LabelPair, MetricFamily};
-
-/// The first byte of a Pushgateway command. Samples, rule groups and remote write use other values.
-pub const RECORD_KIND: u8 = 130;
 
 /// The grouping key: the labels that identify a group.
 pub type Labels = BTreeMap<String, String>;
@@ -100,7 +98,7 @@ impl Command {
             Change::Delete { group } => (DELETE, pairs(group), Vec::new()),
             Change::Wipe => (WIPE, Vec::new(), Vec::new()),
         };
-        let mut bytes = vec![RECORD_KIND];
+        let mut bytes = vec![RecordKind::PushedMetrics as u8];
         let message = CommandMessage { at_ns: self.at_ns, change, group, families, bounds_failure };
         message.encode(&mut bytes).expect("a vector has room");
         bytes
@@ -108,7 +106,7 @@ impl Command {
 
     /// Returns the command, and whether it was encoded by [`Self::encode_bounded`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, bool)> {
-        let message = CommandMessage::decode(bytes.strip_prefix(&[RECORD_KIND])?).ok()?;
+        let message = CommandMessage::decode(bytes.strip_prefix(&[RecordKind::PushedMetrics as u8])?).ok()?;
         let CommandMessage { at_ns, change, group, families, bounds_failure } = message;
         let group = labels(&group);
         let change = match change {

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use pharos_model::TenantId;
+use pharos_model::{RecordKind, TenantId};
 use prost::Message;
 
 use super::pair::{Claim, Pair};
 
-/// The first byte of a record in the Raft log of a partition.
-pub const RECORD_KIND: u8 = 131;
 /// Maximum number of pairs of all tenants in one partition.
 const PAIRS_MAX: usize = 20_000;
 
@@ -51,7 +49,7 @@ pub struct Elections(Mutex<State>);
 
 impl Record {
     pub(super) fn to_command(&self) -> Vec<u8> {
-        [vec![RECORD_KIND], self.encode_to_vec()].concat()
+        [vec![RecordKind::HaElection as u8], self.encode_to_vec()].concat()
     }
 }
 

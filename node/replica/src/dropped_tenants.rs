@@ -5,12 +5,11 @@
 use bytes::Bytes;
 use parking_lot::RwLock;
 use pharos_cluster::meta::{TenantDeletion, TenantDeletions};
-use pharos_model::TenantId;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
+use pharos_model::{RecordKind, ResponseKind, TenantId};
 
-pub(super) const RECORD_KIND: u8 = 142;
 /// The response to a command that was refused because its tenant is being deleted.
-pub const REFUSED: &[u8] = &[253];
+pub const REFUSED: &[u8] = &[ResponseKind::TenantDeleted as u8];
 
 #[derive(Debug, Default)]
 pub(super) struct DroppedTenants(RwLock<TenantDeletions>);
@@ -52,7 +51,7 @@ impl DroppedTenants {
 
 /// Encodes the command that brings a partition to this state of a deletion. Its response is empty.
 pub fn command(tenant: &str, deletion: TenantDeletion) -> Bytes {
-    let mut out = vec![RECORD_KIND];
+    let mut out = vec![RecordKind::TenantDeletion as u8];
     put(&mut out, tenant, deletion);
     out.into()
 }

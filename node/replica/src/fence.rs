@@ -4,19 +4,11 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_cluster::meta::LAYOUTS_SINCE;
-use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_u64, put_varint};
+use pharos_model::{RecordKind, ResponseKind, TimestampMs};
 use pharos_storage::partition::Partition;
 use pharos_storage::record::Command;
 
-const KIND_ROUTED: u8 = 140;
-const KIND_CENSUS: u8 = 141;
-const KIND_ROUTED_IN_ERA: u8 = 143;
-const KIND_END_ERA: u8 = 144;
-const RESPONSE_HAS_LATER_SAMPLES: u8 = 250;
-const RESPONSE_ERA_ENDED: u8 = 251;
-const RESPONSE_TENANTS: u8 = 252;
-const RESPONSE_FENCED: u8 = 254;
 /// The epoch of samples that return to the partition which they came from, and so pass any fence.
 const ANY_EPOCH: u64 = u64::MAX;
 
@@ -56,15 +48,15 @@ impl Fence {
         let state = *self.0.lock();
         if let Some((epoch, era, inner)) = open_routed(command) {
             state.refusal(epoch, era, inner).unwrap_or_else(|| next(&command.slice_ref(inner)))
-        } else if let Some((epoch, _)) = open(KIND_CENSUS, command) {
+        } else if let Some((epoch, _)) = open(RecordKind::Census as u8, command) {
             self.0.lock().epoch = state.epoch.max(epoch);
             let tenants = store.tenants_with_series();
-            let mut response = header(RESPONSE_TENANTS, tenants.len() as u64);
+            let mut response = header(ResponseKind::Tenants as u8, tenants.len() as u64);
             tenants.iter().for_each(|tenant| put_prefixed(&mut response, tenant.as_str().as_bytes()));
             response.into()
         } else if let Some(end) = open_end(command) {
             if store.extents().iter().any(|(_, head)| head.max_ts >= Some(end.at_ms)) {
-                return Bytes::from_static(&[RESPONSE_HAS_LATER_SAMPLES]);
+                return Bytes::from_static(&[ResponseKind::HasLaterSamples as u8]);
             }
             // An end is only ever postponed, so a command that arrives late changes nothing.
             self.0.lock().end = state.end.max(Some(end));
@@ -113,7 +105,7 @@ impl State {
     /// Returns the response to an append that is refused. `era` is the newest one that its router knew.
     fn refusal(self, epoch: u64, era: u64, append: &[u8]) -> Option<Bytes> {
         if epoch < self.epoch {
-            return Some(header(RESPONSE_FENCED, self.epoch).into());
+            return Some(header(ResponseKind::Fenced as u8, self.epoch).into());
         }
         let end = self.end.filter(|end| epoch != ANY_EPOCH && era <= end.era)?;
         let Ok(Command::Append(record)) = Command::decode(append) else { return None };
@@ -122,7 +114,7 @@ impl State {
         let is_beyond = |ts: &TimestampMs| (end.at_ms..=record.limits.max_timestamp_ms).contains(ts);
         let is_beyond = times.chain(record.start_timestamps.zero_samples()).any(is_beyond);
         // The ends of earlier eras are not kept, so a router that is further behind must update in any case.
-        (era < end.era || is_beyond).then(|| Bytes::from_static(&[RESPONSE_ERA_ENDED]))
+        (era < end.era || is_beyond).then(|| Bytes::from_static(&[ResponseKind::EraEnded as u8]))
     }
 }
 
@@ -131,7 +123,8 @@ pub fn routed(epoch: u64, era: usize, command: Bytes) -> Bytes {
     if (epoch, era) == (0, 0) {
         return command;
     }
-    let mut out = header(if era == 0 { KIND_ROUTED } else { KIND_ROUTED_IN_ERA }, epoch);
+    let kind = if era == 0 { RecordKind::Routed } else { RecordKind::RoutedInEra };
+    let mut out = header(kind as u8, epoch);
     if era > 0 {
         put_varint(&mut out, era as u64);
     }
@@ -144,18 +137,18 @@ pub fn exempt(protocol: u32, command: Bytes) -> Bytes {
 }
 
 pub fn refusal(response: &[u8]) -> Option<Refusal> {
-    let by_epoch = open(RESPONSE_FENCED, response).map(|(epoch, _)| Refusal::Epoch(epoch));
-    by_epoch.or((response == [RESPONSE_ERA_ENDED]).then_some(Refusal::EraEnded))
+    let by_epoch = open(ResponseKind::Fenced as u8, response).map(|(epoch, _)| Refusal::Epoch(epoch));
+    by_epoch.or((response == [ResponseKind::EraEnded as u8]).then_some(Refusal::EraEnded))
 }
 
 /// Encodes a command that raises the fence and lists the tenants that have series.
 pub fn census(epoch: u64) -> Bytes {
-    header(KIND_CENSUS, epoch).into()
+    header(RecordKind::Census as u8, epoch).into()
 }
 
 /// Decodes the response to [`census`].
 pub fn decode_tenants(response: &[u8]) -> Result<Vec<String>, Malformed> {
-    let (count, names) = open(RESPONSE_TENANTS, response).ok_or(Malformed("list of tenants"))?;
+    let (count, names) = open(ResponseKind::Tenants as u8, response).ok_or(Malformed("list of tenants"))?;
     let mut reader = Reader::new(names);
     (0..count).map(|_| reader.prefixed_str("tenant id").map(str::to_owned)).collect()
 }
@@ -163,7 +156,7 @@ pub fn decode_tenants(response: &[u8]) -> Result<Vec<String>, Malformed> {
 /// Encodes a command that ends an era, unless the partition already has a sample beyond that end. The response is empty
 /// if it has succeeded.
 pub fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
-    let mut out = header(KIND_END_ERA, era);
+    let mut out = header(RecordKind::EndEra as u8, era);
     put_signed(&mut out, at_ms);
     out.into()
 }
@@ -171,7 +164,7 @@ pub fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
 /// Encodes a command that removes the end of an era. It is only for a partition that is being restarted, whose end may
 /// belong to an era that recovered metadata has lost. The preparation of an era sets it again after a restart.
 pub fn forget_end() -> Bytes {
-    Bytes::from_static(&[KIND_END_ERA])
+    Bytes::from_static(&[RecordKind::EndEra as u8])
 }
 
 fn is_append(command: &[u8]) -> bool {
@@ -192,15 +185,15 @@ fn open(kind: u8, bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 /// Returns the epoch, the era and the inner command.
 fn open_routed(command: &[u8]) -> Option<(u64, u64, &[u8])> {
-    if let Some((epoch, inner)) = open(KIND_ROUTED, command) {
+    if let Some((epoch, inner)) = open(RecordKind::Routed as u8, command) {
         return Some((epoch, 0, inner));
     }
-    let (epoch, rest) = open(KIND_ROUTED_IN_ERA, command)?;
+    let (epoch, rest) = open(RecordKind::RoutedInEra as u8, command)?;
     let mut reader = Reader::new(rest);
     Some((epoch, reader.varint("era").ok()?, reader.rest()))
 }
 
 fn open_end(command: &[u8]) -> Option<EraEnd> {
-    let (era, rest) = open(KIND_END_ERA, command)?;
+    let (era, rest) = open(RecordKind::EndEra as u8, command)?;
     Some(EraEnd { era, at_ms: Reader::new(rest).signed("end of an era").ok()? })
 }

@@ -3,16 +3,15 @@
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
-use pharos_model::{LabelSet, TenantId};
+use pharos_model::{LabelSet, RecordKind, TenantId};
 use pharos_storage::partition::Partition;
 use pharos_storage::record::SeriesRef;
 
-pub(super) const RECORD_KIND: u8 = 145;
 /// Maximum number of series in one command, which bounds its response.
 pub const SERIES_MAX: usize = 256;
 
 pub fn command(tenant: &TenantId, series: impl Iterator<Item = SeriesRef>) -> Bytes {
-    let mut out = vec![RECORD_KIND];
+    let mut out = vec![RecordKind::SeriesLabels as u8];
     put_prefixed(&mut out, tenant.as_str().as_bytes());
     series.for_each(|series| put_varint(&mut out, series.0.into()));
     out.into()

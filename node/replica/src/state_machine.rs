@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
-use pharos_ingest::ha::{Elections, RECORD_KIND as HA_RECORD};
-use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
-use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
-use pharos_rules::record::RECORD_KIND as RULE_RECORD;
+use pharos_ingest::ha::Elections;
+use pharos_model::RecordKind;
+use pharos_pushgateway::Groups;
+use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 use pharos_storage::record;
 
-use super::dropped_tenants::{self, DroppedTenants, RECORD_KIND as DELETION_RECORD};
+use super::dropped_tenants::{self, DroppedTenants};
 use super::fence::Fence;
-use super::series_labels::{self, RECORD_KIND as LABELS_RECORD};
+use super::series_labels;
 pub use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
@@ -101,7 +101,10 @@ impl PartitionStateMachine {
 
 /// Returns whether the time to apply a command can be long regardless of its size.
 fn may_take_long(command: &Bytes) -> bool {
-    matches!(command.first(), Some(&(RULE_RECORD | PUSH_RECORD | DELETION_RECORD)))
+    matches!(
+        RecordKind::of(command),
+        Some(RecordKind::RuleState | RecordKind::PushedMetrics | RecordKind::TenantDeletion)
+    )
 }
 
 fn with_raft_state(mut beside: Vec<u8>, raft_state: &Bytes) -> Vec<u8> {
@@ -111,13 +114,13 @@ fn with_raft_state(mut beside: Vec<u8>, raft_state: &Bytes) -> Vec<u8> {
 
 impl StateMachine for PartitionStateMachine {
     fn apply(&self, commands: &[Bytes]) -> Vec<Bytes> {
-        let apply = |command: &Bytes| match command.first() {
-            Some(&RULE_RECORD) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
-            Some(&SENT_RECORD) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
-            Some(&DELETION_RECORD) => self.apply_deletion(command),
-            Some(&LABELS_RECORD) => series_labels::apply(command, &self.partition),
-            Some(&HA_RECORD) => Bytes::from(self.elections.apply(command)),
-            Some(&PUSH_RECORD) => Bytes::from(self.pushed.apply(command).encode()),
+        let apply = |command: &Bytes| match RecordKind::of(command) {
+            Some(RecordKind::RuleState) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
+            Some(RecordKind::RemoteWritePosition) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
+            Some(RecordKind::TenantDeletion) => self.apply_deletion(command),
+            Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
+            Some(RecordKind::HaElection) => Bytes::from(self.elections.apply(command)),
+            Some(RecordKind::PushedMetrics) => Bytes::from(self.pushed.apply(command).encode()),
             _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
         };
         commands.iter().map(apply).collect()

@@ -17,7 +17,6 @@ use parking_lot::{Mutex, MutexGuard};
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 pub use behind::Behind;
-pub use codec::RECORD_KIND;
 
 /// The maximum number of destinations per partition. All replicas must apply records identically, so changing this
 /// value requires a new version of the protocol between nodes.

@@ -7,14 +7,11 @@ mod decode;
 use bytes::Bytes;
 use pharos_model::binary::{put_prefixed, put_signed, put_varint, zigzag};
 use pharos_model::histogram::packed::PackedHistogram;
-use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
+use pharos_model::{Exemplar, LabelSet, RecordKind, TenantId, TimestampMs};
 
+use super::SeriesRef;
 use super::histograms::HistogramColumn;
 use super::start_timestamps::{SampleStartTimestamps, StartColumns};
-use super::{
-    KIND_APPEND, KIND_APPEND_CEILING, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED,
-    KIND_APPEND_VERSION_7, SeriesRef, begin,
-};
 use crate::start_timestamps::StartTimestampMode;
 
 /// Maximum accepted size of a decompressed body, in bytes. [`AppendRecordBuilder::is_full`] becomes true far below it.
@@ -290,29 +287,30 @@ impl AppendRecordBuilder {
         }
 
         let kind = match (has_start_timestamps, histograms) {
-            (true, _) => KIND_APPEND_STARTED,
-            (false, 0) => KIND_APPEND,
-            (false, _) => KIND_APPEND_MIXED,
+            (true, _) => RecordKind::AppendStarted,
+            (false, 0) => RecordKind::Append,
+            (false, _) => RecordKind::AppendMixed,
         };
         // The other kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
         if self.has_version_7_rules {
-            kinds.push(KIND_APPEND_VERSION_7);
+            kinds.push(RecordKind::AppendVersion7 as u8);
         }
         if let Some(bytes) = self.ceiling_bytes.filter(|_| !self.fresh_ts.is_empty()) {
-            kinds.push(KIND_APPEND_CEILING);
+            kinds.push(RecordKind::AppendCeiling as u8);
             put_varint(&mut kinds, bytes);
         }
         if self.is_delta {
-            kinds.push(KIND_APPEND_DELTA);
+            kinds.push(RecordKind::AppendDelta as u8);
         }
         if self.time != RecordTime::UNKNOWN {
-            kinds.push(KIND_APPEND_TIMED);
+            kinds.push(RecordKind::AppendTimed as u8);
             put_signed(&mut kinds, self.time.settled_ms);
             put_signed(&mut kinds, self.time.future_from_ms.wrapping_sub(self.time.settled_ms));
         }
-        kinds.push(kind);
-        let mut out = begin(kinds[0], &self.tenant);
+        kinds.push(kind as u8);
+        let mut out = vec![kinds[0]];
+        put_prefixed(&mut out, self.tenant.as_str().as_bytes());
         out.extend_from_slice(&kinds[1..]);
         put_signed(&mut out, self.limits.out_of_order_window_ms);
         put_signed(&mut out, self.limits.max_timestamp_ms);
@@ -320,7 +318,7 @@ impl AppendRecordBuilder {
         put_varint(&mut out, self.known as u64);
         put_varint(&mut out, self.fresh_ts.len() as u64);
         put_varint(&mut out, self.exemplars as u64);
-        if kind != KIND_APPEND {
+        if kind != RecordKind::Append {
             put_varint(&mut out, histograms as u64);
         }
         if has_start_timestamps {

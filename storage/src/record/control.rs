@@ -2,12 +2,9 @@
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
-use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
+use pharos_model::{MatchOp, Matcher, RecordKind, TenantId, TimeRange, TimestampMs};
 
-use super::{
-    KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_DROP_LATE, KIND_DROP_TENANT, KIND_FREEZE_LATE,
-    KIND_READ_REFERENCE_TIME, KIND_REMOVE_SERIES, KIND_SEAL_FLOOR, RecordError, begin,
-};
+use super::{RecordError, begin};
 
 /// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
@@ -25,16 +22,16 @@ pub struct DeleteCommand {
 /// Encodes a command that rejects the tenant's samples before `until_ms`. It never lowers the seal floor, and its
 /// response is empty.
 pub fn seal_floor(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
-    floor(KIND_SEAL_FLOOR, tenant, until_ms)
+    floor(RecordKind::SealFloor, tenant, until_ms)
 }
 
 /// Encodes a command that drops the tenant's samples before `until_ms` from the head, along with series that become
 /// empty. Data files must hold those samples. It also raises the seal floor, and its response is empty.
 pub fn drop_covered(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
-    floor(KIND_DROP_COVERED, tenant, until_ms)
+    floor(RecordKind::DropCovered, tenant, until_ms)
 }
 
-fn floor(kind: u8, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
+fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     let mut out = begin(kind, tenant);
     put_signed(&mut out, until_ms);
     out.into()
@@ -43,16 +40,16 @@ fn floor(kind: u8, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
 /// Encodes a command that freezes the tenant's open late head, if it has this generation and no other head is frozen.
 /// Its response is empty. It needs version 7 of the cluster protocol, as all late samples do.
 pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
-    of_late_head(KIND_FREEZE_LATE, tenant, generation)
+    of_late_head(RecordKind::FreezeLate, tenant, generation)
 }
 
 /// Encodes a command that empties the tenant's frozen late head, if it has this generation. Data files must hold its
 /// samples. Its response is empty.
 pub fn drop_late(tenant: &TenantId, generation: u64) -> Bytes {
-    of_late_head(KIND_DROP_LATE, tenant, generation)
+    of_late_head(RecordKind::DropLate, tenant, generation)
 }
 
-fn of_late_head(kind: u8, tenant: &TenantId, generation: u64) -> Bytes {
+fn of_late_head(kind: RecordKind, tenant: &TenantId, generation: u64) -> Bytes {
     let mut out = begin(kind, tenant);
     put_varint(&mut out, generation);
     out.into()
@@ -61,13 +58,13 @@ fn of_late_head(kind: u8, tenant: &TenantId, generation: u64) -> Bytes {
 /// Encodes a command that empties all heads of a tenant. Its response is empty. It needs version 7 of the cluster
 /// protocol.
 pub fn drop_tenant(tenant: &TenantId) -> Bytes {
-    begin(KIND_DROP_TENANT, tenant).into()
+    begin(RecordKind::DropTenant, tenant).into()
 }
 
 /// Encodes a command that changes nothing, and returns the time from which the age of the tenant's samples is measured.
 /// [`super::decode_reference_time`] decodes its response. It needs version 7 of the cluster protocol.
 pub fn read_reference_time(tenant: &TenantId) -> Bytes {
-    begin(KIND_READ_REFERENCE_TIME, tenant).into()
+    begin(RecordKind::ReadReferenceTime, tenant).into()
 }
 
 /// The error for a delete command with too many matchers.
@@ -80,7 +77,7 @@ pub struct TooManyMatchers {
 /// Encodes a command that deletes the samples in `range` of the series that satisfy all matchers.
 /// [`super::decode_delete_answer`] decodes its response.
 pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
-    deletion(KIND_DELETE_SERIES, tenant, matchers, range)
+    deletion(RecordKind::DeleteSeries, tenant, matchers, range)
 }
 
 /// Encodes a command like [`delete_series`] that also removes the series that lose all their samples. Nodes that do not
@@ -90,10 +87,15 @@ pub fn delete_and_remove_series(
     matchers: &[Matcher],
     range: TimeRange,
 ) -> Result<Bytes, TooManyMatchers> {
-    deletion(KIND_REMOVE_SERIES, tenant, matchers, range)
+    deletion(RecordKind::RemoveSeries, tenant, matchers, range)
 }
 
-fn deletion(kind: u8, tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
+fn deletion(
+    kind: RecordKind,
+    tenant: &TenantId,
+    matchers: &[Matcher],
+    range: TimeRange,
+) -> Result<Bytes, TooManyMatchers> {
     if matchers.len() > MATCHERS_MAX {
         return Err(TooManyMatchers { matchers: matchers.len() });
     }
@@ -110,14 +112,18 @@ fn deletion(kind: u8, tenant: &TenantId, matchers: &[Matcher], range: TimeRange)
 }
 
 impl DeleteCommand {
-    pub(super) fn decode_body(kind: u8, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn decode_body(
+        kind: RecordKind,
+        tenant: TenantId,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, RecordError> {
         let range = TimeRange::new(reader.signed("range start")?, reader.signed("range end")?);
         let count = reader.varint("count of matchers")?;
         if count > MATCHERS_MAX as u64 {
             return Err(Malformed("count of matchers").into());
         }
         let matchers = (0..count).map(|_| decode_matcher(reader)).collect::<Result<_, _>>()?;
-        Ok(Self { tenant, matchers, range, removes_series: kind == KIND_REMOVE_SERIES })
+        Ok(Self { tenant, matchers, range, removes_series: kind == RecordKind::RemoveSeries })
     }
 }
 

@@ -1,8 +1,8 @@
 //! The responses to commands. An append response reports the outcome of each sample that was not simply stored.
 
 use pharos_append::{RejectReason, SamplePosition};
-use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
+use pharos_model::{ResponseKind, TimestampMs};
 
 use super::{RecordError, SeriesRef};
 
@@ -29,18 +29,13 @@ pub struct AppendResponse {
     pub deferred: u32,
 }
 
-const TAG_APPEND: u8 = 1;
-const TAG_DELETE: u8 = 2;
-const TAG_REFERENCE_TIME: u8 = 3;
-const TAG_MALFORMED: u8 = 0xff;
-
 impl AppendResponse {
     /// Encodes the response. The result is empty if every sample was known and stored.
     pub fn encode(&self) -> Vec<u8> {
         if *self == Self::default() {
             return Vec::new();
         }
-        let mut out = vec![TAG_APPEND];
+        let mut out = vec![ResponseKind::Append as u8];
         put_varint(&mut out, u64::from(self.duplicates));
         put_varint(&mut out, self.fresh.len() as u64);
         let mut last = 0_i64;
@@ -77,7 +72,7 @@ impl AppendResponse {
         if reader.is_empty() {
             return Ok(Self::default());
         }
-        expect_tag(&mut reader, TAG_APPEND)?;
+        expect_tag(&mut reader, ResponseKind::Append)?;
         let duplicates = reader.varint32("count of duplicates")?;
         let fresh = decode_fresh(&mut reader)?;
         let unknown_refs = decode_stale(&mut reader)?;
@@ -153,20 +148,20 @@ fn decode_rejected(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed>
     Ok(RejectedSample { position, reason })
 }
 
-fn expect_tag(reader: &mut Reader<'_>, tag: u8) -> Result<(), RecordError> {
-    match reader.u8("answer")? {
-        found if found == tag => Ok(()),
-        TAG_MALFORMED => Err(RecordError::RejectedAsMalformed),
+fn expect_tag(reader: &mut Reader<'_>, tag: ResponseKind) -> Result<(), RecordError> {
+    match ResponseKind::from_byte(reader.u8("answer")?) {
+        Some(found) if found == tag => Ok(()),
+        Some(ResponseKind::Malformed) => Err(RecordError::RejectedAsMalformed),
         _ => Err(Malformed("answer").into()),
     }
 }
 
 pub(crate) fn encode_malformed_answer() -> Vec<u8> {
-    vec![TAG_MALFORMED]
+    vec![ResponseKind::Malformed as u8]
 }
 
 pub(crate) fn encode_delete_answer(series: u64) -> Vec<u8> {
-    let mut out = vec![TAG_DELETE];
+    let mut out = vec![ResponseKind::Delete as u8];
     put_varint(&mut out, series);
     out
 }
@@ -174,12 +169,12 @@ pub(crate) fn encode_delete_answer(series: u64) -> Vec<u8> {
 /// Decodes the response to a delete command: the number of affected series in the head.
 pub fn decode_delete_answer(bytes: &[u8]) -> Result<u64, RecordError> {
     let mut reader = Reader::new(bytes);
-    expect_tag(&mut reader, TAG_DELETE)?;
+    expect_tag(&mut reader, ResponseKind::Delete)?;
     Ok(reader.varint("count of deleted series")?)
 }
 
 pub(crate) fn encode_reference_time(reference_ms: TimestampMs) -> Vec<u8> {
-    let mut out = vec![TAG_REFERENCE_TIME];
+    let mut out = vec![ResponseKind::ReferenceTime as u8];
     put_signed(&mut out, reference_ms);
     out
 }
@@ -187,6 +182,6 @@ pub(crate) fn encode_reference_time(reference_ms: TimestampMs) -> Vec<u8> {
 /// Decodes the response to [`super::read_reference_time`]. It is the minimum timestamp if the tenant has no samples.
 pub fn decode_reference_time(bytes: &[u8]) -> Result<TimestampMs, RecordError> {
     let mut reader = Reader::new(bytes);
-    expect_tag(&mut reader, TAG_REFERENCE_TIME)?;
+    expect_tag(&mut reader, ResponseKind::ReferenceTime)?;
     Ok(reader.signed("reference time")?)
 }

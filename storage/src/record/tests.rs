@@ -45,7 +45,7 @@ proptest! {
             builder.push_exemplar(series, exemplar);
         }
         let bytes = builder.finish();
-        prop_assert_eq!(bytes[0], KIND_APPEND);
+        prop_assert_eq!(bytes[0], 1);
         let record = decode_append(&bytes);
         prop_assert_eq!(&record.tenant, &tenant);
         prop_assert_eq!(record.limits, LIMITS);
@@ -78,7 +78,7 @@ proptest! {
             sent.extend(is_histogram.then_some((at as u32, histogram)));
         }
         let bytes = builder.finish();
-        prop_assert_eq!(bytes[0], if sent.is_empty() { KIND_APPEND } else { KIND_APPEND_MIXED });
+        prop_assert_eq!(bytes[0], if sent.is_empty() { 1 } else { 5 });
         let record = decode_append(&bytes);
         prop_assert_eq!(record.histograms, sent);
         prop_assert_eq!((record.known_ts.len(), record.fresh.len()), (known.len(), fresh.len()));
@@ -106,8 +106,8 @@ proptest! {
         }
         let has_start_timestamps = rule != StartTimestampMode::default() && (known.iter().chain(&fresh).any(Option::is_some));
         let bytes = builder.finish();
-        let without = if histogram { KIND_APPEND_MIXED } else { KIND_APPEND };
-        prop_assert_eq!(bytes[0], if has_start_timestamps { KIND_APPEND_STARTED } else { without });
+        let without = if histogram { 5 } else { 1 };
+        prop_assert_eq!(bytes[0], if has_start_timestamps { 6 } else { without });
         let record = decode_append(&bytes);
         prop_assert_eq!(record.histograms.len(), usize::from(histogram));
         let all = known.into_iter().chain(fresh).map(Option::unwrap_or_default).chain(histogram.then_some(0));
@@ -141,7 +141,8 @@ proptest! {
 
     #[test]
     fn hostile_bytes_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0..11_u8) {
-        let mut command = begin(kind, &TenantId::anonymous());
+        let mut command = vec![kind];
+        put_prefixed(&mut command, b"anonymous");
         command.extend_from_slice(&bytes);
         let _ = Command::decode(&bytes);
         let _ = Command::decode(&command);
@@ -247,7 +248,7 @@ fn the_first_series_of_a_record_cannot_be_that_of_the_one_before() {
     let mut body = pharos_model::binary::zigzag(7).to_le_bytes()[..1].to_vec();
     body.extend_from_slice(&[0; 8]);
     body.push(0);
-    let mut bytes = begin(KIND_APPEND, &TenantId::anonymous());
+    let mut bytes = begin(RecordKind::Append, &TenantId::anonymous());
     bytes.extend_from_slice(&[0, 0, 9, 0, 1, 0, body.len() as u8]);
     bytes.extend_from_slice(&lz4_flex::block::compress(&body));
     assert_eq!(Command::decode(&bytes).unwrap_err().to_string(), "malformed labels of a fresh series");
@@ -255,7 +256,7 @@ fn the_first_series_of_a_record_cannot_be_that_of_the_one_before() {
 
 #[test]
 fn a_small_record_cannot_claim_a_large_body() {
-    let mut bytes = begin(KIND_APPEND, &TenantId::anonymous());
+    let mut bytes = begin(RecordKind::Append, &TenantId::anonymous());
     bytes.extend_from_slice(&[0, 0, 0, 0xff, 0xff, 0xff, 0x7f, 0, 0]);
     let mut huge = bytes.clone();
     pharos_model::binary::put_varint(&mut huge, RECORD_BODY_BYTES_MAX + 1);
@@ -325,10 +326,10 @@ fn a_record_of_differences_says_so_before_all_else() {
             builder.finish()
         };
         let bytes = record(true);
-        assert_eq!(bytes[0], KIND_APPEND_DELTA);
+        assert_eq!(bytes[0], 8);
         assert_eq!(decode_append(&bytes), AppendRecord { is_delta: true, ..decode_append(&record(false)) });
     }
-    assert!(Command::decode(&[KIND_APPEND_DELTA, 1, b't', KIND_APPEND_DELTA]).is_err());
+    assert!(Command::decode(&[8, 1, b't', 8]).is_err());
 }
 
 #[test]

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_model::RecordKind;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 use super::super::alert::{Alert, AlertState, RestoredAlert};
 use super::{Change, GroupKey, Part, Record, RecordId, RuleIdentity};
-
-/// The first byte of a record. Commands for samples use much smaller values.
-pub const RECORD_KIND: u8 = 128;
 
 const RULES: u8 = 1;
 const RULE: u8 = 2;
@@ -41,7 +39,7 @@ pub struct Command {
 
 impl Command {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![RECORD_KIND];
+        let mut out = vec![RecordKind::RuleState as u8];
         self.group.put(&mut out);
         match self.record.before {
             None => put_varint(&mut out, 0),
@@ -63,7 +61,7 @@ impl Command {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
-        if reader.u8("kind")? != RECORD_KIND {
+        if reader.u8("kind")? != RecordKind::RuleState as u8 {
             return Err(Malformed("kind"));
         }
         let group = GroupKey::read(&mut reader)?;

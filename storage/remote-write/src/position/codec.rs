@@ -5,13 +5,9 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
-use pharos_model::{TenantId, TimeRange};
+use pharos_model::{RecordKind, TenantId, TimeRange};
 
 use super::{Behind, Change, Position, Positions, Recipient, Record};
-
-/// The first byte of a remote-write record, which distinguishes it from other commands in the Raft log. Sample commands
-/// use smaller values, and rule groups use 128.
-pub const RECORD_KIND: u8 = 129;
 
 const BEGIN: u8 = 0;
 const NEXT: u8 = 1;
@@ -20,7 +16,7 @@ const PART: u8 = 3;
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![RECORD_KIND];
+        let mut out = vec![RecordKind::RemoteWritePosition as u8];
         self.recipient.put(&mut out);
         match self.change {
             Change::Begin { watermark_ms } => {
@@ -44,7 +40,7 @@ impl Record {
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
-        if reader.u8("kind of a record")? != RECORD_KIND {
+        if reader.u8("kind of a record")? != RecordKind::RemoteWritePosition as u8 {
             return Err(Malformed("kind of a record"));
         }
         let recipient = Recipient::read(&mut reader)?;

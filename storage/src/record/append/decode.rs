@@ -1,14 +1,11 @@
 //! Decodes an append record from untrusted bytes. Memory use is bounded by the size of the input.
 
 use pharos_model::binary::{Malformed, Reader, unzigzag};
-use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
+use pharos_model::{Exemplar, LabelSet, RecordKind, TenantId, TimestampMs};
 
 use super::super::histograms;
 use super::super::start_timestamps::SampleStartTimestamps;
-use super::super::{
-    KIND_APPEND, KIND_APPEND_CEILING, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED,
-    KIND_APPEND_VERSION_7, RecordError, SeriesRef,
-};
+use super::super::{RecordError, SeriesRef};
 use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
 use crate::start_timestamps::StartTimestampMode;
 
@@ -20,37 +17,37 @@ const LZ4_SLACK_BYTES: u64 = 64;
 impl AppendRecord {
     /// Decodes an append record whose first kind is `kind`. Each prefix is optional, and is followed by the next kind.
     pub(in crate::record) fn decode(
-        mut kind: u8,
+        mut kind: RecordKind,
         tenant: TenantId,
         reader: &mut Reader<'_>,
     ) -> Result<Self, RecordError> {
-        let has_version_7_rules = kind == KIND_APPEND_VERSION_7;
+        let has_version_7_rules = kind == RecordKind::AppendVersion7;
         if has_version_7_rules {
-            kind = reader.u8("kind of append")?;
+            kind = next_kind(reader)?;
         }
         let mut ceiling_bytes = None;
-        if kind == KIND_APPEND_CEILING {
+        if kind == RecordKind::AppendCeiling {
             ceiling_bytes = Some(reader.varint("memory ceiling")?);
-            kind = reader.u8("kind of append")?;
+            kind = next_kind(reader)?;
         }
-        let is_delta = kind == KIND_APPEND_DELTA;
+        let is_delta = kind == RecordKind::AppendDelta;
         if is_delta {
-            kind = reader.u8("kind of append")?;
+            kind = next_kind(reader)?;
         }
         let mut time = RecordTime::UNKNOWN;
-        if kind == KIND_APPEND_TIMED {
+        if kind == RecordKind::AppendTimed {
             let settled_ms = reader.signed("settled time")?;
             let future_from_ms = settled_ms.wrapping_add(reader.signed("begin of the future")?);
             time = RecordTime { settled_ms, future_from_ms };
-            kind = reader.u8("kind of append")?;
+            kind = next_kind(reader)?;
         }
-        if !matches!(kind, KIND_APPEND | KIND_APPEND_MIXED | KIND_APPEND_STARTED) {
+        if !matches!(kind, RecordKind::Append | RecordKind::AppendMixed | RecordKind::AppendStarted) {
             return Err(Malformed("kind of append").into());
         }
         Ok(Self { has_version_7_rules, ceiling_bytes, is_delta, time, ..Self::decode_body(kind, tenant, reader)? })
     }
 
-    fn decode_body(kind: u8, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    fn decode_body(kind: RecordKind, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let limits = AppendLimits {
             out_of_order_window_ms: reader.signed("out-of-order window")?,
             max_timestamp_ms: reader.signed("newest allowed time")?,
@@ -59,8 +56,8 @@ impl AppendRecord {
         let known = reader.varint32("count of known samples")? as usize;
         let fresh = reader.varint32("count of fresh samples")? as usize;
         let exemplars = reader.varint32("count of exemplars")? as usize;
-        let histograms = if kind == KIND_APPEND { 0 } else { reader.varint32("count of histograms")? as usize };
-        let start_rule = if kind == KIND_APPEND_STARTED { Some(StartTimestampMode::take(reader)?) } else { None };
+        let histograms = if kind == RecordKind::Append { 0 } else { reader.varint32("count of histograms")? as usize };
+        let start_rule = if kind == RecordKind::AppendStarted { Some(StartTimestampMode::take(reader)?) } else { None };
         let body_bytes = reader.varint("body length")?;
         let body = decompress(reader.rest(), body_bytes)?;
         // Each sample takes at least one byte of timestamp and eight of value. Checking the counts bounds the
@@ -178,4 +175,8 @@ fn decode_exemplar(body: &mut Reader<'_>, last: &mut Option<LabelSet>) -> Result
     let ts = body.signed("time of an exemplar")?;
     let value = f64::from_bits(body.u64("value of an exemplar")?);
     Ok(SeriesExemplar { series, exemplar: Exemplar { labels, value, ts } })
+}
+
+fn next_kind(reader: &mut Reader<'_>) -> Result<RecordKind, Malformed> {
+    RecordKind::from_byte(reader.u8("kind of append")?).ok_or(Malformed("kind of append"))
 }

@@ -95,9 +95,8 @@ impl Fence {
         reader.end().map(|()| Self(Mutex::new(state)))
     }
 
-    pub(super) fn replace(&self, other: &Self) {
-        let state = *other.0.lock();
-        *self.0.lock() = state;
+    pub(super) fn replace(&self, other: Self) {
+        *self.0.lock() = other.0.into_inner();
     }
 }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
-use pharos_ingest::ha::Elections;
 use pharos_model::RecordKind;
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
@@ -16,7 +15,7 @@ use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 use pharos_storage::record;
 
-use super::dropped_tenants::{self, DroppedTenants};
+use super::dropped_tenants;
 use super::fence::Fence;
 use super::series_labels;
 pub use auxiliary::Malformed;
@@ -26,12 +25,7 @@ use auxiliary::{AuxiliaryReader, AuxiliaryState};
 #[derive(Debug)]
 pub(crate) struct PartitionStateMachine {
     partition: Arc<Partition>,
-    rules: Arc<ReplicatedGroups>,
-    sent: Arc<Positions>,
-    pushed: Arc<Groups>,
-    fence: Arc<Fence>,
-    elections: Elections,
-    dropped: DroppedTenants,
+    auxiliary: AuxiliaryState,
 }
 
 impl PartitionStateMachine {
@@ -40,62 +34,51 @@ impl PartitionStateMachine {
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
     ) -> Result<(Self, Option<Bytes>), Malformed> {
-        let (AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, raft_state) = match checkpoint {
-            Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
-            None => (AuxiliaryState::default(), None),
-        };
-        let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
-        Ok((Self { partition, fence: Arc::new(fence), rules, sent, pushed, elections, dropped }, raft_state))
+        let auxiliary = AuxiliaryState::default();
+        let raft_state = checkpoint.map(|checkpoint| auxiliary.replace(&checkpoint)).transpose()?;
+        Ok((Self { partition, auxiliary }, raft_state))
     }
 
     /// Returns a live handle to the state of the rule groups.
     pub(crate) fn rules(&self) -> &Arc<ReplicatedGroups> {
-        &self.rules
+        &self.auxiliary.rules
     }
 
     /// Returns a live handle to the positions of the remote write destinations.
     pub(crate) fn sent(&self) -> &Arc<Positions> {
-        &self.sent
+        &self.auxiliary.sent
     }
 
     /// Returns a live handle to the pushed metrics.
     pub(crate) fn pushed(&self) -> &Arc<Groups> {
-        &self.pushed
+        &self.auxiliary.pushed
     }
 
     pub(crate) fn fence(&self) -> &Arc<Fence> {
-        &self.fence
+        &self.auxiliary.fence
     }
 
     /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
     fn apply_deletion(&self, command: &Bytes) -> Bytes {
-        if let Some(tenant) = self.dropped.apply(command) {
+        if let Some(tenant) = self.auxiliary.dropped.apply(command) {
             self.partition.apply(&record::drop_tenant(&tenant));
-            self.rules.drop_tenant(tenant.as_str());
-            self.elections.drop_tenant(&tenant);
+            self.auxiliary.rules.drop_tenant(tenant.as_str());
+            self.auxiliary.elections.drop_tenant(&tenant);
         }
         Bytes::new()
     }
 
     /// Applies a sample command, and records the samples that are older than what remote write has already sent.
     fn apply_samples(&self, command: &Bytes) -> Vec<u8> {
-        if self.dropped.refuses(command) {
+        if self.auxiliary.dropped.refuses(command) {
             return dropped_tenants::REFUSED.to_vec();
         }
-        let Some(mut noting) = self.sent.noting() else { return self.partition.apply(command) };
+        let Some(mut noting) = self.auxiliary.sent.noting() else { return self.partition.apply(command) };
         let (answer, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
         if let Some(behind) = behind {
             noting.note(&behind.tenant, &behind.samples);
         }
         answer
-    }
-
-    /// Encodes the part of a checkpoint that is not samples.
-    fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
-        with_raft_state(
-            auxiliary::encode(&self.fence, &self.rules, &self.sent, &self.pushed, &self.elections, &self.dropped),
-            raft_state,
-        )
     }
 }
 
@@ -107,21 +90,18 @@ fn may_take_long(command: &Bytes) -> bool {
     )
 }
 
-fn with_raft_state(mut beside: Vec<u8>, raft_state: &Bytes) -> Vec<u8> {
-    beside.extend_from_slice(raft_state);
-    beside
-}
-
 impl StateMachine for PartitionStateMachine {
     fn apply(&self, commands: &[Bytes]) -> Vec<Bytes> {
         let apply = |command: &Bytes| match RecordKind::of(command) {
-            Some(RecordKind::RuleState) => Bytes::copy_from_slice(&[self.rules.apply(command) as u8]),
-            Some(RecordKind::RemoteWritePosition) => Bytes::copy_from_slice(&[self.sent.apply(command) as u8]),
+            Some(RecordKind::RuleState) => Bytes::copy_from_slice(&[self.auxiliary.rules.apply(command) as u8]),
+            Some(RecordKind::RemoteWritePosition) => {
+                Bytes::copy_from_slice(&[self.auxiliary.sent.apply(command) as u8])
+            }
             Some(RecordKind::TenantDeletion) => self.apply_deletion(command),
             Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
-            Some(RecordKind::HaElection) => Bytes::from(self.elections.apply(command)),
-            Some(RecordKind::PushedMetrics) => Bytes::from(self.pushed.apply(command).encode()),
-            _ => self.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
+            Some(RecordKind::HaElection) => Bytes::from(self.auxiliary.elections.apply(command)),
+            Some(RecordKind::PushedMetrics) => Bytes::from(self.auxiliary.pushed.apply(command).encode()),
+            _ => self.auxiliary.fence.apply(command, &self.partition, |command| self.apply_samples(command).into()),
         };
         commands.iter().map(apply).collect()
     }
@@ -146,7 +126,7 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
-        let state = self.beside_samples(&raft_state);
+        let state = [&self.auxiliary.encode()[..], &raft_state].concat();
         let capture = self.partition.begin_checkpoint(&state).map_err(store_error)?;
         let partition = Arc::clone(&self.partition);
         Ok(Box::new(move || partition.save_checkpoint(capture).map_err(store_error)))
@@ -154,41 +134,26 @@ impl StateMachine for PartitionStateMachine {
 
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
         // The Raft group's own state is sent separately from the export.
-        Ok(Box::new(Outgoing {
-            beside: Bytes::from(auxiliary::encode(
-                &self.fence,
-                &self.rules,
-                &self.sent,
-                &self.pushed,
-                &self.elections,
-                &self.dropped,
-            )),
-            samples: self.partition.export(),
-        }))
+        Ok(Box::new(Outgoing { auxiliary: self.auxiliary.encode().into(), samples: self.partition.export() }))
     }
 
     fn import(self: Arc<Self>) -> Result<Box<dyn Import>, CheckpointError> {
         let samples = self.partition.import()?;
-        Ok(Box::new(Incoming {
-            machine: self,
-            arriving: AuxiliaryReader::default(),
-            beside: AuxiliaryState::default(),
-            samples,
-        }))
+        Ok(Box::new(Incoming { machine: self, arriving: AuxiliaryReader::default(), auxiliary: Bytes::new(), samples }))
     }
 }
 
 /// A Raft snapshot that is being sent to another node.
 struct Outgoing {
-    beside: Bytes,
+    auxiliary: Bytes,
     samples: partition::Export,
 }
 
 impl Export for Outgoing {
     fn piece(&self, number: usize) -> Result<Option<Bytes>, CheckpointError> {
-        let is_beside = usize::from(!self.beside.is_empty());
-        Ok(match number.checked_sub(is_beside) {
-            None => Some(self.beside.clone()),
+        let auxiliary_pieces = usize::from(!self.auxiliary.is_empty());
+        Ok(match number.checked_sub(auxiliary_pieces) {
+            None => Some(self.auxiliary.clone()),
             Some(number) => self.samples.piece(number),
         })
     }
@@ -202,7 +167,7 @@ impl Export for Outgoing {
 struct Incoming {
     machine: Arc<PartitionStateMachine>,
     arriving: AuxiliaryReader,
-    beside: AuxiliaryState,
+    auxiliary: Bytes,
     samples: partition::Import,
 }
 
@@ -215,23 +180,14 @@ impl Import for Incoming {
     }
 
     fn finish(&mut self) -> Result<(), CheckpointError> {
-        self.beside = self.arriving.finish()?;
+        self.auxiliary = self.arriving.finish()?;
         Ok(self.samples.finish()?)
     }
 
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
-        let Self {
-            machine, beside: AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, samples, ..
-        } = *self;
-        let state =
-            with_raft_state(auxiliary::encode(&fence, &rules, &sent, &pushed, &elections, &dropped), &raft_state);
-        machine.partition.install(samples, &state).map_err(store_error)?;
-        machine.rules.replace(rules);
-        machine.sent.replace(sent);
-        machine.pushed.replace(pushed);
-        machine.fence.replace(&fence);
-        machine.elections.replace(elections);
-        machine.dropped.replace(dropped);
+        let Self { machine, auxiliary, samples, .. } = *self;
+        machine.partition.install(samples, &[&auxiliary[..], &raft_state].concat()).map_err(store_error)?;
+        machine.auxiliary.replace(&auxiliary)?;
         Ok(())
     }
 }

@@ -1,9 +1,10 @@
-//! The replicated state of a partition other than its samples: the state of rule groups, the positions of remote write
-//! destinations, and pushed metrics. It precedes the Raft group's state in a checkpoint, and comes first in a Raft
-//! snapshot. It therefore becomes durable atomically with the rest.
+//! The replicated state of a partition other than its samples. It precedes the Raft group's state in a checkpoint, and
+//! comes first in a Raft snapshot. It therefore becomes durable atomically with the rest.
 //!
-//! The layout is in `docs/format/alert-state.md`, `docs/format/remote-write.md` and `docs/format/pushed-metrics.md`.
-//! Empty parts are omitted, which matches the format of nodes that do not know them.
+//! Each part is its magic number, its length and the bytes that its page in `docs/format/` describes. Empty parts are
+//! omitted, which matches the format of nodes that do not know them.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::CheckpointError;
@@ -16,20 +17,17 @@ use crate::dropped_tenants::DroppedTenants;
 use crate::fence::Fence;
 
 const MAGIC_BYTES: usize = 8;
-/// The magic numbers of the parts, in the order of the parts. Neither a Raft group's state nor a store's export starts
-/// with one of them.
-const MAGICS: [&[u8; MAGIC_BYTES]; 6] = [b"PHRULE01", b"PHSENT01", b"PHPUSH01", b"PHELEC01", b"PHFENC01", b"PHDROP01"];
 const LENGTH_BYTES: usize = 8;
 const HEADER_BYTES: usize = MAGIC_BYTES + LENGTH_BYTES;
 
-/// The state of a partition other than its samples.
+/// The state of a partition other than its samples. A new part needs a field here and a row in `parts`.
 #[derive(Debug, Default)]
 pub(super) struct AuxiliaryState {
-    pub(super) rules: ReplicatedGroups,
-    pub(super) sent: Positions,
-    pub(super) pushed: Groups,
-    pub(super) fence: Fence,
+    pub(super) rules: Arc<ReplicatedGroups>,
+    pub(super) sent: Arc<Positions>,
+    pub(super) pushed: Arc<Groups>,
     pub(super) elections: Elections,
+    pub(super) fence: Arc<Fence>,
     pub(super) dropped: DroppedTenants,
 }
 
@@ -38,37 +36,80 @@ pub(super) struct AuxiliaryState {
 #[error("malformed auxiliary state: {0}")]
 pub struct Malformed(String);
 
-pub(super) fn encode(
-    fence: &Fence,
-    rules: &ReplicatedGroups,
-    sent: &Positions,
-    pushed: &Groups,
-    elections: &Elections,
-    dropped: &DroppedTenants,
-) -> Vec<u8> {
-    let parts = [rules.encode(), sent.encode(), pushed.encode(), elections.encode(), fence.encode(), dropped.encode()];
-    let parts = MAGICS.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
-    parts.flat_map(|(magic, part)| [&magic[..], &(part.len() as u64).to_le_bytes(), part].concat()).collect()
+/// A field of [`AuxiliaryState`].
+trait Part {
+    /// Returns nothing if the part is in its initial state.
+    fn to_bytes(&self) -> Vec<u8>;
+
+    /// Replaces the state in place, because other tasks hold handles to it.
+    fn replace_with(&self, bytes: &[u8]) -> Result<(), Malformed>;
 }
 
-/// Splits a checkpoint into the auxiliary state and the Raft group's state that follows it.
-pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed> {
-    let mut rest = bytes.clone();
-    let mut parts = [const { Bytes::new() }; MAGICS.len()];
-    for (magic, part) in MAGICS.iter().zip(&mut parts) {
-        let Some(length) = length(&rest, magic) else { continue };
-        let end = HEADER_BYTES.checked_add(length).filter(|end| *end <= rest.len());
-        let end = end.ok_or_else(|| Malformed("it is truncated".to_owned()))?;
-        *part = rest.slice(HEADER_BYTES..end);
-        rest = rest.slice(end..);
+macro_rules! impl_part {
+    ($($part:ty),*) => {$(
+        impl Part for $part {
+            fn to_bytes(&self) -> Vec<u8> {
+                self.encode()
+            }
+
+            fn replace_with(&self, bytes: &[u8]) -> Result<(), Malformed> {
+                Self::decode(bytes).map(|state| self.replace(state)).map_err(|error| Malformed(error.to_string()))
+            }
+        }
+    )*};
+}
+
+impl_part!(ReplicatedGroups, Positions, Groups, Elections, Fence, DroppedTenants);
+
+impl AuxiliaryState {
+    /// Returns the parts in their stored order, with their magic numbers. Neither a Raft group's state nor a store's
+    /// export starts with one of those.
+    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 6] {
+        [
+            (b"PHRULE01", &*self.rules),
+            (b"PHSENT01", &*self.sent),
+            (b"PHPUSH01", &*self.pushed),
+            (b"PHELEC01", &self.elections),
+            (b"PHFENC01", &*self.fence),
+            (b"PHDROP01", &self.dropped),
+        ]
     }
-    let rules = ReplicatedGroups::decode(&parts[0]).map_err(|error| Malformed(error.to_string()))?;
-    let sent = Positions::decode(&parts[1]).map_err(|error| Malformed(error.to_string()))?;
-    let pushed = Groups::decode(&parts[2]).map_err(|error| Malformed(error.to_string()))?;
-    let elections = Elections::decode(&parts[3]).map_err(|error| Malformed(error.to_string()))?;
-    let fence = Fence::decode(&parts[4]).map_err(|error| Malformed(error.to_string()))?;
-    let dropped = DroppedTenants::decode(&parts[5]).map_err(|error| Malformed(error.to_string()))?;
-    Ok((AuxiliaryState { fence, rules, sent, pushed, elections, dropped }, rest))
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let parts = self.parts().into_iter().map(|(magic, part)| (magic, part.to_bytes()));
+        let parts = parts.filter(|(_, part)| !part.is_empty());
+        parts.flat_map(|(magic, part)| [&magic[..], &(part.len() as u64).to_le_bytes(), &part].concat()).collect()
+    }
+
+    /// Replaces all parts with those at the start of `bytes`, and returns the bytes that follow them. After an error,
+    /// only some parts have been replaced.
+    pub(super) fn replace(&self, bytes: &Bytes) -> Result<Bytes, Malformed> {
+        let mut rest = bytes.clone();
+        for (magic, part) in self.parts() {
+            let Some(length) = length(&rest, magic) else {
+                part.replace_with(&[])?;
+                continue;
+            };
+            let end = HEADER_BYTES.checked_add(length).filter(|end| *end <= rest.len());
+            let end = end.ok_or_else(|| Malformed("it is truncated".to_owned()))?;
+            part.replace_with(&rest.split_to(end)[HEADER_BYTES..])?;
+        }
+        Ok(rest)
+    }
+
+    /// Returns the number of bytes that `replace` needs. The number can grow as more bytes arrive.
+    fn needed(&self, bytes: &[u8]) -> usize {
+        let mut at = 0;
+        for (magic, _) in self.parts() {
+            let rest = &bytes[at.min(bytes.len())..];
+            if let Some(length) = length(rest, magic) {
+                at = at.saturating_add(HEADER_BYTES).saturating_add(length);
+            } else if magic.starts_with(&rest[..rest.len().min(MAGIC_BYTES)]) {
+                return at.saturating_add(HEADER_BYTES);
+            }
+        }
+        at
+    }
 }
 
 /// Returns the length of the part at the start of `bytes`, if that part has this magic number.
@@ -77,49 +118,40 @@ fn length(bytes: &[u8], magic: &[u8; MAGIC_BYTES]) -> Option<usize> {
     Some(usize::try_from(u64::from_le_bytes(*length)).unwrap_or(usize::MAX))
 }
 
-/// Returns the number of bytes that `split` needs. The number can grow as more bytes arrive.
-fn needed(bytes: &[u8]) -> usize {
-    let mut at = 0;
-    for magic in MAGICS {
-        let rest = &bytes[at.min(bytes.len())..];
-        if let Some(length) = length(rest, magic) {
-            at = at.saturating_add(HEADER_BYTES).saturating_add(length);
-        } else if magic.starts_with(&rest[..rest.len().min(MAGIC_BYTES)]) {
-            return at.saturating_add(HEADER_BYTES);
-        }
-    }
-    at
-}
-
 /// Extracts the auxiliary state from the start of a Raft snapshot that arrives in pieces.
 #[derive(Debug, Default)]
 pub(super) struct AuxiliaryReader {
     /// The buffered start of the snapshot, until the auxiliary state is complete.
     bytes: Vec<u8>,
-    beside: Option<AuxiliaryState>,
+    complete: Option<Bytes>,
 }
 
 impl AuxiliaryReader {
     /// Consumes a piece. Returns the bytes that belong to the samples, once the auxiliary state is complete.
     pub(super) fn write(&mut self, piece: &[u8]) -> Result<Option<Bytes>, CheckpointError> {
-        if self.beside.is_some() {
+        if self.complete.is_some() {
             return Ok(Some(Bytes::copy_from_slice(piece)));
         }
         self.bytes.extend_from_slice(piece);
-        if self.bytes.len() < needed(&self.bytes) {
+        // Decoding into a scratch state rejects a damaged snapshot before any live state is replaced.
+        let scratch = AuxiliaryState::default();
+        if self.bytes.len() < scratch.needed(&self.bytes) {
             return Ok(None);
         }
-        let (beside, rest) =
-            split(&Bytes::from(std::mem::take(&mut self.bytes))).map_err(|e| damaged(e.to_string()))?;
-        self.beside = Some(beside);
+        let bytes = Bytes::from(std::mem::take(&mut self.bytes));
+        let rest = scratch.replace(&bytes)?;
+        self.complete = Some(bytes.slice(..bytes.len() - rest.len()));
         Ok(Some(rest))
     }
 
-    pub(super) fn finish(&mut self) -> Result<AuxiliaryState, CheckpointError> {
-        self.beside.take().ok_or_else(|| damaged("it ends before its samples".to_owned()))
+    /// Returns the encoded state, which is known to decode.
+    pub(super) fn finish(&mut self) -> Result<Bytes, CheckpointError> {
+        self.complete.take().ok_or_else(|| CheckpointError::Damaged { reason: "it ends before its samples".to_owned() })
     }
 }
 
-fn damaged(reason: String) -> CheckpointError {
-    CheckpointError::Damaged { reason }
+impl From<Malformed> for CheckpointError {
+    fn from(error: Malformed) -> Self {
+        Self::Damaged { reason: error.to_string() }
+    }
 }

@@ -36,7 +36,7 @@ fn evaluated(before: Option<RecordId>, slot: i64) -> Bytes {
 }
 
 fn newest(machine: &PartitionStateMachine) -> Option<RecordId> {
-    machine.rules.get(&key()).map(|group| group.record_id)
+    machine.auxiliary.rules.get(&key()).map(|group| group.record_id)
 }
 
 #[test]
@@ -172,15 +172,51 @@ fn ha_elections_travel_with_a_snapshot_and_survive_a_restart() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ((source, _), (target, _)) = (open(from.path()), open(to.path()));
     source.apply(&[Bytes::from_static(include_bytes!("../../../../ingest/src/ha/tests/record-7.bin"))]);
-    let expected = source.elections.encode();
+    let expected = source.auxiliary.elections.encode();
     assert!(!expected.is_empty());
     let mut import = Arc::clone(&target).import().unwrap();
     copy(&*source.export().unwrap()).chunks(3).for_each(|bytes| import.write(bytes).unwrap());
     import.finish().unwrap();
     import.install(Bytes::from_static(b"\x01theirs")).unwrap();
-    assert_eq!(target.elections.encode(), expected);
+    assert_eq!(target.auxiliary.elections.encode(), expected);
     drop(target);
-    assert_eq!(open(to.path()).0.elections.encode(), expected);
+    assert_eq!(open(to.path()).0.auxiliary.elections.encode(), expected);
+}
+
+#[test]
+fn the_auxiliary_state_keeps_its_stored_layout() {
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, _) = open(dir.path());
+    let deletion = dropped_tenants::command("t", TenantDeletion { id: 3, is_finished: true });
+    let election = Bytes::from_static(include_bytes!("../../../../ingest/src/ha/tests/record-7.bin"));
+    machine.apply(&[
+        deletion,
+        fence::census(2),
+        election,
+        sent(SentChange::Begin { watermark_ms: 1 }),
+        evaluated(None, 10),
+    ]);
+    let part = |magic: &str, bytes: &[u8]| [magic.as_bytes(), &(bytes.len() as u64).to_le_bytes(), bytes].concat();
+    let state = &machine.auxiliary;
+    let expected = [
+        part("PHRULE01", &state.rules.encode()),
+        part("PHSENT01", &state.sent.encode()),
+        part("PHELEC01", &state.elections.encode()),
+        part("PHFENC01", &2_u64.to_le_bytes()),
+        part("PHDROP01", b"\x01t\x03\x01"),
+    ];
+    assert_eq!(state.encode(), expected.concat());
+}
+
+#[test]
+fn a_snapshot_with_a_malformed_part_is_rejected_and_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, _) = open(dir.path());
+    machine.apply(&[evaluated(None, 10)]);
+    let snapshot = [&b"PHFENC01"[..], &1_u64.to_le_bytes(), b"\x00PHMOVE01"].concat();
+    let error = Arc::clone(&machine).import().unwrap().write(&snapshot).unwrap_err();
+    assert!(matches!(error, CheckpointError::Damaged { .. }), "{error}");
+    assert_eq!(newest(&machine), Some(RecordId { slot: 10, number: 10 }));
 }
 
 fn copy(export: &dyn Export) -> Vec<u8> {

@@ -19,7 +19,6 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 pub use self::outbox::Outbox;
-pub(crate) use self::outbox::PROPOSE_MANY_SINCE;
 use crate::generation::Generation;
 use crate::group::Group;
 use crate::group_messages::{self, Propose};

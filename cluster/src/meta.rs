@@ -32,8 +32,7 @@ mod tests;
 
 pub use backfills::{Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule};
 pub use client::{
-    DocumentError, LAYOUTS_SINCE, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError,
-    SwapError,
+    DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
 };
 pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
 pub use deletions::{TenantDeletion, TenantDeletions};

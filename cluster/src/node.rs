@@ -29,7 +29,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{pending, select_all};
 use parking_lot::Mutex;
-use pharos_model::{Clock, NodeId, PartitionId, Supervisor};
+use pharos_model::{Clock, Feature, NodeId, PartitionId, Supervisor};
 use pharos_rpc::peers::{NoPeers, Peers};
 use pharos_rpc::protocol::Versions;
 use pharos_wal::entry::{META_GROUP, group_of, partition_of};
@@ -45,7 +45,7 @@ use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartM
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
 use crate::health::NodeHealth;
-use crate::leader_router::{LeaderRouter, Outbox, PROPOSE_MANY_SINCE, Replicas, SendOptions};
+use crate::leader_router::{LeaderRouter, Outbox, Replicas, SendOptions};
 use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::meta::{Cluster, MetaClient, MetaError, NodeSpec, TopologyView};
@@ -317,7 +317,7 @@ impl RaftNode {
 
     /// Returns an outbox for the proposals of one write, or `None` while the cluster has nodes of an older release.
     pub fn outbox(&self) -> Option<Outbox> {
-        (self.protocol() >= PROPOSE_MANY_SINCE).then(|| Outbox::new(Arc::clone(&self.router)))
+        self.supports(Feature::ProposeMany).then(|| Outbox::new(Arc::clone(&self.router)))
     }
 
     /// Runs an application request on a partition's leader, whichever node that is. `ask` calls one node, possibly this
@@ -381,6 +381,11 @@ impl RaftNode {
     /// directory.
     pub fn protocol(&self) -> u32 {
         self.context.protocol.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether every member understands the feature, according to [`Self::protocol`].
+    pub fn supports(&self, feature: Feature) -> bool {
+        feature.is_in(self.protocol())
     }
 
     pub(crate) fn spoken(&self) -> Versions {

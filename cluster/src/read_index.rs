@@ -26,7 +26,7 @@ use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use pharos_model::NodeId;
+use pharos_model::{Feature, NodeId};
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::GroupId;
 use tokio::time::Instant;
@@ -46,8 +46,6 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 /// A read that has waited this long for one node also searches for the leader, so that a stalled node delays it little.
 const PAIR_WAIT: Duration = Duration::from_millis(50);
-/// The first protocol version in which nodes check each other's votes.
-const PAIRS_SINCE: u32 = 7;
 
 type ReadIndexes = BTreeMap<GroupId, Result<u64, ReadError>>;
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;
@@ -82,7 +80,7 @@ impl ReadIndexer {
 
     /// Returns the read index of each group, within `timeout`.
     pub(crate) async fn read_indexes(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
-        if self.protocol.load(Ordering::Relaxed) < PAIRS_SINCE {
+        if !Feature::VoteChecks.is_in(self.protocol.load(Ordering::Relaxed)) {
             return self.ask_leaders(groups, timeout).await;
         }
         let pairs = self.pairs.pairs(groups);

@@ -1,13 +1,10 @@
 //! Refuses valid tenant IDs where they do harm: before all nodes can read them, and where they look like a pattern.
 
-use pharos_model::TenantId;
-
-/// The first protocol version in which every node reads [extended](TenantId::is_extended) IDs.
-const EXTENDED_SINCE: u32 = 7;
+use pharos_model::{Feature, TenantId};
 
 /// Checks that all nodes of a cluster with this protocol version can store the tenant.
 pub fn check(tenant: &TenantId, protocol: u32) -> Result<(), String> {
-    if protocol < EXTENDED_SINCE && tenant.is_extended() {
+    if !Feature::ExtendedTenantIds.is_in(protocol) && tenant.is_extended() {
         return Err(format!(
             "tenant {tenant}: nodes of an older release accept only IDs of up to 64 letters, digits, `_` and `-`: \
              upgrade all nodes first"

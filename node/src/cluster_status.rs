@@ -12,8 +12,7 @@ use pharos_cluster::node::{PartitionRestart, RestartError};
 use pharos_cluster::status::{ClusterStatus, PartitionState};
 use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
-use pharos_maintenance::tasks;
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::peers::client::{self, method};
 use serde::Serialize;
@@ -82,7 +81,7 @@ impl Node {
 
     /// Returns whether all nodes support downsampled files.
     pub fn has_downsampled(&self) -> bool {
-        tasks::has_downsampled(self.cluster.protocol())
+        self.cluster.supports(Feature::Downsampling)
     }
 
     /// Publishes the report of this node's configuration to its peers, and its `short` form through gossip.

@@ -4,7 +4,8 @@
 //! Members report the versions that they support. Once all of them support a newer version, the leader of the metadata
 //! group raises the version in effect, which never decreases. From then on, nodes may send and write what that version
 //! introduced, and nodes that do not support it are rejected. Code that adds a message, record or rule must therefore
-//! check `RaftNode::protocol` before using it. `docs/format/wire.md` lists the changes in each version.
+//! add a [`Feature`](pharos_model::Feature) and check `RaftNode::supports` before using it. `docs/format/wire.md` lists
+//! the changes in each version.
 
 use std::fmt;
 use std::sync::Arc;
@@ -55,7 +56,23 @@ impl fmt::Display for Versions {
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::Feature;
+
     use super::*;
+
+    #[test]
+    fn the_docs_list_every_feature_under_its_version() {
+        let page = include_str!("../../../docs/format/wire.md");
+        let table = page.lines().skip_while(|line| *line != "| Since | Features |").skip(2);
+        let documented: Vec<&str> = table.take_while(|line| !line.is_empty()).collect();
+        let row = |version| {
+            let features = Feature::ALL.iter().filter(|feature| feature.since() == version);
+            let names: Vec<String> = features.map(|feature| format!("`{feature:?}`")).collect();
+            format!("| {version} | {} |", names.join(", "))
+        };
+        assert_eq!(documented, (2..=PROTOCOL).map(row).collect::<Vec<_>>());
+        assert!(Feature::ALL.iter().all(|feature| (2..=PROTOCOL).contains(&feature.since())));
+    }
 
     #[test]
     fn two_nodes_understand_each_other_if_a_version_in_force_is_spoken_by_both() {

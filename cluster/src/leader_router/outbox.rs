@@ -22,8 +22,6 @@ use crate::group_messages::{decode_list, encode_list};
 use crate::method;
 use crate::proposer::ProposeError;
 
-/// The first protocol version in which nodes accept several proposals in one call.
-pub(crate) const PROPOSE_MANY_SINCE: u32 = 7;
 /// A call takes no more proposals than fit into this size, unless it has only one.
 const CALL_BYTES_MAX: usize = 1 << 20;
 

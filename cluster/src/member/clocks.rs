@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_model::{Clock, NodeId};
+use pharos_model::{Clock, Feature, NodeId};
 use pharos_rpc::peers::Peers;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -15,8 +15,6 @@ use crate::agreed_clock::{AgreedClock, Answers, OtherClock};
 use crate::method;
 use crate::node::RaftNode;
 
-/// The first protocol version in which nodes report their time.
-const TIME_SINCE: u32 = 2;
 /// Interval between polling rounds.
 const ROUND_EVERY: Duration = Duration::from_secs(10);
 /// Minimum interval between rounds, which applies if the local clock keeps jumping.
@@ -59,7 +57,7 @@ impl ClockPoller {
     }
 
     pub(super) async fn round(&self) {
-        if self.node.protocol() < TIME_SINCE {
+        if !self.node.supports(Feature::ClockReports) {
             return;
         }
         let mut others = self.node.meta_group().status().all_voters();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use pharos_model::{Clock, NodeId};
+use pharos_model::{Clock, Feature, NodeId};
 use pharos_rpc::peers::{CallError, Peers};
 use prometheus::IntGauge;
 use tokio::time::{MissedTickBehavior, interval};
@@ -19,8 +19,6 @@ use crate::method;
 use crate::node::RaftNode;
 use crate::quorum::QUORUM_SILENCE_MAX;
 
-/// The first protocol version in which nodes respond to probes.
-const PROBES_SINCE: u32 = 7;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of a probe of an excluded node, and of its response. Such a node may have little other traffic, and a
 /// starved link passes small probes.
@@ -44,7 +42,7 @@ impl LinkMonitor {
             tokio::select! {
                 biased;
                 Some((node, report)) = probes.next() => links.lock().finish_probe(node, report, self.clock.monotonic()),
-                _ = tick.tick() => if self.node.protocol() >= PROBES_SINCE {
+                _ = tick.tick() => if self.node.supports(Feature::LinkProbes) {
                     for node in self.sample() {
                         probes.push(self.probe(node));
                     }

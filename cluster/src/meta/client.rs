@@ -6,14 +6,12 @@ mod deletions;
 mod layouts;
 mod tenants;
 
-pub use layouts::LAYOUTS_SINCE;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pharos_model::{NodeId, PartitionId, TenantId};
+use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use tokio::sync::watch;
 
 use super::command::{Answer, Bootstrap, Command, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
@@ -27,11 +25,6 @@ use crate::leader_router::{LeaderRouter, OnUnknownOutcome, SendOptions};
 use crate::proposer::ProposeError;
 use crate::read_error::ReadError;
 use crate::read_index::ReadIndexer;
-
-/// The first protocol version that stores silences in the metadata.
-const SILENCES_SINCE: u32 = 4;
-/// The first protocol version in which a manifest pointer can skip versions.
-const ADOPTION_SINCE: u32 = 7;
 
 /// The reason why the metadata could not be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +44,13 @@ pub enum MetaError {
     Protocol { needed: u32, in_force: u32 },
     #[error("cannot decode the response of the metadata leader: run the same release on all nodes")]
     UnexpectedAnswer,
+}
+
+impl MetaError {
+    /// Fails unless the protocol version in effect includes the feature.
+    pub(crate) fn unless_supported(feature: Feature, in_force: u32) -> Result<(), Self> {
+        if feature.is_in(in_force) { Ok(()) } else { Err(Self::Protocol { needed: feature.since(), in_force }) }
+    }
 }
 
 /// The reason why a manifest pointer was not swapped.
@@ -191,7 +191,7 @@ impl MetaClient {
         let command = match change {
             MemberChange::Put { node, replaces, force } => Command::PutNode { node, replaces, force, at_ms },
             MemberChange::PutQuery { node, replaces } => {
-                self.require_layouts()?;
+                self.require(Feature::Layouts)?;
                 Command::PutQueryNode { node, replaces, at_ms }
             }
             MemberChange::Drain(node) => Command::DrainNode { node, at_ms },
@@ -202,6 +202,11 @@ impl MetaClient {
             Answer::Done => Ok(()),
             _ => Err(MetaError::UnexpectedAnswer),
         }
+    }
+
+    /// Fails unless all nodes know the metadata commands of the feature.
+    fn require(&self, feature: Feature) -> Result<(), MetaError> {
+        MetaError::unless_supported(feature, self.machine.topology().borrow().protocol())
     }
 
     /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it, and the call fails if
@@ -301,10 +306,7 @@ impl MetaClient {
         writes: BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
     ) -> Result<(), SilenceError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < SILENCES_SINCE {
-            return Err(MetaError::Protocol { needed: SILENCES_SINCE, in_force }.into());
-        }
+        self.require(Feature::Silences)?;
         match self.change(Command::WriteSilences { writes, forget_before_ms }).await? {
             Answer::Done => Ok(()),
             Answer::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
@@ -373,10 +375,7 @@ impl MetaClient {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<ManifestPointer, SwapError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < ADOPTION_SINCE {
-            return Err(MetaError::Protocol { needed: ADOPTION_SINCE, in_force }.into());
-        }
+        self.require(Feature::ManifestAdoption)?;
         let (tenant, ManifestPointer { version, object }) = (tenant.as_str().to_owned(), next);
         self.swap(Command::AdoptManifest { partition: partition.0, tenant, expected, version, object }).await
     }

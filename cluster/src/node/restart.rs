@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_wal::entry::group_of;
 use tracing::{info, warn};
 
@@ -26,8 +26,6 @@ use plan::{LogEnd, LogEnds};
 
 pub use plan::{PartitionRestart, PlanError, RestartSource};
 
-/// The first protocol version in which partitions can be restarted.
-const RESTARTS_SINCE: u32 = 7;
 /// Timeout of a request for the ends of a node's Raft logs.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of such requests in flight.
@@ -48,9 +46,7 @@ impl RaftNode {
     /// Decides on which node and from what each of these lost partitions would be restarted.
     pub async fn plan_restarts(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionRestart>, RestartError> {
         let topology = self.meta.read_topology().await?;
-        if topology.protocol() < RESTARTS_SINCE {
-            return Err(MetaError::Protocol { needed: RESTARTS_SINCE, in_force: topology.protocol() }.into());
-        }
+        MetaError::unless_supported(Feature::PartitionRestarts, topology.protocol())?;
         let nodes: Vec<NodeId> = topology.storage_members().map(|member| member.spec.id).collect();
         let requests = nodes.into_iter().map(|node| async move { Some((node, self.request_log_ends(node).await?)) });
         let responses = stream::iter(requests).buffer_unordered(LOG_ENDS_REQUESTS_MAX);

@@ -13,8 +13,8 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, OptionalSend, Snapshot, Vote};
 use parking_lot::Mutex;
-use pharos_model::NodeId;
 use pharos_model::binary::Malformed;
+use pharos_model::{Feature, NodeId};
 use pharos_rpc::peers::{CallError, Peers};
 use pharos_wal::entry::GroupId;
 use tokio::sync::{Semaphore, watch};
@@ -41,9 +41,8 @@ const SNAPSHOT_RETRY: Duration = Duration::from_secs(2);
 const SNAPSHOT_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A snapshot is abandoned if its transfer makes no progress for this long, or if its installation takes this long.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Members whose protocol version is below [`ANY_SIZE_SINCE`] reject larger snapshots.
+/// Members without [`Feature::LargeSnapshots`] reject larger snapshots.
 const OLD_SNAPSHOT_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 4 << 30 };
-const ANY_SIZE_SINCE: u32 = 3;
 
 /// Creates the network clients of one group.
 #[derive(Clone, Debug)]
@@ -144,7 +143,7 @@ impl GroupNetwork {
         let copied = crate::blocking::spawn(move || snapshot.into_snapshot()).await;
         let copied = copied.map_err(|panicked| failed(panicked.to_string()))?;
         let SnapshotCopy { state, export } = copied.map_err(|error| failed(error.to_string()))?;
-        let any_size = self.network.protocol.load(Ordering::Relaxed) >= ANY_SIZE_SINCE;
+        let any_size = Feature::LargeSnapshots.is_in(self.network.protocol.load(Ordering::Relaxed));
         let max = if any_size { u64::MAX } else { OLD_SNAPSHOT_BYTES_MAX };
         let Measure { bytes, crc } = measure(&export, max).await.map_err(|error| failed(error.to_string()))?;
         if bytes > max {

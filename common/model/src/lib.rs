@@ -22,6 +22,7 @@ pub mod time;
 
 pub mod backoff;
 pub mod clock;
+pub mod feature;
 pub mod layout;
 pub mod metrics;
 pub mod node_id;
@@ -37,6 +38,7 @@ pub mod tenant;
 pub mod text;
 
 pub use clock::Clock;
+pub use feature::Feature;
 pub use histogram::{CounterResetHint, FloatHistogram};
 pub use labels::{Label, LabelSet, LabelSetBuilder, LabelsError};
 pub use layout::{Layout, SeriesFilter, SpreadTarget};

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
 use pharos_http_client::ClientContext;
-use pharos_model::TimestampMs;
+use pharos_model::{Feature, TimestampMs};
 use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -27,8 +27,6 @@ pub use policy::{Mode, Policy};
 pub use token::{TokenHash, new_token};
 
 pub const AUTH_DOCUMENT: &str = "auth.yml";
-/// The first protocol version in which every node enforces the document.
-const AUTH_SINCE: u32 = 7;
 
 /// The credentials of a request.
 #[derive(Debug)]
@@ -181,7 +179,7 @@ impl Authenticator {
     /// Validates a new version of the document, for a cluster with this protocol version.
     pub fn check(&self, text: &str, protocol: u32, now_ms: TimestampMs) -> Result<(), String> {
         let Some(policy) = Policy::read(text)? else { return Ok(()) };
-        if protocol < AUTH_SINCE {
+        if !Feature::Auth.is_in(protocol) {
             return Err("nodes of an older release would not enforce it: upgrade all nodes first".to_owned());
         }
         // An operator from OIDC does not count, because nothing shows that the provider issues such a token.
@@ -241,11 +239,11 @@ mod tests {
     #[test]
     fn a_document_is_rejected_during_an_upgrade_or_if_it_locks_everybody_out() {
         let auth = authenticator(None);
-        assert_eq!(auth.check(OPERATOR, AUTH_SINCE, 0), Ok(()));
-        assert!(auth.check(OPERATOR, AUTH_SINCE - 1, 0).unwrap_err().contains("upgrade all nodes"));
-        assert_eq!(auth.check("", AUTH_SINCE - 1, 0), Ok(()));
-        assert!(auth.check(OPERATOR, AUTH_SINCE, 1000).unwrap_err().contains("nobody could change it"));
-        assert_eq!(auth.check("mode: report", AUTH_SINCE, 0), Ok(()));
-        assert_eq!(authenticator(Some(token(1))).check("identities: []", AUTH_SINCE, 0), Ok(()));
+        assert_eq!(auth.check(OPERATOR, Feature::Auth.since(), 0), Ok(()));
+        assert!(auth.check(OPERATOR, Feature::Auth.since() - 1, 0).unwrap_err().contains("upgrade all nodes"));
+        assert_eq!(auth.check("", Feature::Auth.since() - 1, 0), Ok(()));
+        assert!(auth.check(OPERATOR, Feature::Auth.since(), 1000).unwrap_err().contains("nobody could change it"));
+        assert_eq!(auth.check("mode: report", Feature::Auth.since(), 0), Ok(()));
+        assert_eq!(authenticator(Some(token(1))).check("identities: []", Feature::Auth.since(), 0), Ok(()));
     }
 }

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_cluster::StateMachine;
-use pharos_cluster::meta::LAYOUTS_SINCE;
 use pharos_cluster::node::BoxError;
 use pharos_fs::Disk;
-use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
+use pharos_model::{Feature, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::stores::Stores;
 use pharos_replica::{deletion_markers, dropped_tenants, fence};
@@ -78,7 +77,7 @@ impl CatchUp {
 
 async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
     // The command reaches no other node, so the protocol version of the cluster does not matter.
-    let command = fence::exempt(LAYOUTS_SINCE, command);
+    let command = fence::exempt(Feature::Layouts.since(), command);
     let applied = tokio::task::spawn_blocking(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
     applied.map(dropped_tenants::ignore_refusal).map_err(|panicked| panicked.to_string())
 }

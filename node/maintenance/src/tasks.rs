@@ -17,7 +17,7 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
 use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::tasks::Tasks;
@@ -30,7 +30,7 @@ use pharos_storage::select::PartitionReader;
 use pharos_write::router::WriteRouter;
 use tracing::{debug, warn};
 
-pub use self::compaction::{has_downsampled, merges_at_once};
+pub use self::compaction::merges_at_once;
 pub use self::damage::Damage;
 use self::sealing::IdleTimes;
 use super::newest_samples::NewestSamples;
@@ -177,9 +177,6 @@ pub async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, PointerE
     Ok(tenants)
 }
 
-/// The first peer protocol version in which a deletion removes series from the heads.
-const REMOVES_SERIES_SINCE: u32 = 7;
-
 /// The adapter through which the sealer changes the heads, by proposing to their Raft groups.
 #[derive(Debug)]
 pub struct RaftHeadLog(pub Arc<cluster::RaftNode>);
@@ -193,7 +190,7 @@ impl HeadLog for RaftHeadLog {
     }
 
     fn can_remove_series(&self) -> bool {
-        self.0.protocol() >= REMOVES_SERIES_SINCE
+        self.0.supports(Feature::SeriesRemoval)
     }
 }
 

@@ -3,9 +3,8 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_cluster::meta::LAYOUTS_SINCE;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_u64, put_varint};
-use pharos_model::{RecordKind, ResponseKind, TimestampMs};
+use pharos_model::{Feature, RecordKind, ResponseKind, TimestampMs};
 use pharos_storage::partition::Partition;
 use pharos_storage::record::Command;
 
@@ -132,7 +131,7 @@ pub fn routed(epoch: u64, era: usize, command: Bytes) -> Bytes {
 
 /// Lets a command that restores the partition's own data pass the fence.
 pub fn exempt(protocol: u32, command: Bytes) -> Bytes {
-    if protocol >= LAYOUTS_SINCE && is_append(&command) { routed(ANY_EPOCH, 0, command) } else { command }
+    if Feature::Layouts.is_in(protocol) && is_append(&command) { routed(ANY_EPOCH, 0, command) } else { command }
 }
 
 pub fn refusal(response: &[u8]) -> Option<Refusal> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_cluster::liveness::Liveness;
-use pharos_model::PartitionId;
+use pharos_model::{Feature, PartitionId};
 use pharos_rpc::peers::CallError;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::retention::FileSizes;
@@ -15,8 +15,6 @@ use tracing::debug;
 use crate::local_partitions::LocalPartitions;
 use crate::peers::client::{decode, encode, method, rejected};
 
-/// The first peer protocol version in which nodes report the sizes of their files.
-const REPORTED_SINCE: u32 = 7;
 /// Timeout for a replica's totals. This node then reads the manifests itself.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const PARTITIONS_AT_ONCE: usize = 8;
@@ -38,7 +36,7 @@ async fn of_partition(
     partition: PartitionId,
 ) -> Result<FileSizes, PointerError> {
     if let Some(peers) = peers
-        && local.cluster.protocol() >= REPORTED_SINCE
+        && local.cluster.supports(Feature::FileSizeReports)
         && local.stores.get(partition).is_none()
         && let Some(sizes) = ask_replica(local, peers, partition).await
     {

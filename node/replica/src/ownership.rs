@@ -9,7 +9,7 @@ use pharos_cluster::meta::{MetaClient, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
+use pharos_model::{Clock, Feature, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 
@@ -18,8 +18,6 @@ use crate::tasks::Tasks;
 /// Interval for checking that the other replicas of a partition are still reachable. Leadership changes are seen
 /// immediately.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The first protocol version in which all nodes know `__tenant_id__`, and so agree on the owner of such a target.
-pub const SCRAPE_TENANTS_SINCE: u32 = 7;
 
 /// This node's share of the targets and of a tenant's rule groups. It is kept up to date until it is dropped.
 #[derive(Clone, Debug)]
@@ -55,7 +53,7 @@ impl Led {
     }
 
     fn scrapes(&self, tenant: &TenantId, partition: PartitionId) -> bool {
-        let is_supported = self.protocol >= SCRAPE_TENANTS_SINCE || tenant.as_str() == tenant::ANONYMOUS;
+        let is_supported = Feature::ScrapeTenants.is_in(self.protocol) || tenant.as_str() == tenant::ANONYMOUS;
         is_supported && self.partitions.contains(&partition)
     }
 }
@@ -138,6 +136,9 @@ mod tests {
                 Led { partitions: [PartitionId(0)].into(), protocol, registry: RegistryStatus::default(), era: 0 };
             ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
         };
-        assert_eq!((scraped(SCRAPE_TENANTS_SINCE - 1), scraped(SCRAPE_TENANTS_SINCE)), ([true, false], [true, true]));
+        assert_eq!(
+            (scraped(Feature::ScrapeTenants.since() - 1), scraped(Feature::ScrapeTenants.since())),
+            ([true, false], [true, true])
+        );
     }
 }

@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use pharos_cluster::node::RaftNode;
-use pharos_model::PartitionId;
+use pharos_model::{Feature, PartitionId};
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::shipping::{Leadership, Shipper, ShippingContext, ShippingStatus};
 use tokio::sync::watch;
 
-/// The protocol version from which all nodes ship.
-const SHIPPING_PROTOCOL: u32 = 7;
 /// Timeout for confirming the leadership, and for applying the entries that were committed until then.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -88,6 +86,6 @@ impl Leadership for RaftLeadership {
     }
 
     fn all_nodes_ship(&self) -> bool {
-        self.0.protocol() >= SHIPPING_PROTOCOL
+        self.0.supports(Feature::WalShipping)
     }
 }

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
 use pharos_model::supervisor::Need;
-use pharos_model::{LabelSet, NodeId, TimestampMs, metrics};
+use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::client::{decode, encode, method};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use crate::Node;
 use crate::alerting::alertmanager::OwnAlertmanager;
 use crate::alerting::tenants::Tenants;
-use crate::alerting::transport::{AlertingRequest, REQUESTS_PROTOCOL};
+use crate::alerting::transport::AlertingRequest;
 use built_in::BuiltInAlerts;
 pub(crate) use stall::Stall;
 
@@ -144,7 +144,7 @@ impl HealthMonitor {
 
     /// Returns the reports of those peers that respond in time.
     async fn reports_of(&self, peers: &BTreeSet<NodeId>) -> Vec<(NodeId, Report)> {
-        if self.node.cluster.protocol() < REQUESTS_PROTOCOL {
+        if !self.node.cluster.supports(Feature::AlertingRequests) {
             return Vec::new();
         }
         let ask = |peer: NodeId| async move {

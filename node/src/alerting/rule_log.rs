@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{PartitionId, TenantId, partition};
+use pharos_model::{Feature, PartitionId, TenantId, partition};
 use pharos_query::source::Readers;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_rules::record::{Command, GroupKey, Record, ReplicatedGroup};
@@ -18,8 +18,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::Node;
 
-/// The first peer protocol version in which partition logs carry rule group records.
-const RULE_RECORDS_SINCE: u32 = 5;
 /// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 /// Delay before a record is proposed again after the queue was full.
@@ -52,7 +50,7 @@ impl RuleLog {
 #[async_trait]
 impl StateLog for RuleLog {
     fn is_enabled(&self) -> bool {
-        has_rule_records(self.local.cluster.protocol())
+        self.local.cluster.supports(Feature::RuleRecords)
     }
 
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
@@ -80,10 +78,6 @@ impl StateLog for RuleLog {
         let unreadable = || WriteError::Unanswered("cannot decode the result of a rule state record".to_owned());
         ApplyResult::decode(&answer).ok_or_else(unreadable)
     }
-}
-
-fn has_rule_records(protocol: u32) -> bool {
-    protocol >= RULE_RECORDS_SINCE
 }
 
 /// Retries a proposal while the queues are full. They drain quickly, and without a retry the group would lose all
@@ -119,11 +113,6 @@ mod tests {
             async { answer }
         });
         (answer.await, begun.elapsed())
-    }
-
-    #[test]
-    fn released_nodes_are_sent_no_records_of_rule_groups() {
-        assert_eq!([4, 5].map(has_rule_records), [false, true]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
-use pharos_model::{NodeId, TenantId};
+use pharos_model::{Feature, NodeId, TenantId};
 use pharos_replica::peers::client::{ANSWER_MAX, encode, method, rejected};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_rpc::peers::{ByteStream, CallError};
@@ -19,12 +19,6 @@ use tracing::warn;
 
 use crate::Node;
 
-/// The first protocol version in which nodes support notification leases.
-const PROTOCOL: u32 = 4;
-/// The first protocol version in which nodes understand digests of a rule group's alerts.
-const DIGESTS_PROTOCOL: u32 = 5;
-/// The first protocol version in which nodes serve an [`AlertingRequest`].
-pub(crate) const REQUESTS_PROTOCOL: u32 = 7;
 /// Maximum size of messages that are sent as one call. Larger ones are uploaded in pieces.
 const CALL_BYTES_MAX: usize = 1 << 20;
 const PIECE_BYTES: usize = 128 << 10;
@@ -118,11 +112,11 @@ impl Peers for ClusterPeers {
     }
 
     fn support_leases(&self) -> bool {
-        self.members() == 1 || self.cluster.protocol() >= PROTOCOL
+        self.members() == 1 || self.cluster.supports(Feature::NotificationLeases)
     }
 
     fn know_digests(&self) -> bool {
-        self.cluster.protocol() >= DIGESTS_PROTOCOL
+        self.cluster.supports(Feature::AlertDigests)
     }
 
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
@@ -150,7 +144,7 @@ impl Peers for ClusterPeers {
     }
 
     async fn save(&self, on: u64) -> Result<(), String> {
-        if self.cluster.protocol() < REQUESTS_PROTOCOL {
+        if !self.cluster.supports(Feature::AlertingRequests) {
             return Err("not all nodes have been upgraded".to_owned());
         }
         let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::scope::TENANT_LABEL;
-use pharos_model::{Exemplar, LabelSet, ReadScope, StringList};
+use pharos_model::{Exemplar, Feature, LabelSet, ReadScope, StringList};
 use pharos_query::QueryError;
 use pharos_replica::off_thread;
 
 use super::index::{IndexRequest, Newest};
 use super::label_counts::LabelCounts;
 use crate::Node;
-
-/// The first protocol version in which workers accept a scope and count series by label.
-const SCOPED_READS_SINCE: u32 = 7;
 
 /// The index lookups of [`Node`], for the series of a scope. They ignore the tenant of a request.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +24,7 @@ impl Node {
     }
 
     pub fn has_scoped_reads(&self) -> bool {
-        self.cluster.protocol() >= SCOPED_READS_SINCE
+        self.cluster.supports(Feature::ScopedReads)
     }
 }
 

@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::meta::NodeSpec;
 use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
-use pharos_model::{NodeId, PartitionId, TenantId};
+use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
     WorkerPartitions,
@@ -98,9 +98,6 @@ fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[usize]) -> 
     shares.into_iter().collect()
 }
 
-/// The first protocol version in which workers can run fragments at a low priority.
-const BACKGROUND_SINCE: u32 = 7;
-
 /// The transport to the workers of other nodes.
 #[derive(Debug)]
 struct PeerTransport {
@@ -120,7 +117,7 @@ impl Transport for PeerTransport {
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
-        let is_background = query_threads::is_background() && self.cluster.protocol() >= BACKGROUND_SINCE;
+        let is_background = query_threads::is_background() && self.cluster.supports(Feature::BackgroundFragments);
         let method = if is_background { method::BACKGROUND_QUERY_PART } else { method::QUERY_PART };
         let pieces = self.peers.download(known(worker)?, method, Bytes::from(request)).await;
         Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())

@@ -9,8 +9,7 @@ use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};
 use pharos_memory::MemoryKind;
 use pharos_model::matcher::all_match;
-use pharos_model::{LabelSet, Matcher, Metadata, NodeId, TenantId};
-use pharos_replica::ownership::SCRAPE_TENANTS_SINCE;
+use pharos_model::{Feature, LabelSet, Matcher, Metadata, NodeId, TenantId};
 use pharos_replica::peers::broadcast::ClusterAnswer;
 use pharos_replica::peers::client::method;
 use pharos_storage::manifest::MatcherText;
@@ -181,7 +180,7 @@ impl Node {
         if *tenant == TenantId::anonymous() {
             return self.ask_all(&question).await;
         }
-        if self.cluster.protocol() < SCRAPE_TENANTS_SINCE {
+        if !self.cluster.supports(Feature::ScrapeTenants) {
             let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
             return ClusterAnswer { merged: Vec::new(), warnings: vec![warning.to_owned()] };
         }

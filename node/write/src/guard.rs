@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_cluster::liveness::Liveness;
-use pharos_model::{Clock, NodeId, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, Feature, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::partition::{LargestMetric, Partition};
 use prometheus::Registry;
@@ -36,8 +36,6 @@ pub use plan::{Ceiling, Plan, Scope};
 pub use report::Offender;
 use report::{Load, Report};
 
-/// The first peer protocol version with reports, lookups of series and ceilings in records.
-const GUARDED_SINCE: u32 = 7;
 /// Minimum time between two estimates of the allocated memory, which visit every head.
 const ESTIMATE_EVERY: Duration = Duration::from_secs(1);
 /// After this time, only the limit of a peer's report still counts. A node that is down stays protected, because it has
@@ -158,7 +156,7 @@ impl MemoryGuard {
         state.track_offenders(&stores, load, now);
         own.offenders = state.offenders.current();
         plan.set_offenders(state.peers.values().map(|(report, _)| &report.offenders).chain([&own.offenders]));
-        if self.local.cluster.protocol() < GUARDED_SINCE {
+        if !self.local.cluster.supports(Feature::MemoryGuard) {
             plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));
         }
         self.metrics.head_bytes.set((own.partitions.values().sum::<u64>() + own.uncharged_bytes) as i64);

@@ -9,10 +9,8 @@ use pharos_append::AppendError;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_ingest::ha::ElectionLog;
-use pharos_model::{TenantId, partition};
+use pharos_model::{Feature, TenantId, partition};
 
-/// The first peer protocol version in which Raft logs carry elections.
-const ELECTIONS_SINCE: u32 = 7;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -23,7 +21,7 @@ impl ElectionLog for HomePartitions {
         let home = partition::home_of(tenant, self.0.cluster().partitions);
         let unavailable = |reason: String| AppendError::Unavailable { reason, retry_after: RETRY_AFTER };
         Box::pin(async move {
-            if self.0.protocol() < ELECTIONS_SINCE {
+            if !self.0.supports(Feature::HaElections) {
                 return Err(unavailable("nodes of an older release do not know HA pairs: upgrade all nodes".into()));
             }
             // A retry is safe, because no claim changes the owner of a timestamp.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_pushgateway::{Answer, Command, GROUPS_BYTES_MAX, Groups};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::client::{method, rejected};
@@ -19,10 +19,6 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, Registry};
 
-/// The first peer protocol version in which Raft logs carry pushed metrics.
-const RECORDS_SINCE: u32 = 6;
-/// The first version in which all replicas bound the record of failed pushes.
-const BOUNDED_FAILURES_SINCE: u32 = 7;
 /// The partition that holds pushed metrics. Every cluster has partition 0.
 const PARTITION: PartitionId = PartitionId(0);
 /// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
@@ -51,12 +47,12 @@ impl Pushgateway {
     /// Commits a command. When this returns, the command is on disk on a quorum of replicas and is visible through
     /// every node.
     pub async fn push(&self, command: &Command) -> Result<Answer, PushError> {
-        if self.local.cluster.protocol() < RECORDS_SINCE {
+        if !self.local.cluster.supports(Feature::PushedMetrics) {
             return Err(PushError::OldNodes);
         }
         // A retry is safe, because pushing the same metrics again changes only the push time.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let is_bounded = self.local.cluster.protocol() >= BOUNDED_FAILURES_SINCE;
+        let is_bounded = self.local.cluster.supports(Feature::BoundedPushFailures);
         let record = if is_bounded { command.encode_bounded() } else { command.encode() };
         let answer = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
         Answer::decode(&answer).ok_or(PushError::Answer)

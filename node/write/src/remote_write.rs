@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, join_all};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::RegexError;
-use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Feature, Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
 use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -19,8 +19,6 @@ use pharos_replica::peers::client::{self, method};
 use pharos_storage::select::{self, Readers, SampleColumns, SelectRequest};
 use serde::{Deserialize, Serialize};
 
-/// The first peer protocol version in which partition logs carry remote write records.
-const RECORDS_SINCE: u32 = 6;
 /// Maximum time to wait for a record to be acknowledged. An election takes 1 to 3 s.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 
@@ -63,7 +61,7 @@ impl SentRequest {
 
 impl Source for LedPartitions {
     fn is_in_force(&self) -> bool {
-        self.local.cluster.protocol() >= RECORDS_SINCE
+        self.local.cluster.supports(Feature::RemoteWriteRecords)
     }
 
     fn led(&self) -> BTreeSet<PartitionId> {

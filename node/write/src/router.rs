@@ -25,7 +25,7 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sampl
 use pharos_cluster::leader_router::{OnUnknownOutcome, Outbox, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_cluster::{node as cluster, tenant_ids};
-use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
 use pharos_replica::stores::Stores;
 use pharos_replica::{dropped_tenants, fence};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
@@ -43,13 +43,6 @@ use tenant_limit::TenantLimit;
 
 /// Samples may be this far ahead of the node's clock, as in Prometheus.
 const FUTURE_TOLERANCE: Duration = Duration::from_secs(600);
-/// The first peer protocol version in which append records may carry their time.
-const TIMED_APPENDS_SINCE: u32 = 2;
-/// The first peer protocol version in which partitions accumulate delta samples.
-const DELTAS_SINCE: u32 = 6;
-/// The first peer protocol version in which partitions store late samples, samples at deleted times, and late
-/// exemplars.
-const VERSION_7_RULES_SINCE: u32 = 7;
 /// How long a sender should wait after a retryable rejection.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Maximum time for which a batch is retried, including a change of leader. Remote write senders time out after 30 s.
@@ -152,7 +145,7 @@ impl WriteRouter {
 
     /// Returns the part of the out-of-order window for which sealing has to wait. Late heads make that unnecessary.
     pub fn sealing_window_ms(&self) -> i64 {
-        if self.cluster.protocol() >= VERSION_7_RULES_SINCE { 0 } else { self.out_of_order_window_ms() }
+        if self.cluster.supports(Feature::LateSamples) { 0 } else { self.out_of_order_window_ms() }
     }
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
@@ -163,7 +156,7 @@ impl WriteRouter {
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(homes)),
         };
-        let has_version_7_rules = self.cluster.protocol() >= VERSION_7_RULES_SINCE;
+        let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
         RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
     }
 
@@ -174,7 +167,7 @@ impl WriteRouter {
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {
         let settled_ms = self.clock.settled_ms();
-        if settled_ms == TimestampMs::MIN || self.cluster.protocol() < TIMED_APPENDS_SINCE {
+        if settled_ms == TimestampMs::MIN || !self.cluster.supports(Feature::TimedAppends) {
             return RecordTime::UNKNOWN;
         }
         let time = RecordTime::of(self.clock.now_ms(), settled_ms);
@@ -353,7 +346,7 @@ impl Sink for WriteRouter {
             return Err(tenant_deleted());
         }
         self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
-        if batch.is_delta && self.cluster.protocol() < DELTAS_SINCE {
+        if batch.is_delta && !self.cluster.supports(Feature::Deltas) {
             return Err(unavailable(
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
             ));

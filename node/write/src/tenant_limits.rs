@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
-use pharos_model::{Clock, TenantId, metrics};
+use pharos_model::{Clock, Feature, TenantId, metrics};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::peers::client::{encode, method};
 use pharos_replica::peers::partition_locator::PartitionLocator;
@@ -29,8 +29,6 @@ use crate::router::WriteRouter;
 
 /// The name of the document with the limits of tenants.
 pub const LIMITS_DOCUMENT: &str = "limits.yml";
-/// The first protocol version in which every node knows the keys other than `series_limit`.
-const NEW_KEYS_SINCE: u32 = 7;
 /// Timeout of a report to another node. It bounds how many are in flight.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_LENGTH: &str = "max_total_query_length";
@@ -182,7 +180,7 @@ impl TenantLimits {
 pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     let limits = Limits::read(text, None)?;
     limits.series().tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, protocol))?;
-    if limits.has_new_keys && protocol < NEW_KEYS_SINCE {
+    if limits.has_new_keys && !Feature::ExtendedLimits.is_in(protocol) {
         return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
     }
     Ok(())
@@ -223,9 +221,12 @@ mod tests {
     #[test]
     fn new_keys_are_rejected_during_an_upgrade() {
         let new = "default: {ingestion_rate: 1}";
-        assert!(check(new, NEW_KEYS_SINCE - 1).unwrap_err().contains("upgrade all nodes"));
+        assert!(check(new, Feature::ExtendedLimits.since() - 1).unwrap_err().contains("upgrade all nodes"));
         assert_eq!(
-            (check(new, NEW_KEYS_SINCE), check("default: {series_limit: 1}", NEW_KEYS_SINCE - 1)),
+            (
+                check(new, Feature::ExtendedLimits.since()),
+                check("default: {series_limit: 1}", Feature::ExtendedLimits.since() - 1)
+            ),
             (Ok(()), Ok(()))
         );
     }

@@ -1,6 +1,7 @@
 //! The trailer that a fragment sends at the end of each stream: its outcome, annotations and statistics.
 
 use pharos_memory::MemoryError;
+use pharos_model::Feature;
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
@@ -22,10 +23,6 @@ pub(super) enum StreamTrailer {
     Counted(QueryReport, i64, Fetched),
 }
 
-/// The protocol version that added `Failure::Busy`. Until it is in effect, a worker that is out of memory reports
-/// itself as broken.
-const BUSY_SINCE: u32 = 3;
-
 /// The wire form of a [`QueryError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
@@ -36,8 +33,8 @@ pub(super) enum Failure {
     MemoryLimit(usize),
     /// A failure of the worker, not of the query.
     Broken(String),
-    /// Other queries have exhausted the worker's memory budget, whose size in bytes is given. Sent since protocol
-    /// version [`BUSY_SINCE`].
+    /// Other queries have exhausted the worker's memory budget, whose size in bytes is given. Without
+    /// [`Feature::MemoryErrors`], such a worker reports itself as broken.
     Busy(usize),
     /// Sent only for a fragment with a scope.
     FetchLimit(FetchLimitError),
@@ -56,7 +53,9 @@ impl Failure {
             QueryError::Canceled { phase } => Self::Canceled(Phase(phase)),
             QueryError::TooManySamples { phase } => Self::TooManySamples(Phase(phase)),
             QueryError::MemoryLimit { limit_bytes } => Self::MemoryLimit(limit_bytes),
-            QueryError::Memory(MemoryError::Busy { limit_bytes }) if protocol >= BUSY_SINCE => Self::Busy(limit_bytes),
+            QueryError::Memory(MemoryError::Busy { limit_bytes }) if Feature::MemoryErrors.is_in(protocol) => {
+                Self::Busy(limit_bytes)
+            }
             QueryError::Memory(error @ MemoryError::TooMuch { .. }) => Self::Execution(error.to_string()),
             QueryError::FetchLimit(error) => Self::FetchLimit(error),
             // All remaining errors are failures of the worker, not of the query.
@@ -164,13 +163,16 @@ mod tests {
             MemoryError::TooMuch { limit_bytes: 7 }.into(),
         ];
         for error in errors {
-            let sent = StreamTrailer::Failed(Failure::from_error(error.clone(), BUSY_SINCE)).to_bytes();
+            let sent =
+                StreamTrailer::Failed(Failure::from_error(error.clone(), Feature::MemoryErrors.since())).to_bytes();
             let StreamTrailer::Failed(failure) = StreamTrailer::from_bytes(&sent).unwrap() else { panic!("a failure") };
             assert_eq!(failure.of(&worker).to_string(), error.to_string());
         }
-        let broken = Failure::from_error(QueryError::Internal("a bug".into()), BUSY_SINCE).of(&worker);
+        let broken =
+            Failure::from_error(QueryError::Internal("a bug".into()), Feature::MemoryErrors.since()).of(&worker);
         assert_eq!(broken.to_string(), "worker w: unexpected error: a bug");
-        let busy = Failure::from_error(MemoryError::Busy { limit_bytes: 7 }.into(), BUSY_SINCE - 1).of(&worker);
+        let busy = Failure::from_error(MemoryError::Busy { limit_bytes: 7 }.into(), Feature::MemoryErrors.since() - 1)
+            .of(&worker);
         assert!(matches!(busy, QueryError::Worker { .. }), "others ask another worker: {busy}");
     }
 }

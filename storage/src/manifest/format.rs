@@ -3,6 +3,7 @@
 
 mod v1;
 
+use pharos_model::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ManifestError};
@@ -18,15 +19,12 @@ pub enum ManifestFormat {
     V2 = 2,
 }
 
-/// The protocol version from which every node reads [`ManifestFormat::V2`].
-const V2_SINCE: u32 = 7;
-
 impl ManifestFormat {
     pub const NEWEST: Self = Self::V2;
 
     /// Returns the newest format that every node of a cluster with this protocol version reads.
     pub fn of_protocol(protocol: u32) -> Self {
-        if protocol >= V2_SINCE { Self::V2 } else { Self::V1 }
+        if Feature::ManifestFormat2.is_in(protocol) { Self::V2 } else { Self::V1 }
     }
 }
 

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use pharos_model::Feature;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
 use crate::meta::backfills::{BackfillChange, Backfills};
 use crate::meta::command::Command;
-
-/// The first protocol version that stores backfill jobs.
-const BACKFILLS_SINCE: u32 = 7;
 
 impl MetaClient {
     /// Returns a watch on the locally applied jobs. Not linearizable, and does not need a quorum.
@@ -25,10 +23,7 @@ impl MetaClient {
 
     /// Applies a change, and returns the jobs once this node has applied it too.
     pub async fn change_backfill(&self, change: BackfillChange) -> Result<Arc<Backfills>, MetaError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < BACKFILLS_SINCE {
-            return Err(MetaError::Protocol { needed: BACKFILLS_SINCE, in_force });
-        }
+        self.require(Feature::Backfills)?;
         self.change(Command::ChangeBackfill(change)).await?;
         self.read_backfills().await
     }

@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use pharos_model::TenantId;
+use pharos_model::{Feature, TenantId};
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
 use crate::meta::command::Command;
 use crate::meta::deletions::{TenantDeletion, TenantDeletions};
-
-/// The first protocol version in which tenants can be deleted.
-const DELETIONS_SINCE: u32 = 7;
 
 impl MetaClient {
     /// Returns the locally applied deletions. Not linearizable.
@@ -30,8 +27,7 @@ impl MetaClient {
 
     /// Fails unless all nodes know the commands of a deletion.
     pub fn check_deletions_supported(&self) -> Result<(), MetaError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < DELETIONS_SINCE { Err(MetaError::Protocol { needed: DELETIONS_SINCE, in_force }) } else { Ok(()) }
+        self.require(Feature::TenantDeletion)
     }
 
     /// Begins the deletion of a tenant, or returns the one that is in progress.

@@ -1,16 +1,13 @@
 //! Reads and changes the eras and the tenant registry. Lookups use the local replica, and are linearizable only after
 //! [`MetaClient::refresh_layouts`].
 
-use pharos_model::{Layouts, Schedule, TenantId};
+use pharos_model::{Feature, Layouts, Schedule, TenantId};
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
 use crate::meta::command::Command;
 use crate::meta::eras::EraChange;
 use crate::meta::layouts::{LayoutChange, Registration, RegistryStatus, TenantLayouts};
-
-/// The first protocol version with the tenant registry, eras and query nodes.
-pub const LAYOUTS_SINCE: u32 = 7;
 
 impl MetaClient {
     pub fn registry_status(&self) -> RegistryStatus {
@@ -56,20 +53,15 @@ impl MetaClient {
 
     /// Applies a change, and waits until lookups see it. Concurrent calls share Raft entries and read indexes.
     pub async fn change_layouts(&self, change: LayoutChange) -> Result<(), MetaError> {
-        self.require_layouts()?;
+        self.require(Feature::Layouts)?;
         self.change(Command::ChangeLayouts(change)).await?;
         self.refresh_layouts().await
     }
 
     /// Applies a change, and waits until lookups see it.
     pub async fn change_eras(&self, change: EraChange) -> Result<(), MetaError> {
-        self.require_layouts()?;
+        self.require(Feature::Layouts)?;
         self.change(Command::ChangeEras(change)).await?;
         self.refresh_layouts().await
-    }
-
-    pub(super) fn require_layouts(&self) -> Result<(), MetaError> {
-        let in_force = self.machine.topology().borrow().protocol();
-        if in_force < LAYOUTS_SINCE { Err(MetaError::Protocol { needed: LAYOUTS_SINCE, in_force }) } else { Ok(()) }
     }
 }

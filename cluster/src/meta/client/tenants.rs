@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
+use pharos_model::Feature;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError, SilenceError};
 use crate::leader_router::OnUnknownOutcome;
 use crate::meta::command::{Answer, Command};
 use crate::meta::tenant_configs::{TenantChange, TenantConfigs};
-
-/// The first protocol version that stores the configuration of tenants.
-const TENANT_CONFIGS_SINCE: u32 = 7;
 
 impl MetaClient {
     /// Returns a watch on the locally applied configuration. Not linearizable, and does not need a quorum.
@@ -29,7 +27,7 @@ impl MetaClient {
         // Other changes expect no version, so a late duplicate could undo a newer change.
         let is_conditional = matches!(change, TenantChange::WriteSilences { .. });
         let repeat = if is_conditional { OnUnknownOutcome::Retry } else { OnUnknownOutcome::Report };
-        check_protocol(self.machine.topology().borrow().protocol())?;
+        self.require(Feature::TenantConfigs)?;
         match self.propose(Command::ChangeTenant { tenant: tenant.to_owned(), change, at_ms }, repeat).await? {
             Answer::Done => Ok(()),
             Answer::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
@@ -39,16 +37,8 @@ impl MetaClient {
 
     /// Records that the backup with revision `to` has been restored.
     pub async fn advance_tenant_revision(&self, to: u64) -> Result<(), MetaError> {
-        check_protocol(self.machine.topology().borrow().protocol())?;
+        self.require(Feature::TenantConfigs)?;
         self.change(Command::AdvanceTenantRevision { to }).await.map(drop)
-    }
-}
-
-fn check_protocol(in_force: u32) -> Result<(), MetaError> {
-    if in_force < TENANT_CONFIGS_SINCE {
-        Err(MetaError::Protocol { needed: TENANT_CONFIGS_SINCE, in_force })
-    } else {
-        Ok(())
     }
 }
 
@@ -58,6 +48,7 @@ mod tests {
 
     #[test]
     fn tenant_configs_are_refused_during_an_upgrade() {
-        assert_eq!([6, 7].map(check_protocol), [Err(MetaError::Protocol { needed: 7, in_force: 6 }), Ok(())]);
+        let check = |protocol| MetaError::unless_supported(Feature::TenantConfigs, protocol);
+        assert_eq!([6, 7].map(check), [Err(MetaError::Protocol { needed: 7, in_force: 6 }), Ok(())]);
     }
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use pharos_cluster::meta::LAYOUTS_SINCE;
 use pharos_cluster::placement::REPLICATION_FACTOR_MAX;
 use pharos_model::causes::with_causes;
-use pharos_model::{Era, SpreadTarget, TenantId};
+use pharos_model::{Era, Feature, SpreadTarget, TenantId};
 use pharos_replica::off_thread;
 use tracing::{info, warn};
 
@@ -45,7 +44,7 @@ impl Eras {
         let topology = meta.topology().borrow().clone();
         // While every node holds every partition, spreading saves nothing.
         let is_useful = topology.active().count() > REPLICATION_FACTOR_MAX;
-        if !is_useful || topology.next_era.is_some() || cluster.protocol() < LAYOUTS_SINCE {
+        if !is_useful || topology.next_era.is_some() || !cluster.supports(Feature::Layouts) {
             return Vec::new();
         }
         let led = self.local.led_partitions();

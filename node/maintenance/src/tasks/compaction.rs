@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{Feature, TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::{CommitError, WriterTerm};
@@ -16,11 +16,6 @@ use tracing::warn;
 
 use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
 
-/// The first peer protocol version in which files are compacted. An older leader would not recognize that a block is
-/// part of a compacted file.
-const COMPACTED_FILES_SINCE: u32 = 5;
-/// The first peer protocol version with downsampled files. Older nodes cannot read a manifest that lists one.
-const DOWNSAMPLED_FILES_SINCE: u32 = 6;
 /// A data file is deleted as a whole, so it may cover at most this fraction of the retention. Prometheus has the same
 /// rule for its blocks.
 const RETENTION_PARTS: i64 = 10;
@@ -53,11 +48,6 @@ struct Candidate {
 
 fn closed_until_ms(reader: &PartitionReader, tenant: &TenantId) -> TimestampMs {
     reader.partition().extent(tenant).map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms)
-}
-
-/// Returns whether nodes with this protocol version support downsampled files.
-pub fn has_downsampled(protocol: u32) -> bool {
-    protocol >= DOWNSAMPLED_FILES_SINCE
 }
 
 /// Runs compaction. A merge that a shutdown interrupts is repeated by the next leader.
@@ -96,7 +86,7 @@ impl Maintenance {
     /// because the backlog may span years of data.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.local.owner(partition).is_some(), &self.metrics);
-        while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
+        while self.local.cluster.supports(Feature::Compaction) {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
                 break;
@@ -178,7 +168,7 @@ impl Maintenance {
             clock: self.clock.clone(),
             rule: merge_rule(block_ms, retention, shares, available_bytes),
             retention: None,
-            resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
+            resolutions_ms: match makes_copies && self.local.cluster.supports(Feature::Downsampling) {
                 true => RESOLUTIONS_MS.to_vec(),
                 false => Vec::new(),
             },

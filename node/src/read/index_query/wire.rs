@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pharos_memory::{Account, MemoryError};
 use pharos_model::histogram::{CounterResetHint, Span};
-use pharos_model::{Exemplar, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
+use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
 use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions};
@@ -38,9 +38,6 @@ pub(crate) struct WireRequest {
 
 /// The response to an index query, which can also be an error.
 pub(crate) type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
-
-/// The first protocol version with typed memory errors. Before it, all failures are strings.
-const MEMORY_SINCE: u32 = 3;
 
 /// The reason why an index query failed.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,7 +170,7 @@ impl FindFailure {
     /// Converts an error to a form that nodes with this protocol version can read.
     fn for_protocol(error: QueryError, protocol: u32) -> Self {
         match error {
-            QueryError::Memory(error) if protocol >= MEMORY_SINCE => match error {
+            QueryError::Memory(error) if Feature::MemoryErrors.is_in(protocol) => match error {
                 MemoryError::Busy { limit_bytes } => Self::Busy { memory_busy: limit_bytes },
                 MemoryError::TooMuch { limit_bytes } => Self::TooMuch { memory_max: limit_bytes },
             },
@@ -358,11 +355,14 @@ mod tests {
         let failed_for = |protocol, error: QueryError| {
             serde_json::to_string(&FindAnswer::Err(FindFailure::for_protocol(error, protocol))).unwrap()
         };
-        let failed = |error| failed_for(MEMORY_SINCE, error);
+        let failed = |error| failed_for(Feature::MemoryErrors.since(), error);
         assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);
         let busy = MemoryError::Busy { limit_bytes: 7 };
         assert_eq!(failed(busy.into()), r#"{"Err":{"memory_busy":7}}"#);
-        assert!(failed_for(MEMORY_SINCE - 1, busy.into()).starts_with(r#"{"Err":"the query memory budget"#));
+        assert!(
+            failed_for(Feature::MemoryErrors.since() - 1, busy.into())
+                .starts_with(r#"{"Err":"the query memory budget"#)
+        );
         for error in [busy, MemoryError::TooMuch { limit_bytes: 8 }] {
             let Err(failure) = serde_json::from_str::<FindAnswer>(&failed(error.into())).unwrap() else {
                 panic!("{error}")

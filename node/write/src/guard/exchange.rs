@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_model::NodeId;
+use pharos_model::{Feature, NodeId};
 use pharos_replica::peers::client::{decode, encode, method, rejected};
 use pharos_rpc::peers::CallError;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use super::MemoryGuard;
 use super::report::Report;
-use super::{GUARDED_SINCE, MemoryGuard};
 
 /// The shortest and the longest pause between two measurements.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -41,7 +41,7 @@ impl MemoryGuard {
 
     async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {
         let cluster = &self.local.cluster;
-        if cluster.protocol() < GUARDED_SINCE {
+        if !cluster.supports(Feature::MemoryGuard) {
             return Vec::new();
         }
         let topology = cluster.meta().topology().borrow().clone();

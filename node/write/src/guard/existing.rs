@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
-use pharos_model::{LabelSet, NodeId, PartitionId, TenantId};
+use pharos_model::{Feature, LabelSet, NodeId, PartitionId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::client::{method, rejected};
 use pharos_rpc::peers::CallError;
 use pharos_storage::select::Readers;
 
-use super::{GUARDED_SINCE, MemoryGuard};
+use super::MemoryGuard;
 
 /// A request is sent once it has this size, which bounds how long the lookup holds the partition.
 const REQUEST_BYTES_FULL: usize = 256 << 10;
@@ -36,7 +36,7 @@ impl MemoryGuard {
     async fn ask(&self, partition: PartitionId, request: &Bytes) -> Option<Bytes> {
         let cluster = &self.local.cluster;
         // An older leader does not know the request. The plan then covers only partitions with a local replica.
-        let is_local_only = cluster.protocol() < GUARDED_SINCE;
+        let is_local_only = !cluster.supports(Feature::MemoryGuard);
         let ask = |leader: NodeId| async move {
             if is_local_only || leader == cluster.node_id() {
                 answer(&self.local, request.clone()).await.ok()

@@ -11,20 +11,20 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_append::{AppendError, SampleBatch};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
-use pharos_model::{PartitionId, TimestampMs};
+use pharos_model::{Feature, PartitionId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::record::{decode_reference_time, read_reference_time};
 
 use super::homes::Homes;
 use super::route::Route;
-use super::{VERSION_7_RULES_SINCE, WRITE_MAX, WriteRouter, append_error, is_small, open_handle, unavailable};
+use super::{WRITE_MAX, WriteRouter, append_error, is_small, open_handle, unavailable};
 
 impl WriteRouter {
     /// Gives the request of a batch a reference time for each partition of the batch, if it needs them.
     pub(super) async fn fix_reference_times(&self, batch: &Arc<SampleBatch>, route: &Route) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
         let is_needed = request.has_several_parts() || outruns_itself(batch, self.window_ms_of(&batch.tenant));
-        if !is_needed || self.cluster.protocol() < VERSION_7_RULES_SINCE {
+        if !is_needed || !self.cluster.supports(Feature::LateSamples) {
             return Ok(());
         }
         let (homes, own) = (route.homes.clone(), Arc::clone(batch));

@@ -1,0 +1,107 @@
+//! The features that nodes may use only once all members of the cluster understand them, with the protocol version that
+//! introduced each. A test in `pharos-rpc` checks this table against `docs/format/wire.md`.
+
+macro_rules! features {
+    ($($(#[$doc:meta])* $feature:ident = $version:literal,)*) => {
+        /// A message, a record or a rule that nodes of older protocol versions do not know.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$doc])* $feature,)*
+        }
+
+        impl Feature {
+            pub const ALL: &[Self] = &[$(Self::$feature),*];
+
+            /// Returns the protocol version that introduced the feature.
+            #[inline]
+            pub const fn since(self) -> u32 {
+                match self {
+                    $(Self::$feature => $version,)*
+                }
+            }
+
+            /// Returns whether a protocol version includes the feature.
+            #[inline]
+            pub const fn is_in(self, protocol: u32) -> bool {
+                protocol >= self.since()
+            }
+        }
+    };
+}
+
+features! {
+    /// Nodes report their time.
+    ClockReports = 2,
+    /// Append records carry the settled time.
+    TimedAppends = 2,
+    /// A node that has no memory for a read reports a typed error instead of a message.
+    MemoryErrors = 3,
+    /// Raft snapshots may be larger than 4 GiB.
+    LargeSnapshots = 3,
+    /// The metadata stores silences.
+    Silences = 4,
+    /// The Alertmanagers of nodes exchange alerts and notification leases.
+    NotificationLeases = 4,
+    /// The Raft logs of partitions carry the state of rule groups.
+    RuleRecords = 5,
+    /// Nodes exchange digests of a rule group's alerts.
+    AlertDigests = 5,
+    /// Data files are compacted. An older leader would not recognize that a block is part of a compacted file.
+    Compaction = 5,
+    /// The Raft logs of partitions carry the positions of remote write destinations.
+    RemoteWriteRecords = 6,
+    /// The Raft log of a partition carries pushed metrics.
+    PushedMetrics = 6,
+    /// Partitions accumulate delta samples.
+    Deltas = 6,
+    /// Manifests list downsampled files.
+    Downsampling = 6,
+    /// A manifest pointer can skip versions.
+    ManifestAdoption = 7,
+    /// Manifests are written in format 2.
+    ManifestFormat2 = 7,
+    /// Leaders ship their WAL to the object store.
+    WalShipping = 7,
+    /// Replicas bound the groups that failed pushes create.
+    BoundedPushFailures = 7,
+    /// Nodes report the sizes of their data files.
+    FileSizeReports = 7,
+    /// Nodes report their memory and look up series, and append records carry a ceiling.
+    MemoryGuard = 7,
+    /// A deletion removes series from the heads.
+    SeriesRemoval = 7,
+    /// Partitions store late samples, samples at deleted times, and late exemplars.
+    LateSamples = 7,
+    /// The metadata stores the configuration of tenants.
+    TenantConfigs = 7,
+    /// The metadata stores backfill jobs.
+    Backfills = 7,
+    /// Tenants can be deleted.
+    TenantDeletion = 7,
+    /// Nodes exchange the health of alerting, and save each other's posted alerts.
+    AlertingRequests = 7,
+    /// Every node enforces `auth.yml`.
+    Auth = 7,
+    /// Every node knows the keys of `limits.yml` other than `series_limit`.
+    ExtendedLimits = 7,
+    /// The Raft logs of partitions carry the elections of HA pairs.
+    HaElections = 7,
+    /// Every node reads [extended](crate::TenantId::is_extended) tenant IDs.
+    ExtendedTenantIds = 7,
+    /// Workers accept a scope, and count series by label.
+    ScopedReads = 7,
+    /// Workers can run query fragments at a low priority.
+    BackgroundFragments = 7,
+    /// All nodes know `__tenant_id__`, and so agree on the owner of such a target.
+    ScrapeTenants = 7,
+    /// The tenant registry, the fence, eras and query nodes.
+    Layouts = 7,
+    /// Nodes respond to probes of their links.
+    LinkProbes = 7,
+    /// Nodes check each other's votes, to get read indexes in one round trip.
+    VoteChecks = 7,
+    /// Nodes accept several proposals in one call.
+    ProposeMany = 7,
+    /// Lost partitions can be restarted.
+    PartitionRestarts = 7,
+}

@@ -28,6 +28,7 @@ use crate::peer_record::{ConnectionMeter, MeteredIo};
 use crate::self_wake::repolling;
 use crate::status::{permission_denied, resource_exhausted};
 use crate::transport::Io;
+use crate::wire::EXCHANGE_PATH;
 use crate::wire::door_server::DoorServer;
 use crate::wire::peer_server::PeerServer;
 
@@ -99,7 +100,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
     let (executor, streams) = Executor::new(state.shared.tasks.clone());
     let service = service_fn(|request: Request<Incoming>| {
         // Hyper passes the future of this request to the executor before it accepts another.
-        let is_exchange = request.uri().path().ends_with("/Exchange");
+        let is_exchange = request.uri().path() == EXCHANGE_PATH;
         executor.run_next_on(if is_exchange { RunOn::ConnectionTask } else { RunOn::OwnTask });
         let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());

@@ -6,7 +6,7 @@
 //! the group's voters. Other nodes are reached through the [`Peers`](pharos_rpc::peers::Peers) trait.
 //!
 //! The state machines define what commands mean. Partitions supply theirs through [`node::RaftNode::open`], and the
-//! metadata group's is in [`meta`]. Only [`raft`] and [`group`] use openraft directly.
+//! metadata group's is in [`meta`]. Apart from tests, only [`raft`], [`group`] and [`proposer`] use openraft directly.
 
 pub mod state_machine;
 

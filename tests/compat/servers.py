@@ -1,5 +1,6 @@
 """Runs servers on loopback for the duration of a comparison. `PORTS=19500-19999` restricts them to a port range."""
 
+import errno
 import http.client
 import json
 import os
@@ -16,18 +17,25 @@ from urllib.parse import urlencode
 
 WRITE_HEADERS = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", "X-Prometheus-Remote-Write-Version": "0.1.0"}
 
-_given: set[int] = set()
+_reservations: list[socket.socket] = []
 
 
 def free_port() -> int:
+    """Reserves a port until this process exits, in the same way as `free_port` in `tests/node/harness.rs`."""
     # The default range is below the ephemeral ports, so that a killed server can bind its port again.
     first, last = map(int, os.environ.get("PORTS", "20000-29999").split("-"))
     while True:
         port = random.randint(first, last)
-        with socket.socket() as probe:
-            if port not in _given and probe.connect_ex(("127.0.0.1", port)) != 0:
-                _given.add(port)
-                return port
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation, socket.socket() as probe:
+            try:
+                reservation.bind(f"\0pharos-test-port-{port}")
+                probe.bind(("127.0.0.1", port))
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                continue
+            _reservations.append(reservation.dup())
+            return port
 
 
 def eventually(what: str, holds: Callable[[], object], seconds: float = 120) -> None:

@@ -1,6 +1,7 @@
 //! Throttles the disk writes of a process with a control group (blkio, version 1).
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -23,9 +24,10 @@ pub(super) fn remove(node: &str) {
 }
 
 /// Returns the path of a node's control group. Control groups are machine-wide, so the name includes the harness's
-/// process id to keep runs apart.
+/// process id to keep runs apart. It also includes the PID namespace, because every isolated run is process 1.
 fn group_of(node: &str) -> PathBuf {
-    Path::new(CONTROLLER).join(format!("pharos-jepsen-{}-{node}", std::process::id()))
+    let namespace = fs::metadata("/proc/self/ns/pid").map_or(0, |namespace| namespace.ino());
+    Path::new(CONTROLLER).join(format!("pharos-jepsen-{namespace}-{}-{node}", std::process::id()))
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {

@@ -37,3 +37,11 @@ print_skips() {
 		{ list = list "\n      " $1; if (!seen[$1]++) count++ }
 		END { printf "%d %s skipped%s%s\n", count, (count == 1 ? "test was" : "tests were"), (count ? ":" : "."), list }'
 }
+
+# Lists the skipped tests when the calling script exits, unless a script that has started it does so.
+list_skips_on_exit() {
+	[ -z "${PHAROS_SKIP_LOG:-}" ] || return 0
+	PHAROS_SKIP_LOG="$(mktemp)"
+	export PHAROS_SKIP_LOG
+	trap 'print_skips; rm "$PHAROS_SKIP_LOG"' EXIT
+}

@@ -11,8 +11,8 @@ from servers import eventually
 ROLES = "/latest/meta-data/iam/security-credentials/"
 
 
-def keys(name, expires_at=None):
-    expiration = datetime.fromtimestamp(expires_at or time.time() + 3600, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+def keys(name):
+    expiration = datetime.fromtimestamp(time.time() + 3600, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
     return {"AccessKeyId": name, "SecretAccessKey": "secret", "Expiration": expiration}
 
 
@@ -55,15 +55,18 @@ def test_the_bucket_uses_container_credentials_without_a_token_file(group, pharo
 
 def test_the_keys_of_a_credential_process_are_renewed_when_they_expire(group, pharos, mock):
     """The release ignored Expiration and kept the keys for five minutes, so requests failed with ExpiredToken."""
-    store, printed, expires_at = Store(), group.folder / "keys.json", int(time.time()) + 3
-    printed.write_text(json.dumps({"Version": 1, **keys("old", expires_at)}))
+    store, printed, script = Store(), group.folder / "keys.json", group.folder / "keys.sh"
+    printed.write_text(json.dumps({"Version": 1, **keys("old"), "Expiration": "SOON"}))
+    # The old keys expire three seconds after the node has read them, however long it took to start.
+    script.write_text(f"""sed "s/SOON/$(date -u -d '3 seconds' +%FT%TZ)/" '{printed}'\n""")
     (group.folder / ".aws").mkdir()
-    (group.folder / ".aws/config").write_text(f"[default]\ncredential_process = cat '{printed}'\n")
+    (group.folder / ".aws/config").write_text(f"[default]\ncredential_process = sh '{script}'\n")
 
     def respond(request):
         if request is cloud.requests[0]:
             # The keys expire while the first request is under way.
             printed.write_text(json.dumps({"Version": 1, **keys("new")}))
+            expires_at = time.time() + 3
             eventually("the old keys have expired", lambda: time.time() > expires_at)
         elif request.signer == "old":
             return Response(400, "<Error><Code>ExpiredToken</Code></Error>")

@@ -27,6 +27,9 @@ from samples import (
 )
 from servers import eventually, servers
 
+# One worker runs these tests, so that the archive is made only once.
+pytestmark = pytest.mark.xdist_group("archive")
+
 HOURLY_FOR_A_YEAR = ["--storage.seal-interval=2m", "--storage.downsampling", "--storage.retention.resolution-1h=1y"]
 FLAGS = [ONE_PARTITION, ADMIN, LIFECYCLE, *HOURLY_FOR_A_YEAR]
 # Blocks of two minutes are compacted into files of 24 minutes, and those into files of 168 minutes.

@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Runs these tests against the binary that PHAROS names. Arguments, such as `-k tls`, are passed to pytest.
+set -euo pipefail
+PHAROS="$(realpath --canonicalize-existing "${PHAROS:?set PHAROS to the binary under test}")"
+export PHAROS
+cd "$(dirname "$0")/../.."
+. tests/skip.sh
+
+python="${PYTHON:-python3}"
+"$python" -c 'import cramjam, pytest, xdist' 2>/dev/null ||
+	skip tests/regressions "$python lacks one of the packages cramjam, pytest and pytest-xdist, which make peers installs"
+
+ignored=()
+# ignore_without PROGRAM FILE
+ignore_without() {
+	command -v "$1" >/dev/null && return
+	record_skip "$2" "$1 is not installed"
+	ignored+=("--ignore=$2")
+}
+ignore_without helm tests/regressions/test_chart.py
+ignore_without openssl tests/regressions/test_tls.py
+
+# The tests spend most of their time waiting for nodes, so more of them run at once than there are cores.
+exec "$python" -B -m pytest -p no:cacheprovider --quiet --durations=10 --numprocesses=$(($(nproc) + 2)) --dist=loadgroup \
+	"${ignored[@]}" tests/regressions "$@"

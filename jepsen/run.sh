@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs of the harness, one after the other; stops at the first that finds something. Everything is in the folder OUT.
-#   run.sh short   ten minutes, fixed seeds
+# Runs of the harness. Everything is in the folder OUT. The long runs and the disasters stop at the first that finds something.
+#   run.sh short   fixed seeds, AT_ONCE (2) at a time if each run can have its own namespaces. `run.sh short NAME` repeats one run
 #   run.sh long    about 90 minutes, new seeds
 #   run.sh disasters  runs each disaster once, and the faults that need an S3 bucket or a memory limit
 #   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all
@@ -46,7 +46,11 @@ cluster() {
 
 # Nodes of two releases side by side.
 upgrade() {
-	if [ -n "${PHAROS_RELEASED:-}" ]; then cluster "$@" --released="$PHAROS_RELEASED" --quiet-ms=1500; fi
+	if [ -n "${PHAROS_RELEASED:-}" ]; then
+		cluster "$@" --released="$PHAROS_RELEASED" --quiet-ms=1500
+	else
+		echo "== $1 was NOT RUN, because PHAROS_RELEASED is not set to the binary of an earlier release"
+	fi
 }
 
 # What it says is printed at once, for others run beside it. Disks are kept only where something was found.
@@ -87,6 +91,30 @@ listing=(--hours-of-samples=2 --flag=--storage.seal-interval=5m)
 # A quarter of the default: they start and settle in seconds where nodes are slow.
 few=(--flag=--cluster.partitions=6)
 
+short_run() {
+	case "$1" in
+	deaths) cluster deaths --seed=1 --seconds=80 --quiet-ms=2000 --faults="$deaths" "${often[@]}" "${few[@]}" ;;
+	links) cluster links --seed=2 --seconds=60 --quiet-ms=1000 --faults="$links" "${few[@]}" ;;
+	members) cluster members --seed=3 --seconds=40 --quiet-ms=2000 --faults="$members" "${often[@]}" "${few[@]}" ;;
+	growth) cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}" ;;
+	accidents) cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}" ;;
+	sick) cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}" ;;
+	upgrade) upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}" ;;
+	alone) run alone --seed=1 --seconds=40 --quiet-ms=1000 "${often[@]}" ;;
+	sealing) run sealing --seed=3 --seconds=30 --quiet-ms=6000 --faults=kill,terminate "${often[@]}" "${sealing[@]}" ;;
+	*) echo "There is no short run $1." >&2 && exit 2 ;;
+	esac
+}
+
+# Runs without namespaces would share the loopback addresses. The output of a run is printed when it ends, so that none is interleaved.
+short_runs() {
+	local at_once=1
+	if [ "${#isolated[@]}" -gt 0 ]; then at_once="${AT_ONCE:-2}"; fi
+	# shellcheck disable=SC2016 # The inner shell expands the variables.
+	xargs -n1 -P"$at_once" bash -c 'output="$(bash "$0" short "$1" 2>&1)" && echo "$output" && exit
+		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"deaths links accidents sick growth alone members sealing upgrade"
+}
+
 disasters() {
 	# These runs need no namespaces, and the S3 service is reachable only on loopback.
 	local isolated=() disaster
@@ -102,17 +130,13 @@ disasters() {
 began=$SECONDS
 case "$leg" in
 short)
+	if [ $# -gt 1 ]; then
+		short_run "$2"
+		exit
+	fi
 	# The same seeds each time: what there is of them would count twice.
 	rm -rf "${out:?}/results"
-	cluster deaths --seed=1 --seconds=80 --quiet-ms=2000 --faults="$deaths" "${often[@]}" "${few[@]}"
-	cluster links --seed=2 --seconds=60 --quiet-ms=1000 --faults="$links" "${few[@]}"
-	cluster members --seed=3 --seconds=40 --quiet-ms=2000 --faults="$members" "${often[@]}" "${few[@]}"
-	cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}"
-	cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}"
-	cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}"
-	upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}"
-	run alone --seed=1 --seconds=40 --quiet-ms=1000 "${often[@]}"
-	run sealing --seed=3 --seconds=30 --quiet-ms=6000 --faults=kill,terminate "${often[@]}" "${sealing[@]}"
+	short_runs
 	;;
 long)
 	for round in 1 2; do

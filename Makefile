@@ -1,21 +1,24 @@
 # Running and packaging
 #   make run              Starts one node that scrapes itself, at http://localhost:9090.
 #   make demo             Starts three nodes on this machine that scrape each other. Both print their notifications, which needs Python 3.
-#   make release          Builds the stripped binary and a separate file of debug symbols in target/dist.
+#                         They use the debug build that the tests use, which is not for production.
+#   make release          Builds the binary to deploy, and a separate file of debug symbols, in target/dist.
 #   make packages         Builds a release archive, a .deb and an .rpm in target/dist/packages. ARCH=arm64 cross-compiles.
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
 #
 # Everyday checks
-#   make test             Installs the test tools that it can, then runs verify, test-workspace and test-cluster. It ends with a list of
-#                         the tests that were skipped because an input is missing. PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
+#   make test             Installs the test tools that it can, which as root includes Debian packages. Then runs verify, test-workspace
+#                         and test-regressions, and lists the tests that were skipped because an input is missing.
+#                         PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
 #   make verify           Checks formatting, lints, doc comments, the fuzz targets, the dependencies between crates and the manual.
-#   make test-workspace   Runs the tests of all crates except pharos-cluster. make test-build only builds them.
-#   make test-cluster     Runs the tests of pharos-cluster in an optimized build, including those of make simulate.
+#   make test-workspace   Runs the tests of all crates, with SEEDS (30) seeds for each simulation. make test-build only builds them.
+#   make test-regressions Reproduces the faults that were reported against releases, from outside the debug binary or PHAROS=FILE.
 #   make t CRATE=storage  Runs the tests of one crate. ONLY=compact selects the tests that have this word in their names.
-#   make quick CRATE=storage   Does the same without the slow tests.
+#   make quick CRATE=storage   Runs its unit tests without the slow ones.
+#   make test-node        Runs the tests of real nodes in tests/node. ONLY selects among them.
 #   make fix              Formats the code and applies clippy's fixes.
 #   make reference        Regenerates the manual's pages of flags, routes and metrics from the code.
-#   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen.
+#   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen, and peers-long adds Spark.
 #
 # Tests that read the data of other projects are skipped unless these variables name its folders:
 #   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
@@ -24,8 +27,9 @@
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks
+#   make test-long RELEASED=FILE      Runs make test with 300 seeds and with Spark, then test-upgrade, jepsen-short and jepsen-disasters.
+#                         Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
-#   make test-regressions PHAROS=FILE Reproduces the faults that were reported against releases, from outside the binary FILE.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
@@ -35,7 +39,8 @@
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
 #   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about ten minutes.
-#   make jepsen           Does the same for about 90 minutes. With PROGRAMS=target/debug RATE=60, both use the debug build of test-build.
+#   make jepsen-disasters Destroys disks, and recovers from each disaster as the manual says.
+#   make jepsen           Does both for about 90 minutes. With PROGRAMS=target/debug RATE=60, all three use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
 #   make bench            Runs the micro-benchmarks.
 #   make versus           Benchmarks Pharos beside the peers that are installed.
@@ -46,9 +51,6 @@ LISTEN ?= 0.0.0.0:9090
 REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 FUZZ_SECONDS ?= 60
 DIFFERENTIAL_SECONDS ?= 60
-SEEDS ?= 300
-# Tests of real nodes spend much of their time waiting, so one more test runs than there are cores.
-export RUST_TEST_THREADS ?= $(shell expr $$(nproc) + 1)
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Cross-compiling for arm64 needs `rustup target add aarch64-unknown-linux-gnu` and Debian's gcc-aarch64-linux-gnu.
 ifeq ($(ARCH),arm64)
@@ -64,21 +66,30 @@ OBJCOPY := aarch64-linux-gnu-objcopy
 endif
 BUILT := $(TARGET)/$(CARGO_BUILD_TARGET:%=%/)release
 DIST := $(TARGET)/$(CARGO_BUILD_TARGET:%=%/)dist
+DEBUG_PHAROS := $(TARGET)/debug/pharos
 OBJCOPY ?= objcopy
 # tests/peers.sh installs the test tools that are not Debian packages into this folder.
 export PEERS ?= $(abspath $(TARGET))/peers
 export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
-# Commands use `--workspace`, because another selection of packages changes features and rebuilds DataFusion.
+# All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
+# dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo release packages image check-deploy test test-build test-workspace test-cluster test-upgrade test-regressions verify t quick fix reference peers peers-all bench versus fuzz differential simulate simulate-build simulate-scale simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 
-run: release
-	python3 deploy/webhook.py $$$$ & exec $(DIST)/pharos server --config.file=deploy/prometheus.yml \
+DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
+run: debug
+	@echo '$(DEBUG_NOTICE)'
+	python3 deploy/webhook.py $$$$ & exec $(DEBUG_PHAROS) server --config.file=deploy/prometheus.yml \
 		--alertmanager.config.file=deploy/alertmanager.yml --alerts.history --storage.path=./data --web.listen-address=$(LISTEN)
 
-demo: release
-	PHAROS=$(abspath $(DIST))/pharos deploy/demo.sh
+demo: debug
+	@echo '$(DEBUG_NOTICE)'
+	PHAROS=$(abspath $(DEBUG_PHAROS)) deploy/demo.sh
+
+# The small example activates the dev-dependencies, which makes this the binary that the tests run.
+debug:
+	$(CARGO) build --workspace --bin pharos --example kubernetes
 
 # Backtraces have function names and line numbers if pharos.debug is beside the binary.
 release:
@@ -97,30 +108,35 @@ check-deploy: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) deploy/check.sh
 	deploy/helm/check.sh
 
-test: export PHAROS_SKIP_LOG ?= $(abspath $(TARGET))/skipped-tests.log
 test: peers
-	@mkdir -p $(TARGET) && : >$(PHAROS_SKIP_LOG)
-	@tests/run.sh
-	@. tests/skip.sh && print_skips
+	@tests/run.sh verify test-workspace test-regressions
 
-# Most tests of pharos-cluster simulate clusters, which is ten times slower in a debug build. test-cluster runs them.
-DEBUG_TESTED = --workspace --exclude pharos-cluster
+test-long: peers-long
+	@SEEDS=$(or $(SEEDS),300) LONG_TESTS= AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
+		tests/run.sh verify test-workspace test-regressions test-upgrade jepsen-short jepsen-disasters
+
 test-build:
-	$(CARGO) build $(DEBUG_TESTED) --bins --tests --examples
+	$(CARGO) build --workspace --bins --tests --examples
 
+# Only test-long runs these tests. DuckDB and pandas read the same files as Spark in every run.
+LONG_TESTS ?= manual::readers::spark
 test-workspace:
-	$(CARGO) test $(DEBUG_TESTED) --no-fail-fast
+	PHAROS_SIM_SEEDS=$(or $(SEEDS),30) tests/cargo-test.sh --workspace --tests -- $(LONG_TESTS:%=--skip %)
+	$(CARGO) test --workspace --doc --quiet
 
-test-cluster:
-	PHAROS_SIM_SEEDS=$(SEEDS) $(SIMULATION_TEST) -p pharos-cluster
+test-node:
+	tests/cargo-test.sh --workspace --test node -- $(or $(ONLY),$(LONG_TESTS:%=--skip %))
 
 test-upgrade:
-	$(if $(wildcard $(RELEASED)),,$(error set RELEASED to the pharos binary of an earlier release))
+ifeq ($(RELEASED),)
+	@. tests/skip.sh && record_skip "the rolling upgrade" "RELEASED is not set to the pharos binary of an earlier release"
+else
+	$(if $(wildcard $(RELEASED)),,$(error RELEASED is set to $(RELEASED), which does not exist))
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
+endif
 
-test-regressions: peers
-	$(if $(wildcard $(PHAROS)),,$(error set PHAROS to a pharos binary))
-	PHAROS=$(abspath $(PHAROS)) $(PYTHON) -m pytest -p no:cacheprovider tests/regressions
+test-regressions: $(if $(PHAROS),,debug)
+	PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh
 
 # This runs clippy and rustdoc. It shares the tests' build folder, but has its own target folder so that no program is replaced.
 LINT = RUSTC_WORKSPACE_WRAPPER=$(abspath tests/lint-crate.sh) CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) \
@@ -133,28 +149,35 @@ verify:
 	$(LINT) --test upgrade
 	$(CARGO) test --workspace --test arrows --test docs
 
+# The root package is selected only for its features. It has no library, so none of its tests is built or run.
+CRATE_LIB = -p pharos -p pharos-$(or $(CRATE),$(error set CRATE to the name of a crate without `pharos-`, such as storage)) --lib
+CRATE_FOLDER = $(dir $(shell grep -lx 'name = "pharos-$(CRATE)"' */Cargo.toml */*/Cargo.toml))
+CRATE_TESTS = $(patsubst $(CRATE_FOLDER)tests/%.rs,%,$(subst /main.rs,.rs,$(wildcard $(CRATE_FOLDER)tests/*.rs $(CRATE_FOLDER)tests/*/main.rs)))
 t:
-	$(CARGO) test -p pharos-$(CRATE) -- $(ONLY)
+	tests/cargo-test.sh $(CRATE_LIB) $(CRATE_TESTS:%=--test %) -- $(ONLY)
 
 # The slow tests simulate clusters, check random histories, sweep over crash points or start real servers. Only `make quick` omits them.
 LONG_cluster := controller::model simulation:: ::many:: member::tests placement::tests
 LONG_alertmanager := simulation::
 LONG_storage := random_histories a_crash_ seaweed tests::size tests::model two_leaders an_old_leader memory_does_not_grow
 quick:
-	$(CARGO) test -p pharos-$(CRATE) --lib -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))
+	tests/cargo-test.sh $(CRATE_LIB) -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))
 
 fix:
 	$(CARGO) clippy --fix --allow-dirty --workspace --all-targets --features pharos-fuzz/targets
 	$(CARGO) fmt --all
 
 reference:
-	PHAROS_WRITE_PAGES=1 $(CARGO) test --workspace --bin pharos --test docs --test node -- reference
+	PHAROS_WRITE_PAGES=1 $(CARGO) test -p pharos -p pharos-node --lib --test docs --test node -- reference_of_
 
 peers:
 	@tests/peers.sh
 
 peers-all:
 	@tests/peers.sh --all
+
+peers-long:
+	@tests/peers.sh --long
 
 bench:
 	$(CARGO) bench --workspace --bench '*'
@@ -171,27 +194,21 @@ fuzz:
 differential:
 	PHAROS_DIFFERENTIAL_SECS=$(DIFFERENTIAL_SECONDS) $(CARGO) test --workspace --test differential
 
-# With `tokio_unstable` a seed determines the whole run. The flag rebuilds every user of tokio, so the build has its own folder.
-SIMULATION_TEST = RUSTFLAGS="--cfg tokio_unstable" $(CARGO) test --profile simulation --target-dir $(TARGET)/simulation --lib
 simulate:
-	PHAROS_SIM_SEEDS=$(SEEDS) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(SIMULATION_TEST) -p pharos-cluster -- --nocapture \
+	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture \
 		simulation $(if $(SEED),,controller::model)
 
-simulate-build:
-	$(SIMULATION_TEST) -p pharos-cluster --no-run
-
 simulate-scale:
-	PHAROS_SIM_NODES=$(or $(NODES),100) $(SIMULATION_TEST) -p pharos-cluster simulation::scale -- --nocapture
+	PHAROS_SIM_NODES=$(or $(NODES),100) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture simulation::scale
 
-# This shares the build folder of `make simulate`.
 simulate-alerts:
-	PHAROS_SIM_SEEDS=$(SEEDS) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
-		$(SIMULATION_TEST) -p pharos-alertmanager simulation -- --nocapture
+	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
+		$(CARGO) test -p pharos -p pharos-alertmanager --lib -- --nocapture simulation
 
-jepsen jepsen-short:
+jepsen jepsen-short jepsen-disasters:
 	$(if $(PROGRAMS),,$(CARGO) build --release --workspace --bin pharos --bin jepsen)
 	PHAROS=$(or $(PROGRAMS),$(TARGET)/release)/pharos JEPSEN=$(or $(PROGRAMS),$(TARGET)/release)/jepsen OUT=$(TARGET)/jepsen \
-		jepsen/run.sh $(if $(findstring short,$@),short,long)
+		jepsen/run.sh $(if $(filter jepsen,$@),long,$(@:jepsen-%=%))
 
 jepsen-bugs:
 	$(CARGO) run --release --workspace --bin jepsen -- bugs --work=$(TARGET)/jepsen-bugs

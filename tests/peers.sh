@@ -2,6 +2,7 @@
 # Installs the programs and packages that the tests need. `make peers` runs it, and the Makefile puts them on the PATH of the tests.
 #   tests/peers.sh         installs what `make test` needs
 #   tests/peers.sh --all   also installs what `make check-deploy` and `make jepsen` need
+#   tests/peers.sh --long  also installs Spark, for `make test-long`
 # A failed step only prints a warning, and the tests that depend on it are skipped. With PHAROS_REQUIRE_PEERS=1 the script fails.
 # Debian packages are installed system-wide, which needs root. The web UI's packages go into ui/node_modules, and the rest into PEERS.
 set -uo pipefail
@@ -14,24 +15,27 @@ cd "$(dirname "$0")/.." || exit 1
 
 debian_packages=(
 	prometheus prometheus-alertmanager prometheus-node-exporter prometheus-pushgateway victoria-metrics
-	chromium curl mount procps python3-venv shellcheck util-linux xz-utils
+	chromium curl mount openssl procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
-python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pyspark pytest ruff==0.17.8)
-command -v java >/dev/null || debian_packages+=(default-jre-headless)
+python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.8)
 command -v systemd-analyze >/dev/null || debian_packages+=(systemd)
 
 case "${1:-}" in
 "") ;;
---all)
+--all | --long)
 	debian_packages+=(binutils buildah ca-certificates jq rpm systemd systemd-container) # make check-deploy
 	debian_packages+=(e2fsprogs faketime iproute2 nftables xfsprogs)                     # make jepsen
 	python_packages+=(kubernetes-validate)
 	;;
-*) echo "usage: $0 [--all]" >&2 && exit 2 ;;
+*) echo "usage: $0 [--all | --long]" >&2 && exit 2 ;;
 esac
+if [ "${1:-}" = --long ]; then
+	command -v java >/dev/null || debian_packages+=(default-jre-headless)
+	python_packages+=(pyspark)
+fi
 
-# install_step WHAT COMMAND...: runs the command and shows its output only if it fails.
+# install_step WHAT COMMAND...: runs the command and shows its output only if it fails. `consequence` says what then happens.
 install_step() {
 	local what="$1" log="$peers/install.log"
 	shift
@@ -39,7 +43,7 @@ install_step() {
 	echo "could not install $what:" >&2
 	tail -n 15 "$log" | sed 's/^/    /' >&2
 	[ "${PHAROS_REQUIRE_PEERS:-}" != 1 ] || exit 1
-	echo "    The tests that need this will be skipped." >&2
+	echo "    ${consequence:-The tests that need this will be skipped.}" >&2
 }
 
 install_debian_packages() {
@@ -92,8 +96,10 @@ install_step "the packages of the web UI" install_ui_packages
 install_python_packages "${python_packages[@]}" >/dev/null 2>&1 || for package in "${python_packages[@]}"; do
 	install_step "the Python package $package" install_python_packages "$package"
 done
+consequence="The tests will run with cargo test, unless cargo-nextest is on the PATH." \
+	install_step cargo-nextest install_conda_program cargo-nextest cargo-nextest=0.9.132
 install_step SeaweedFS install_conda_program weed seaweedfs=4.18
 install_step Helm install_conda_program helm kubernetes-helm=4.2.0
-if [ "${1:-}" = --all ]; then
+if [ -n "${1:-}" ]; then
 	install_step nfpm install_nfpm
 fi

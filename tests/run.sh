@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
-# The steps of `make test`. The tests of the cluster crate have a build of their own, which uses the CPU while the other tests wait.
+# Makes each of the given goals, even if an earlier one fails. Ends with their times and results, and the list of skipped tests.
+# `make test` and `make test-long` run it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. tests/background.sh
+. tests/skip.sh
+list_skips_on_exit
 
-trap stop_background EXIT
-
-timed() {
-	local started=$SECONDS
-	"$@"
-	echo "== $* took $((SECONDS - started)) s"
-}
-
-in_background 19 make simulate-build
-timed make verify
-timed make test-workspace
-timed make test-cluster
+status=0
+results=()
+for goal; do
+	started=$SECONDS result=passed
+	make --no-print-directory "$goal" || result=FAILED status=1
+	results+=("== make $goal $result after $((SECONDS - started)) s")
+done
+printf '%s\n' "${results[@]}"
+exit "$status"

@@ -1,16 +1,17 @@
 //! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
 mod admission;
-mod generations;
 mod global_limits;
-mod homes;
+mod handles;
 mod limits;
 mod moved_markers;
 mod reference;
 mod route;
+mod routing;
 mod split;
 mod tenant_limit;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -20,24 +21,25 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use parking_lot::Mutex;
-use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
+use parking_lot::{Mutex, RwLock};
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, Sink};
 use pharos_cluster::leader_router::{OnUnknownOutcome, Outbox, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_cluster::{node as cluster, tenant_ids};
 use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
 use pharos_replica::stores::Stores;
 use pharos_replica::{dropped_tenants, fence};
-use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, SeriesRef, StartTimestampMode};
+use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, StartTimestampMode};
 use tokio::time::Instant;
 
 use crate::append_health::AppendHealth;
 use crate::guard::{Ceiling, MemoryGuard};
 use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
-use homes::Homes;
+use handles::handle;
 pub use limits::{SeriesLimits, WriteLimits};
 use route::Route;
+use routing::TenantRouting;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
 use tenant_limit::TenantLimit;
 
@@ -65,6 +67,8 @@ pub struct WriteRouter {
     out_of_order_window_ms: AtomicI64,
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
+    /// All entries are of the same metadata, which may be outdated. The limit on tenants bounds their number.
+    routings: RwLock<HashMap<TenantId, Arc<TenantRouting>>>,
     ledger: Mutex<Ledger>,
     rates: Arc<WriteRates>,
     tenants: TenantLimit,
@@ -104,6 +108,7 @@ impl WriteRouter {
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
             guard: write_rules.guard,
+            routings: RwLock::default(),
             ledger: Mutex::default(),
             rates: write_rules.rates,
         }
@@ -126,6 +131,7 @@ impl WriteRouter {
         if !has_samples || self.cluster.meta().deletions().is_deleting(tenant.as_str()) {
             self.tenants.remove(tenant);
         }
+        self.routings.write().remove(tenant);
         self.rates.all.remove(tenant);
         self.rates.of_rules.remove(tenant);
     }
@@ -149,20 +155,24 @@ impl WriteRouter {
     }
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
-    fn terms_of(&self, batch: &SampleBatch, homes: &Homes) -> RecordRules {
+    fn terms_of(&self, batch: &SampleBatch, routing: &TenantRouting) -> RecordRules {
         let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
-            series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(homes)),
+            series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing)),
         };
         let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
         RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
     }
 
-    /// See [`Homes::copies_at`].
-    fn copies(&self, homes: &Homes) -> u32 {
-        if homes.has_changed() { homes.copies_at(self.clock.now_ms(), FUTURE_TOLERANCE.as_millis() as i64) } else { 1 }
+    /// See [`TenantRouting::copies_at`].
+    fn copies(&self, routing: &TenantRouting) -> u32 {
+        if routing.has_changed_layout() {
+            routing.copies_at(self.clock.now_ms(), FUTURE_TOLERANCE.as_millis() as i64)
+        } else {
+            1
+        }
     }
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {
@@ -178,20 +188,20 @@ impl WriteRouter {
     async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
         if batch.in_order_only
-            && route.homes.has_changed()
-            && let Some(markers) = Box::pin(self.relabel_markers(&batch, route)).await?
+            && route.routing.has_changed_layout()
+            && let Some(markers) = Box::pin(self.relabel_markers(&batch, &route.routing)).await?
         {
             // The series exist, so neither the memory guard nor the limits apply.
             let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
             Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
         }
-        let batch = route.generations.without_old_handles(&route.homes, batch);
-        self.fix_reference_times(&batch, route).await?;
+        let batch = route.routing.without_old_handles(batch);
+        self.fix_reference_times(&batch, &route.routing).await?;
         match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
             Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
             None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
         }
-        route.generations.stamp(&route.homes, &batch, &mut outcome.handles);
+        route.routing.stamp(&batch, &mut outcome.handles);
         let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
         let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
         self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
@@ -210,7 +220,7 @@ impl WriteRouter {
         // A series that moves is stored era by era, or remote write could send its later samples first. A handle is
         // valid in only one era, so such a series has fresh samples.
         let times = batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts));
-        let eras = if batch.fresh.is_empty() { Vec::new() } else { route.homes.divide(times) };
+        let eras = if batch.fresh.is_empty() { Vec::new() } else { route.routing.divide(times) };
         if eras.is_empty() {
             return self.propose_together(batch, route, selection, outcome).await;
         }
@@ -229,8 +239,10 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
-        let selection = Arc::new(selection);
-        let partitions = self.split(batch, &selection, &route.homes).await?;
+        let (selection, terms) = (Arc::new(selection), self.terms_of(batch, &route.routing));
+        let selected = Arc::clone(&selection);
+        let partitions =
+            scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, terms, routing)).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
         if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
             let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
@@ -258,21 +270,6 @@ impl WriteRouter {
             }
         }
         Ok(delayed)
-    }
-
-    async fn split(
-        &self,
-        batch: &Arc<SampleBatch>,
-        selection: &Arc<Selection>,
-        homes: &Homes,
-    ) -> Result<Vec<PartitionParts>, AppendError> {
-        let terms = self.terms_of(batch, homes);
-        if is_small(batch) {
-            return Ok(split(batch, selection, terms, homes));
-        }
-        let (batch, selection, homes) = (Arc::clone(batch), Arc::clone(selection), homes.clone());
-        let parts = tokio::task::spawn_blocking(move || split(&batch, &selection, terms, &homes)).await;
-        parts.map_err(|panicked| unavailable(panicked.to_string()))
     }
 
     /// Returns whether the local replica has no space for more samples. A remote replica reports this when the proposal
@@ -304,8 +301,8 @@ impl WriteRouter {
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
-            let (generation, command) =
-                (route.generations.get(partition), fence::routed(route.epoch, route.era, command));
+            let generation = route.routing.generation(partition);
+            let command = fence::routed(route.routing.layout_epoch, route.routing.newest_era, command);
             let proposed = match outbox {
                 Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
                 None => self.cluster.propose_in(id, generation, command, sending).await,
@@ -318,6 +315,20 @@ impl WriteRouter {
         // A part that stopped for tokio's budget before it was queued could be passed by the next.
         tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
     }
+}
+
+/// Runs `work`, which visits every sample of a batch. It gets a blocking thread if the batch is large.
+async fn scan_batch<T: Send + 'static>(
+    batch: &Arc<SampleBatch>,
+    routing: &Arc<TenantRouting>,
+    work: impl FnOnce(&SampleBatch, &TenantRouting) -> T + Send + 'static,
+) -> Result<T, AppendError> {
+    if is_small(batch) {
+        return Ok(work(batch, routing));
+    }
+    let (batch, routing) = (Arc::clone(batch), Arc::clone(routing));
+    let result = tokio::task::spawn_blocking(move || work(&batch, &routing)).await;
+    result.map_err(|panicked| unavailable(panicked.to_string()))
 }
 
 fn is_small(batch: &SampleBatch) -> bool {
@@ -398,16 +409,6 @@ fn merge(
     }));
     outcome.duplicates += answer.duplicates as usize;
     Ok(())
-}
-
-/// Builds a handle with the series reference in the lower 32 bits and the partition in the next 16. The rest is for
-/// [`generations::Generations`].
-fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
-    SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
-}
-
-fn open_handle(handle: SeriesHandle) -> (usize, SeriesRef) {
-    (usize::from((handle.0 >> 32) as u16), SeriesRef(handle.0 as u32))
 }
 
 fn append_error(partition: usize, error: ProposeError) -> AppendError {

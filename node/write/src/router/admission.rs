@@ -14,8 +14,8 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sampl
 use pharos_model::PartitionId;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::homes::Homes;
 use super::route::Route;
+use super::routing::TenantRouting;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
 use crate::guard::{Ceiling, MemoryGuard, Plan, Scope};
@@ -44,9 +44,9 @@ impl WriteRouter {
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let refused = self.find_refused(guard, &plan, batch, &pending, &route.homes).await?;
+            let refused = self.find_refused(guard, &plan, batch, &pending, &route.routing).await?;
             refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
-            let mut admitted = self.apply_global_limits(guard, batch, &route.homes, &mut pending, outcome).await?;
+            let mut admitted = self.apply_global_limits(guard, batch, &route.routing, &mut pending, outcome).await?;
             let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
             let ceilings = self.ceilings(&plan, batch);
             let delayed = self
@@ -87,17 +87,17 @@ impl WriteRouter {
         plan: &Arc<Plan>,
         batch: &Arc<SampleBatch>,
         pending: &[bool],
-        homes: &Homes,
+        routing: &Arc<TenantRouting>,
     ) -> Result<Vec<Candidate>, AppendError> {
         if !plan.restricts(&batch.tenant) {
             return Ok(Vec::new());
         }
         let by_partition = if is_small(batch) {
-            candidates(plan, batch, pending, homes)
+            candidates(plan, batch, pending, routing)
         } else {
             let (plan, batch, pending) = (Arc::clone(plan), Arc::clone(batch), pending.to_vec());
-            let homes = homes.clone();
-            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &homes)).await;
+            let routing = Arc::clone(routing);
+            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &routing)).await;
             found.map_err(|panicked| unavailable(panicked.to_string()))?
         };
         let lookups = by_partition.into_iter().map(|(partition, found)| keep_new(guard, batch, partition, found));
@@ -110,7 +110,7 @@ fn candidates(
     plan: &Plan,
     batch: &SampleBatch,
     pending: &[bool],
-    homes: &Homes,
+    routing: &Arc<TenantRouting>,
 ) -> BTreeMap<PartitionId, Vec<Candidate>> {
     let (mut found, mut end) = (BTreeMap::<_, Vec<_>>::new(), 0);
     for series in batch.fresh.chunk_by(|a, b| a.labels == b.labels) {
@@ -119,7 +119,7 @@ fn candidates(
         let first = (end..last).find(|at| pending[*at]);
         end = last;
         let Some(first) = first else { continue };
-        let partition = homes.of(labels, batch.fresh[first].sample.ts);
+        let partition = routing.partition_of(labels, batch.fresh[first].sample.ts);
         let metric = labels.metric_name().unwrap_or_default();
         if let Some(scope) = plan.refusal(usize::from(partition.0), &batch.tenant, metric) {
             found.entry(partition).or_default().push(Candidate { samples: first..last, scope });

@@ -9,7 +9,7 @@ use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sampl
 use pharos_model::{Clock, PartitionId};
 use pharos_replica::off_thread;
 
-use super::homes::Homes;
+use super::routing::TenantRouting;
 use super::{WriteRouter, is_small, unavailable};
 use crate::guard::MemoryGuard;
 use crate::series_limit::{GlobalLimits, Grant, Usage, Verdict};
@@ -44,7 +44,7 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
-        homes: &Homes,
+        routing: &Arc<TenantRouting>,
         pending: &mut [bool],
         outcome: &mut AppendOutcome,
     ) -> Result<Admitted, AppendError> {
@@ -52,9 +52,9 @@ impl WriteRouter {
         if limits == GlobalLimits::default() || !pending.contains(&true) {
             return Ok(Admitted::default());
         }
-        let limits = limits.times(self.copies(homes).into());
+        let limits = limits.times(self.copies(routing).into());
         let series = pending_series(batch, pending);
-        let usage = self.usage(guard, batch, homes, &series, limits).await;
+        let usage = self.usage(guard, batch, routing, &series, limits).await;
         // Far from the limits, it does not matter which of the series are new.
         let all_fit = |verdicts: &[Verdict]| verdicts.iter().all(|verdict| *verdict == Verdict::Admit);
         if let (_, Some(grant)) = self.decide(batch, &series, &usage, all_fit) {
@@ -62,7 +62,7 @@ impl WriteRouter {
         }
 
         // The lookup follows the count, so a series that was counted is never mistaken for a new one.
-        let series = self.new_series(guard, batch, homes, series).await?;
+        let series = self.new_series(guard, batch, routing, series).await?;
         let (verdicts, grant) = self.decide(batch, &series, &usage, |verdicts| verdicts.contains(&Verdict::Admit));
         let mut waiting = Vec::new();
         for (samples, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
@@ -82,13 +82,13 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &SampleBatch,
-        homes: &Homes,
+        routing: &Arc<TenantRouting>,
         series: &[Series],
         limits: GlobalLimits,
     ) -> Usage {
         let metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
         let nodes = self.cluster.meta().topology().borrow().current_members().count() as u64;
-        let partitions = homes.newest().partitions().collect();
+        let partitions = routing.newest_layout().partitions().collect();
         let counted_at = self.clock.monotonic();
         Usage { limits, counts: guard.count_series(&batch.tenant, partitions, &metrics).await, counted_at, nodes }
     }
@@ -113,15 +113,15 @@ impl WriteRouter {
         &self,
         guard: &MemoryGuard,
         batch: &Arc<SampleBatch>,
-        homes: &Homes,
+        routing: &Arc<TenantRouting>,
         series: Vec<Series>,
     ) -> Result<Vec<Series>, AppendError> {
-        let (own, homes) = (Arc::clone(batch), homes.clone());
+        let (own, routing) = (Arc::clone(batch), Arc::clone(routing));
         let group = move || {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Series>>::new();
             for samples in series {
                 let first = &own.fresh[samples.start];
-                let partition = homes.of(&first.labels, first.sample.ts);
+                let partition = routing.partition_of(&first.labels, first.sample.ts);
                 by_partition.entry(partition).or_default().push(samples);
             }
             by_partition

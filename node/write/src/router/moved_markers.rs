@@ -12,17 +12,18 @@ use pharos_model::sample::is_stale;
 use pharos_model::{PartitionId, Sample};
 use pharos_replica::series_labels;
 
-use super::route::Route;
-use super::{WRITE_MAX, WriteRouter, append_error, open_handle, unavailable};
+use super::handles::open_handle;
+use super::routing::TenantRouting;
+use super::{WRITE_MAX, WriteRouter, append_error, unavailable};
 
 impl WriteRouter {
     /// Returns a batch with the labels of the markers whose handles are of another era, if there are any.
     pub(super) async fn relabel_markers(
         &self,
         batch: &SampleBatch,
-        route: &Route,
+        routing: &TenantRouting,
     ) -> Result<Option<SampleBatch>, AppendError> {
-        let is_moved = |it: &&KnownSample| is_stale(it.value) && route.generations.is_of_other_era(&route.homes, it);
+        let is_moved = |it: &&KnownSample| is_stale(it.value) && routing.is_of_other_era(it);
         let mut by_partition = BTreeMap::<usize, Vec<&KnownSample>>::new();
         for marker in batch.known.iter().filter(is_moved) {
             by_partition.entry(open_handle(marker.series).0).or_default().push(marker);
@@ -30,7 +31,7 @@ impl WriteRouter {
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let mut fresh = Vec::new();
         for (&partition, markers) in &by_partition {
-            let (id, generation) = (PartitionId(partition as u16), route.generations.get(partition));
+            let (id, generation) = (PartitionId(partition as u16), routing.generation(partition));
             for markers in markers.chunks(series_labels::SERIES_MAX) {
                 let command = series_labels::command(&batch.tenant, markers.iter().map(|it| open_handle(it.series).1));
                 let response = self.cluster.propose_in(id, generation, command, sending).await;

@@ -15,29 +15,27 @@ use pharos_model::{Feature, PartitionId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::record::{decode_reference_time, read_reference_time};
 
-use super::homes::Homes;
-use super::route::Route;
-use super::{WRITE_MAX, WriteRouter, append_error, is_small, open_handle, unavailable};
+use super::handles::open_handle;
+use super::routing::TenantRouting;
+use super::{WRITE_MAX, WriteRouter, append_error, scan_batch, unavailable};
 
 impl WriteRouter {
     /// Gives the request of a batch a reference time for each partition of the batch, if it needs them.
-    pub(super) async fn fix_reference_times(&self, batch: &Arc<SampleBatch>, route: &Route) -> Result<(), AppendError> {
+    pub(super) async fn fix_reference_times(
+        &self,
+        batch: &Arc<SampleBatch>,
+        routing: &Arc<TenantRouting>,
+    ) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
         let is_needed = request.has_several_parts() || outruns_itself(batch, self.window_ms_of(&batch.tenant));
         if !is_needed || !self.cluster.supports(Feature::LateSamples) {
             return Ok(());
         }
-        let (homes, own) = (route.homes.clone(), Arc::clone(batch));
-        let partitions = if is_small(batch) {
-            partitions_of(batch, &homes)
-        } else {
-            let found = tokio::task::spawn_blocking(move || partitions_of(&own, &homes)).await;
-            found.map_err(|panicked| unavailable(panicked.to_string()))?
-        };
+        let partitions = scan_batch(batch, routing, partitions_of).await?;
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let ask = |id: PartitionId| async move {
             let (partition, command) = (usize::from(id.0), read_reference_time(&batch.tenant));
-            let proposed = self.cluster.propose_in(id, route.generations.get(partition), command, sending).await;
+            let proposed = self.cluster.propose_in(id, routing.generation(partition), command, sending).await;
             let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             let reference_ms = decode_reference_time(&response)
                 .map_err(|error| unavailable(format!("partition {id} returned an invalid reference time: {error}")))?;
@@ -58,10 +56,10 @@ fn outruns_itself(batch: &SampleBatch, window_ms: i64) -> bool {
     newest.saturating_sub(oldest) > allowed_ms
 }
 
-fn partitions_of(batch: &SampleBatch, homes: &Homes) -> BTreeSet<PartitionId> {
+fn partitions_of(batch: &SampleBatch, routing: &TenantRouting) -> BTreeSet<PartitionId> {
     let known = batch.known.chunk_by(|a, b| a.series == b.series);
     let known = known.map(|series| PartitionId(open_handle(series[0].series).0 as u16));
-    let era = |ts| homes.span_at(ts).era;
+    let era = |ts| routing.span_at(ts).era;
     let fresh = batch.fresh.chunk_by(|a, b| a.labels == b.labels && era(a.sample.ts) == era(b.sample.ts));
-    known.chain(fresh.map(|series| homes.of(&series[0].labels, series[0].sample.ts))).collect()
+    known.chain(fresh.map(|series| routing.partition_of(&series[0].labels, series[0].sample.ts))).collect()
 }

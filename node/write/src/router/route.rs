@@ -1,5 +1,6 @@
 //! Finds the layouts by which a batch is routed, and registers new tenants.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,8 +11,7 @@ use pharos_model::{Layouts, TenantId};
 use pharos_replica::fence::{self, Refusal};
 use tokio::time::{sleep, timeout};
 
-use super::generations::Generations;
-use super::homes::Homes;
+use super::routing::TenantRouting;
 use super::{WriteRouter, unavailable};
 
 /// Maximum time for which the first write of a tenant waits for a census.
@@ -19,14 +19,10 @@ const CENSUS_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The pause before a batch is routed again while the era that it needs is still being prepared.
 const ERA_PAUSE: Duration = Duration::from_millis(250);
 
-/// The view of the metadata under which one batch is proposed.
+/// One attempt to propose a batch, all of which uses the same routing.
 #[derive(Debug)]
 pub(super) struct Route {
-    pub generations: Generations,
-    pub homes: Homes,
-    pub epoch: u64,
-    /// The newest era that this node knew.
-    pub era: usize,
+    pub routing: Arc<TenantRouting>,
     /// Set once a fence has refused a part of the batch.
     refusal: Mutex<Option<Refusal>>,
 }
@@ -54,11 +50,12 @@ impl WriteRouter {
 
     /// Waits for the metadata group only if the tenant has to be registered.
     pub(super) async fn route(&self, tenant: &TenantId) -> Result<Route, AppendError> {
-        if let Some(route) = self.known_route(tenant) {
-            return Ok(route);
+        let mut routing = self.known_routing(tenant);
+        if routing.is_none() {
+            Box::pin(self.register(tenant)).await.map_err(|error| no_layout(tenant, &error))?;
+            routing = self.known_routing(tenant);
         }
-        Box::pin(self.register(tenant)).await.map_err(|error| no_layout(tenant, &error))?;
-        self.known_route(tenant).ok_or_else(|| deleted(tenant))
+        Ok(Route { routing: routing.ok_or_else(|| deleted(tenant))?, refusal: Mutex::default() })
     }
 
     /// Returns the route that replaces an outdated one.
@@ -72,27 +69,42 @@ impl WriteRouter {
                     .await
                     .map_err(|error| no_layout(tenant, &error))?;
             }
-            Some(Refusal::EraEnded) if meta.schedule().newest_era() == outdated.era => sleep(ERA_PAUSE).await,
+            Some(Refusal::EraEnded) if meta.schedule().newest_era() == outdated.routing.newest_era => {
+                sleep(ERA_PAUSE).await
+            }
             _ => {}
         }
         self.route(tenant).await
     }
 
-    fn known_route(&self, tenant: &TenantId) -> Option<Route> {
+    /// Returns the routing by this node's current metadata, or `None` if the tenant has to be registered.
+    fn known_routing(&self, tenant: &TenantId) -> Option<Arc<TenantRouting>> {
         let meta = self.cluster.meta();
-        // A restarted partition may have lost its fence, so the layout must not be older than the generations.
-        let (generations, schedule) = {
-            let topology = meta.topology();
-            let topology = topology.borrow();
-            (Generations::of(&topology), topology.schedule())
-        };
-        let ((registration, epoch), era) = (meta.registration(tenant), schedule.newest_era());
+        // A restarted partition may have lost its fence, so the layout must not be older than the generations. The
+        // topology is therefore read before the registry.
+        let topology = Arc::clone(&meta.topology().borrow());
+        let layout_epoch = meta.registry_status().epoch;
+        // A shard needs the registry. Its size can be configured without a change of the metadata.
+        if layout_epoch == 0 && self.shard_size(tenant) > 0 {
+            return None;
+        }
+        // Each batch checks this itself. If a task renewed the routings, a batch that a fence refused could outrun it.
+        if let Some(routing) = self.routings.read().get(tenant).filter(|it| it.is_of(&topology, layout_epoch)) {
+            return Some(Arc::clone(routing));
+        }
+        let (registration, layout_epoch) = meta.registration(tenant);
         let layouts = match registration {
-            Registration::Registered(layout) => schedule.of_tenant(tenant, layout),
-            Registration::Off if self.shard_size(tenant) == 0 => schedule.of_wide_tenant(tenant),
-            _ => return None,
+            Registration::Registered(layout) => topology.schedule().of_tenant(tenant, layout),
+            Registration::Off => topology.schedule().of_wide_tenant(tenant),
+            Registration::AwaitsCensus | Registration::New => return None,
         };
-        Some(Route { generations, homes: Homes::new(tenant, &layouts), epoch, era, refusal: Mutex::default() })
+        let routing = Arc::new(TenantRouting::new(tenant, &layouts, layout_epoch, Arc::clone(&topology)));
+        let mut routings = self.routings.write();
+        if routings.values().next().is_some_and(|other| !other.is_of(&topology, layout_epoch)) {
+            *routings = Default::default();
+        }
+        routings.insert(tenant.clone(), Arc::clone(&routing));
+        Some(routing)
     }
 
     /// Returns the configured shard size, or 0 if that means all partitions.

@@ -7,8 +7,8 @@ use pharos_append::{KnownSample, SampleBatch};
 use pharos_model::{LabelSet, PartitionId, TimeRange, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
-use super::homes::Homes;
-use super::open_handle;
+use super::handles::open_handle;
+use super::routing::TenantRouting;
 use crate::guard::Ceiling;
 
 /// The records of a batch for one partition, in batch order.
@@ -79,9 +79,9 @@ pub(super) fn split(
     batch: &SampleBatch,
     selection: &Selection,
     terms: RecordRules,
-    homes: &Homes,
+    routing: &TenantRouting,
 ) -> Vec<PartitionParts> {
-    let mut splitter = Splitter::new(batch, selection, terms, homes);
+    let mut splitter = Splitter::new(batch, selection, terms, routing);
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let times = selection.times.unwrap_or(TimeRange::ALL);
@@ -135,7 +135,7 @@ pub(super) fn split(
 struct Splitter<'a> {
     batch: &'a SampleBatch,
     selection: &'a Selection,
-    homes: &'a Homes,
+    routing: &'a TenantRouting,
     terms: RecordRules,
     /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
@@ -158,10 +158,10 @@ impl OpenRecord {
 }
 
 impl<'a> Splitter<'a> {
-    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, homes: &'a Homes) -> Self {
-        let partitions = homes.newest().cluster_partitions();
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, routing: &'a TenantRouting) -> Self {
+        let partitions = routing.newest_layout().cluster_partitions();
         let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
-        Self { batch, selection, homes, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+        Self { batch, selection, routing, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
     }
 
     fn expect_known(&mut self, known: &[KnownSample]) {
@@ -171,11 +171,11 @@ impl<'a> Splitter<'a> {
     }
 
     fn partition_of(&mut self, series: &'a LabelSet, ts: TimestampMs) -> usize {
-        let era = self.homes.span_at(ts).era;
+        let era = self.routing.span_at(ts).era;
         match self.last {
             Some((last, last_era, partition)) if last_era == era && last == series => partition,
             _ => {
-                let partition = usize::from(self.homes.of(series, ts).0);
+                let partition = usize::from(self.routing.partition_of(series, ts).0);
                 self.last = Some((series, era, partition));
                 partition
             }
@@ -185,7 +185,7 @@ impl<'a> Splitter<'a> {
     /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
     /// an earlier era, where the series may belong to another partition.
     fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
-        let (mode, from_ms) = (self.terms.start_timestamps, self.homes.span_at(ts).from_ms);
+        let (mode, from_ms) = (self.terms.start_timestamps, self.routing.span_at(ts).from_ms);
         let is_in_era = start >= from_ms;
         if !mode.zero_samples {
             Some(start)

@@ -1,5 +1,7 @@
 //! Tests of the router on the real Raft groups of a single node.
 
+mod metadata_changes;
+
 use pharos_append::{BatchHistograms, BatchStartTimestamps, FreshSample, KnownSample, RejectReason, SeriesExemplar};
 use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
@@ -12,11 +14,12 @@ use pharos_model::{Exemplar, FloatHistogram, LabelSet, NodeId, Sample, Superviso
 use pharos_replica::stores::StoreOptions;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition as store;
-use pharos_storage::record::Command;
+use pharos_storage::record::{Command, SeriesRef};
 use pharos_storage::select::{SampleColumns, SelectRequest};
 use pharos_wal::LogOptions;
 use prometheus::Registry;
 
+use super::handles::open_handle;
 use super::*;
 
 const PARTITIONS: u16 = 2;
@@ -308,9 +311,9 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     }
 }
 
-fn fixed(partitions: u16) -> Homes {
+fn fixed(partitions: u16) -> TenantRouting {
     let tenant = TenantId::anonymous();
-    Homes::new(&tenant, &pharos_model::Schedule::fixed(partitions).of_wide_tenant(&tenant))
+    TenantRouting::new(&tenant, &pharos_model::Schedule::fixed(partitions).of_wide_tenant(&tenant), 0, Arc::default())
 }
 
 #[test]
@@ -318,14 +321,17 @@ fn a_batch_that_spans_eras_is_divided_at_their_starts() {
     let tenant = TenantId::anonymous();
     let era = |(from_ms, partitions)| pharos_model::Era { from_ms, partitions, spread: Default::default() };
     let schedule = pharos_model::Schedule::new(1, [(10, 2), (20, 3), (30, 4)].map(era).into());
-    let (homes, series) = (Homes::new(&tenant, &schedule.of_wide_tenant(&tenant)), LabelSet::from_pairs([("a", "b")]));
+    let (routing, series) = (
+        TenantRouting::new(&tenant, &schedule.of_wide_tenant(&tenant), 0, Arc::default()),
+        LabelSet::from_pairs([("a", "b")]),
+    );
     let positions = |times: &[i64]| {
         let batch = SampleBatch { fresh: times.iter().map(|ts| sample(&series, *ts)).collect(), ..Default::default() };
         let of_era = |times| {
-            let partitions = split(&batch, &Selection { times: Some(times), ..Selection::default() }, TERMS, &homes);
+            let partitions = split(&batch, &Selection { times: Some(times), ..Selection::default() }, TERMS, &routing);
             partitions.into_iter().flat_map(|it| it.parts).flat_map(|part| part.positions.fresh).collect::<Vec<_>>()
         };
-        homes.divide(times.iter().copied()).into_iter().map(of_era).collect::<Vec<_>>()
+        routing.divide(times.iter().copied()).into_iter().map(of_era).collect::<Vec<_>>()
     };
     assert_eq!(positions(&[9, 10, 19, 20]), [vec![0], vec![1, 2], vec![3]]);
     assert_eq!(positions(&[10, 19]), Vec::<Vec<usize>>::new());

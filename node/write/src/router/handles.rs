@@ -8,48 +8,41 @@
 use std::sync::Arc;
 
 use pharos_append::{KnownSample, SampleBatch, SeriesHandle};
-use pharos_cluster::generation::Generation;
-use pharos_cluster::meta::Topology;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_storage::record::SeriesRef;
 
-use super::homes::Homes;
-use super::{handle, open_handle};
+use super::routing::TenantRouting;
 
 /// The top 16 bits of a handle are its stamp: the era, above the lowest eight bits of the generation.
 const STAMP_SHIFT: u32 = 48;
 /// The last reference that a partition could ever allocate, so in practice it resolves to no series.
 const NO_SERIES: SeriesRef = SeriesRef(u32::MAX);
 
-/// The generation of each partition for the duration of one batch. It is empty if all are in their first.
-#[derive(Debug)]
-pub(super) struct Generations(Vec<Generation>);
+/// Builds a handle without a stamp: the series reference is in the lower 32 bits, and the partition in the next 16.
+pub(super) fn handle(partition: PartitionId, series: SeriesRef) -> SeriesHandle {
+    SeriesHandle(u64::from(partition.0) << 32 | u64::from(series.0))
+}
 
-impl Generations {
-    pub(super) fn of(topology: &Topology) -> Self {
-        let all = topology.placement.iter().map(|placed| placed.generation);
-        Self(if all.clone().all(|generation| generation.is_first()) { Vec::new() } else { all.collect() })
-    }
+pub(super) fn open_handle(handle: SeriesHandle) -> (usize, SeriesRef) {
+    (usize::from((handle.0 >> 32) as u16), SeriesRef(handle.0 as u32))
+}
 
-    pub(super) fn get(&self, partition: usize) -> Generation {
-        self.0.get(partition).copied().unwrap_or_default()
-    }
-
+impl TenantRouting {
     /// Returns the generation and the era that a handle needs for a sample at `ts`.
-    fn stamp_for(&self, homes: &Homes, series: SeriesHandle, ts: TimestampMs) -> [u8; 2] {
-        [self.get(open_handle(series).0).0 as u8, homes.span_at(ts).era]
+    fn stamp_for(&self, series: SeriesHandle, ts: TimestampMs) -> [u8; 2] {
+        [self.generation(open_handle(series).0).0 as u8, self.span_at(ts).era]
     }
 
     /// Returns whether the handle still names its series, but in another era than that of the sample.
-    pub(super) fn is_of_other_era(&self, homes: &Homes, sample: &KnownSample) -> bool {
-        let (own, needed) = (stamp_of(sample.series), self.stamp_for(homes, sample.series, sample.ts));
+    pub(super) fn is_of_other_era(&self, sample: &KnownSample) -> bool {
+        let (own, needed) = (stamp_of(sample.series), self.stamp_for(sample.series, sample.ts));
         own[0] == needed[0] && own[1] != needed[1]
     }
 
     /// Replaces the handles that do not fit by ones that their partitions do not know.
-    pub(super) fn without_old_handles(&self, homes: &Homes, mut batch: Arc<SampleBatch>) -> Arc<SampleBatch> {
-        let is_old = |sample: &KnownSample| stamp_of(sample.series) != self.stamp_for(homes, sample.series, sample.ts);
-        if (!self.0.is_empty() || homes.has_changed()) && batch.known.iter().any(is_old) {
+    pub(super) fn without_old_handles(&self, mut batch: Arc<SampleBatch>) -> Arc<SampleBatch> {
+        let is_old = |sample: &KnownSample| stamp_of(sample.series) != self.stamp_for(sample.series, sample.ts);
+        if (self.has_restarts || self.has_changed_layout()) && batch.known.iter().any(is_old) {
             for sample in Arc::make_mut(&mut batch).known.iter_mut().filter(|sample| is_old(sample)) {
                 sample.series = handle(PartitionId(open_handle(sample.series).0 as u16), NO_SERIES);
             }
@@ -58,11 +51,10 @@ impl Generations {
     }
 
     /// Stamps the handles that partitions have just returned for the fresh samples of a batch.
-    pub(super) fn stamp(&self, homes: &Homes, batch: &SampleBatch, handles: &mut [Option<SeriesHandle>]) {
+    pub(super) fn stamp(&self, batch: &SampleBatch, handles: &mut [Option<SeriesHandle>]) {
         for (series, fresh) in handles.iter_mut().zip(&batch.fresh) {
             if let Some(series) = series {
-                series.0 |=
-                    u64::from(u16::from_le_bytes(self.stamp_for(homes, *series, fresh.sample.ts))) << STAMP_SHIFT;
+                series.0 |= u64::from(u16::from_le_bytes(self.stamp_for(*series, fresh.sample.ts))) << STAMP_SHIFT;
             }
         }
     }

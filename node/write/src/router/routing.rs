@@ -1,19 +1,28 @@
-//! Finds the partition of each sample of a tenant, which depends on its series and on its timestamp.
+//! The snapshot of the metadata by which the samples of one tenant are routed. The partition of a sample depends on its
+//! series and on its timestamp.
 
 use std::sync::Arc;
 
+use pharos_cluster::generation::Generation;
+use pharos_cluster::meta::Topology;
 use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimeRange, TimestampMs};
 
 /// A series that moves stays in the head of its former partition for at most about this long, which is the time after
 /// which even an idle head is sealed.
 const MOVING_MS: i64 = 28 * 3_600_000;
 
-/// The layouts of one tenant, prepared for routing. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(super) struct Homes {
+/// The layouts of one tenant and the generations of the partitions. All batches share it until the metadata changes.
+#[derive(Debug)]
+pub(super) struct TenantRouting {
     tenant: TenantId,
     /// Ordered by time, and never empty.
-    spans: Arc<[Span]>,
+    spans: Vec<Span>,
+    topology: Arc<Topology>,
+    /// Whether any partition is past its first generation.
+    pub has_restarts: bool,
+    /// The epoch of the tenant registry in which the layouts hold.
+    pub layout_epoch: u64,
+    pub newest_era: usize,
 }
 
 /// A span of sample time in which the layout does not change.
@@ -25,13 +34,30 @@ pub(super) struct Span {
     pub layout: Layout,
 }
 
-impl Homes {
-    pub(super) fn new(tenant: &TenantId, layouts: &Layouts) -> Self {
+impl TenantRouting {
+    pub(super) fn new(tenant: &TenantId, layouts: &Layouts, layout_epoch: u64, topology: Arc<Topology>) -> Self {
         let span = |(era, layout)| Span { from_ms: layouts.schedule().times_of(era).start_ms, era: era as u8, layout };
-        Self { tenant: tenant.clone(), spans: layouts.changes().into_iter().map(span).collect() }
+        Self {
+            tenant: tenant.clone(),
+            spans: layouts.changes().into_iter().map(span).collect(),
+            has_restarts: topology.restarts() > 0,
+            topology,
+            layout_epoch,
+            newest_era: layouts.schedule().newest_era(),
+        }
     }
 
-    pub(super) fn has_changed(&self) -> bool {
+    /// Returns whether the routing was built from this metadata. A topology is copied on write, so its address identifies
+    /// it. Within an epoch, the registry only gains tenants.
+    pub(super) fn is_of(&self, topology: &Arc<Topology>, layout_epoch: u64) -> bool {
+        Arc::ptr_eq(&self.topology, topology) && self.layout_epoch == layout_epoch
+    }
+
+    pub(super) fn generation(&self, partition: usize) -> Generation {
+        self.topology.placement.get(partition).map_or(Generation::FIRST, |placed| placed.generation)
+    }
+
+    pub(super) fn has_changed_layout(&self) -> bool {
         self.spans.len() > 1
     }
 
@@ -40,13 +66,13 @@ impl Homes {
         self.spans.iter().rfind(|span| span.from_ms <= ts).unwrap_or(&self.spans[0])
     }
 
-    pub(super) fn of(&self, labels: &LabelSet, ts: TimestampMs) -> PartitionId {
+    pub(super) fn partition_of(&self, labels: &LabelSet, ts: TimestampMs) -> PartitionId {
         self.span_at(ts).layout.of_series(&self.tenant, labels)
     }
 
     /// Divides all time at the changes between the oldest and the newest of `times`. Returns nothing if there are none.
     pub(super) fn divide(&self, times: impl Iterator<Item = TimestampMs>) -> Vec<TimeRange> {
-        if !self.has_changed() {
+        if !self.has_changed_layout() {
             return Vec::new();
         }
         let (oldest, newest) = times.fold((TimestampMs::MAX, TimestampMs::MIN), |(a, b), ts| (a.min(ts), b.max(ts)));
@@ -61,7 +87,7 @@ impl Homes {
     }
 
     /// Returns the layout that includes the partitions of all others.
-    pub(super) fn newest(&self) -> &Layout {
+    pub(super) fn newest_layout(&self) -> &Layout {
         &self.span_at(TimestampMs::MAX).layout
     }
 

@@ -16,6 +16,8 @@ mod metrics;
 mod offenders;
 mod plan;
 mod report;
+#[cfg(test)]
+mod test_plan;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
 mod admission;
+mod candidates;
 mod global_limits;
 mod handles;
 mod limits;

@@ -1,35 +1,40 @@
 //! Appends a batch that may create series, under the plan of the memory guard and the tenant's series limits.
 //!
-//! New series that the plan refuses are never proposed, so they cost neither WAL nor replication. The others are
-//! proposed with a ceiling. Reaching a ceiling only means that memory must be measured again, so the samples that it
-//! holds back are proposed again under the next plan.
+//! Both policies apply only to new series, and share one lookup of which series exist.
+//!
+//! Series that are refused are never proposed, so they cost neither WAL nor replication. The others are proposed with a
+//! ceiling. Reaching a ceiling only means that memory must be measured again, so the samples that it holds back
+//! are proposed again under the next plan.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
-use pharos_model::PartitionId;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::candidates::{Candidate, group_lookups, pending_series, without_existing};
+use super::global_limits::OpenGrant;
 use super::route::Route;
 use super::routing::TenantRouting;
 use super::split::Selection;
-use super::{RETRY_AFTER, WriteRouter, is_small, unavailable};
-use crate::guard::{Ceiling, MemoryGuard, Plan, Scope};
+use super::{RETRY_AFTER, WriteRouter, scan_batch};
+use crate::guard::{Ceiling, MemoryGuard, Plan};
+use crate::series_limit::Verdict;
 
 /// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// The pause of a batch while other writes hold all of this node's share of the headroom.
 const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
 
-/// The adjacent fresh samples of a series that is refused unless it exists.
-#[derive(Debug)]
-struct Candidate {
-    samples: Range<usize>,
-    scope: Scope,
+/// The series that one round does not propose.
+#[derive(Debug, Default)]
+struct Admission {
+    /// The new series that the plan refuses.
+    refused: Vec<Candidate>,
+    /// The positions of the samples that need another count of the tenant's series.
+    waiting: Vec<usize>,
+    /// It must be kept until the admitted samples have been proposed.
+    grant: Option<OpenGrant>,
 }
 
 impl WriteRouter {
@@ -44,15 +49,14 @@ impl WriteRouter {
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let refused = self.find_refused(guard, &plan, batch, &pending, &route.routing).await?;
-            refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
-            let mut admitted = self.apply_global_limits(guard, batch, &route.routing, &mut pending, outcome).await?;
-            let (waiting, has_progress) = (std::mem::take(&mut admitted.waiting), pending.contains(&true));
+            let Admission { refused, waiting, grant } =
+                self.admit(guard, &plan, batch, &route.routing, &mut pending, outcome).await?;
+            let has_progress = pending.contains(&true);
             let ceilings = self.ceilings(&plan, batch);
             let delayed = self
                 .propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings, times: None }, outcome)
                 .await?;
-            drop(admitted);
+            drop(grant);
             record_refused(guard, &plan, batch, &refused, outcome);
             if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
@@ -80,64 +84,57 @@ impl WriteRouter {
         partitions.map(|partition| plan.ceiling(partition, &batch.tenant).filter(is_needed)).collect()
     }
 
-    /// Returns the pending series that the plan refuses and that do not exist yet.
-    async fn find_refused(
+    /// Leaves only the admitted samples in `pending`, and adds those that exceed a series limit to `outcome`.
+    async fn admit(
         &self,
         guard: &MemoryGuard,
         plan: &Arc<Plan>,
         batch: &Arc<SampleBatch>,
-        pending: &[bool],
         routing: &Arc<TenantRouting>,
-    ) -> Result<Vec<Candidate>, AppendError> {
-        if !plan.restricts(&batch.tenant) {
-            return Ok(Vec::new());
+        pending: &mut [bool],
+        outcome: &mut AppendOutcome,
+    ) -> Result<Admission, AppendError> {
+        let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
+        if limits.is_none() && !is_restricted {
+            return Ok(Admission::default());
         }
-        let by_partition = if is_small(batch) {
-            candidates(plan, batch, pending, routing)
-        } else {
-            let (plan, batch, pending) = (Arc::clone(plan), Arc::clone(batch), pending.to_vec());
-            let routing = Arc::clone(routing);
-            let found = tokio::task::spawn_blocking(move || candidates(&plan, &batch, &pending, &routing)).await;
-            found.map_err(|panicked| unavailable(panicked.to_string()))?
+        let mut series = pending_series(batch, pending);
+        // The count precedes the lookup, so a series that was counted is never mistaken for a new one.
+        let usage = match limits {
+            Some(limits) => Some(self.usage(guard, batch, routing, &series, limits).await),
+            None => None,
         };
-        let lookups = by_partition.into_iter().map(|(partition, found)| keep_new(guard, batch, partition, found));
-        let refused: Result<Vec<_>, _> = join_all(lookups).await.into_iter().collect();
-        Ok(refused?.into_iter().flatten().collect())
-    }
-}
-
-fn candidates(
-    plan: &Plan,
-    batch: &SampleBatch,
-    pending: &[bool],
-    routing: &Arc<TenantRouting>,
-) -> BTreeMap<PartitionId, Vec<Candidate>> {
-    let (mut found, mut end) = (BTreeMap::<_, Vec<_>>::new(), 0);
-    for series in batch.fresh.chunk_by(|a, b| a.labels == b.labels) {
-        let (labels, last) = (&series[0].labels, end + series.len());
-        // The first samples of a series may have been stored or rejected in an earlier round.
-        let first = (end..last).find(|at| pending[*at]);
-        end = last;
-        let Some(first) = first else { continue };
-        let partition = routing.partition_of(labels, batch.fresh[first].sample.ts);
-        let metric = labels.metric_name().unwrap_or_default();
-        if let Some(scope) = plan.refusal(usize::from(partition.0), &batch.tenant, metric) {
-            found.entry(partition).or_default().push(Candidate { samples: first..last, scope });
+        // If all series fit, this count cannot refuse any of them, so the limits need not know which are new.
+        let is_near_limit = usage.as_ref().is_some_and(|usage| !self.all_fit(batch, &series, usage));
+        if is_restricted || is_near_limit {
+            let plan = Arc::clone(plan);
+            let lookups = scan_batch(batch, routing, move |batch, routing| {
+                group_lookups(batch, routing, &plan, series, is_near_limit)
+            });
+            series = without_existing(guard, batch, lookups.await?).await?;
         }
+
+        // The plan comes first, so that the series which it refuses take none of the tenant's headroom.
+        let refused: Vec<_> = series.extract_if(.., |series| series.refusal.is_some()).collect();
+        refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
+        let Some(usage) = usage else { return Ok(Admission { refused, ..Admission::default() }) };
+        let ((verdicts, grant), mut waiting) = (self.grant(batch, &series, &usage), Vec::new());
+        for (series, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
+            pending[series.samples.clone()].fill(false);
+            if verdict == Verdict::Wait {
+                waiting.extend(series.samples);
+            } else {
+                self.stores.metrics().count_over_series_limit(series.samples.len());
+                outcome.limit_refusal.get_or_insert_with(|| usage.explain(&batch.tenant, series.metric(batch)));
+                reject(outcome, &series, RejectReason::SeriesLimit);
+            }
+        }
+        Ok(Admission { refused, waiting, grant })
     }
-    found
 }
 
-async fn keep_new(
-    guard: &MemoryGuard,
-    batch: &SampleBatch,
-    partition: PartitionId,
-    candidates: Vec<Candidate>,
-) -> Result<Vec<Candidate>, AppendError> {
-    let series: Vec<_> = candidates.iter().map(|candidate| &batch.fresh[candidate.samples.start].labels).collect();
-    let exist = guard.exist(partition, &batch.tenant, &series).await;
-    let exist = exist.ok_or_else(|| unavailable(format!("partition {partition}: no leader can look up series")))?;
-    Ok(candidates.into_iter().zip(exist).filter(|(_, exists)| !exists).map(|(candidate, _)| candidate).collect())
+fn reject(outcome: &mut AppendOutcome, series: &Candidate, reason: RejectReason) {
+    outcome.rejected.extend(series.samples.clone().map(|at| (SamplePosition::Fresh(at), reason)));
 }
 
 fn record_refused(
@@ -147,12 +144,13 @@ fn record_refused(
     refused: &[Candidate],
     outcome: &mut AppendOutcome,
 ) {
-    for Candidate { samples, scope } in refused {
-        guard.count_refused(*scope, samples.len());
-        outcome.rejected.extend(samples.clone().map(|at| (SamplePosition::Fresh(at), RejectReason::MemoryLimit)));
+    let refused = refused.iter().filter_map(|series| Some((series, series.refusal?)));
+    for (series, scope) in refused.clone() {
+        guard.count_refused(scope, series.samples.len());
+        reject(outcome, series, RejectReason::MemoryLimit);
     }
-    if let Some(widest) = refused.iter().max_by_key(|series| series.scope) {
-        let metric = batch.fresh[widest.samples.start].labels.metric_name();
-        outcome.memory_refusal = Some(plan.explain(widest.scope, &batch.tenant, metric));
+    if let Some((series, scope)) = refused.max_by_key(|(_, scope)| *scope) {
+        let metric = batch.fresh[series.samples.start].labels.metric_name();
+        outcome.memory_refusal = Some(plan.explain(scope, &batch.tenant, metric));
     }
 }

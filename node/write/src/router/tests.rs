@@ -1,6 +1,7 @@
 //! Tests of the router on the real Raft groups of a single node.
 
 mod metadata_changes;
+mod new_series;
 
 use pharos_append::{BatchHistograms, BatchStartTimestamps, FreshSample, KnownSample, RejectReason, SeriesExemplar};
 use pharos_cluster::checkpoint::CheckpointPolicy;
@@ -28,7 +29,7 @@ const NOW_MS: i64 = 1_700_000_000_000;
 struct Bench {
     router: WriteRouter,
     cluster: Arc<RaftNode>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Bench {
@@ -62,7 +63,7 @@ impl Bench {
         let cluster = Arc::new(RaftNode::open(node_dir, options, stores.opener()).await.unwrap());
         let router = WriteRouter::new(cluster.clone(), stores, clock, write_rules);
         router.set_out_of_order_window(Duration::from_secs(3600));
-        Self { router, cluster, _dir: dir }
+        Self { router, cluster, dir }
     }
 
     async fn append(&self, fresh: Vec<FreshSample>) -> Result<AppendOutcome, AppendError> {

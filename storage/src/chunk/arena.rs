@@ -137,12 +137,6 @@ impl ChunkArena {
         self.free = std::mem::replace(&mut self.block_mut(tail.0).next, free);
     }
 
-    /// Returns a byte of a block, if there is one, to load the block into the CPU cache.
-    #[inline]
-    pub(super) fn touch(&self, id: ArenaBlockId) -> u8 {
-        self.pages.get(id.0 as usize / PAGE_BLOCKS).map_or(0, |page| page[id.0 as usize % PAGE_BLOCKS].bytes[0])
-    }
-
     #[inline]
     pub(super) fn payload_mut(&mut self, id: ArenaBlockId) -> &mut [u8; BLOCK_PAYLOAD_BYTES] {
         &mut self.block_mut(id.0).bytes

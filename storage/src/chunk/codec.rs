@@ -71,12 +71,6 @@ impl OpenChunk {
         self.newest_bits
     }
 
-    /// Returns a meaningless byte of the block that a new value would change. An unchanged value changes no block.
-    #[inline]
-    pub(crate) fn touch(&self, pool: &ChunkArena, value_bits: u64) -> u8 {
-        pool.touch(if value_bits == self.newest_bits { ArenaBlockId::NONE } else { self.tail })
-    }
-
     /// Records that the newest sample of the series is a histogram at `ts`. The chunk must be empty.
     pub(crate) fn record_newest_histogram(&mut self, ts: TimestampMs) {
         debug_assert!(self.count == 0 && ts > self.newest_ts, "floats and histograms follow each other");

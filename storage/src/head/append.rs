@@ -19,9 +19,6 @@ use crate::record::{AppendLimits, AppendRecord, AppendResponse, RecordTime, Reje
 /// How far an in-order sample may be behind the newest sample of the head, even if out-of-order ingestion is disabled.
 pub(super) const IN_ORDER_SLACK_MS: i64 = 3_600_000;
 
-/// The series and blocks of this many samples fit into the fastest CPU cache.
-const PRELOADED_SAMPLES: usize = 128;
-
 /// The effects of one record, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppendCounts {
@@ -203,9 +200,6 @@ impl Head {
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
         for (at, &series) in record.known_refs.iter().enumerate() {
-            if at % PRELOADED_SAMPLES == 0 {
-                self.preload(&record.known_refs[at..], &record.known_value_bits[at..], round.shared);
-            }
             let value = values.at(at, record.known_value_bits[at]);
             let Some(slot) = round.shared.refs.resolve(self.head_number, series) else {
                 answer.unknown_refs.push(at as u32);
@@ -257,16 +251,6 @@ impl Head {
             }
         }
         (answer, round.counts)
-    }
-
-    /// Loads the chunks of the next samples into the CPU cache. They were last used a scrape interval ago, and in this
-    /// short loop the CPU waits for many of them at once.
-    fn preload(&self, series: &[SeriesRef], value_bits: &[u64], shared: &Shared<'_>) {
-        let touch = |(series, bits): (&SeriesRef, &u64)| {
-            let slot = shared.refs.resolve(self.head_number, *series);
-            slot.map_or(0, |slot| self.series[slot.0 as usize].chunk.touch(&self.pool, *bits))
-        };
-        std::hint::black_box(series.iter().zip(value_bits).take(PRELOADED_SAMPLES).map(touch).fold(0, |a, b| a ^ b));
     }
 
     /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be

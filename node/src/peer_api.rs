@@ -213,14 +213,14 @@ impl Service for PeerApi {
                 answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
             method::FILE_SIZES => file_sizes::answer(&serving.local, decode(&body)?).await,
-            method::MEMORY => Arc::clone(&serving.guard).answer_report().await,
+            method::MEMORY => Arc::clone(&serving.guard).respond_with_report().await,
             method::RATES => {
                 serving.limits.receive(decode(&body)?);
                 Ok(Bytes::new())
             }
-            method::COUNT_SERIES => Ok(encode(&counts::answer(&serving.local, decode(&body)?).await)),
-            method::SENT_BEFORE => Ok(encode(&decode::<SentRequest>(&body)?.answer(&serving.local).await)),
-            method::HAS_SERIES => existing::answer(&serving.local, body).await,
+            method::COUNT_SERIES => Ok(encode(&counts::respond(&serving.local, decode(&body)?).await)),
+            method::SENT_BEFORE => Ok(encode(&decode::<SentRequest>(&body)?.respond(&serving.local).await)),
+            method::HAS_SERIES => existing::respond(&serving.local, body).await,
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
                 let answer = deletion::answer(&serving.local, &question).await;

@@ -32,7 +32,7 @@ pub enum PushError {
     #[error("the metrics were not stored: {0}")]
     Propose(#[from] ProposeError),
     #[error("cannot decode the result of the push")]
-    Answer,
+    InvalidResponse,
     #[error("no reachable node has the pushed metrics: {0}")]
     Unreadable(String),
 }
@@ -54,8 +54,8 @@ impl Pushgateway {
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let is_bounded = self.local.cluster.supports(Feature::BoundedPushFailures);
         let record = if is_bounded { command.encode_bounded() } else { command.encode() };
-        let answer = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
-        Answer::decode(&answer).ok_or(PushError::Answer)
+        let response = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
+        Answer::decode(&response).ok_or(PushError::InvalidResponse)
     }
 
     /// Returns everything that was pushed before this call, from a local or a remote replica.

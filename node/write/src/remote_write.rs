@@ -45,7 +45,7 @@ pub struct SentRequest {
 
 impl SentRequest {
     /// Returns `false` if the local replicas cannot tell.
-    pub async fn answer(self, local: &LocalPartitions) -> bool {
+    pub async fn respond(self, local: &LocalPartitions) -> bool {
         let partitions: Vec<usize> = self.partitions.iter().copied().map(usize::from).collect();
         let (Ok(tenant), Ok(readers)) = (TenantId::new(&self.tenant), local.readers(&partitions).await) else {
             return false;
@@ -76,7 +76,7 @@ impl Source for LedPartitions {
         Box::pin(async move {
             // This returns once the local replica has applied everything that was acknowledged.
             self.local.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
-            Ok(self.local.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+            Ok(self.local.stores.sent(partition).ok_or_else(|| not_leader(partition))?.get(of))
         })
     }
 
@@ -85,18 +85,18 @@ impl Source for LedPartitions {
     }
 
     fn is_sent_before<'a>(&'a self, before_ms: TimestampMs, of: &'a Recipient) -> BoxFuture<'a, bool> {
-        let ask = move |(node, partitions): (NodeId, Vec<PartitionId>)| async move {
+        let call = move |(node, partitions): (NodeId, Vec<PartitionId>)| async move {
             let (tenant, destination) = (of.tenant.to_string(), of.destination.clone());
             let request =
                 SentRequest { tenant, destination, before_ms, partitions: partitions.iter().map(|id| id.0).collect() };
             if node == self.local.locator.own {
-                return request.answer(&self.local).await;
+                return request.respond(&self.local).await;
             }
             client::call(&**self.local.locator.peers(), node, method::SENT_BEFORE, &request).await.unwrap_or(false)
         };
         Box::pin(async move {
             let Ok(shares) = self.local.locator.shares(self.local.partitions(), &[]) else { return false };
-            join_all(shares.into_iter().map(ask)).await.into_iter().all(|has_sent| has_sent)
+            join_all(shares.into_iter().map(call)).await.into_iter().all(|has_sent| has_sent)
         })
     }
 
@@ -127,9 +127,9 @@ impl Source for LedPartitions {
         Box::pin(async move {
             // A retry is safe, because a duplicate record is detected as outdated.
             let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-            let answer =
+            let response =
                 self.local.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
-            Verdict::decode(&answer)
+            Verdict::decode(&response)
                 .ok_or_else(|| SourceError("cannot decode the result of a remote write record".to_owned()))
         })
     }
@@ -142,7 +142,7 @@ impl Source for LedPartitions {
         metrics: &'a [String],
     ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>> {
         Box::pin(async move {
-            let (reader, _) = self.local.led_partition(partition).ok_or_else(|| gone(partition))?;
+            let (reader, _) = self.local.led_partition(partition).ok_or_else(|| not_leader(partition))?;
             let request = SelectRequest {
                 tenant: tenant.clone(),
                 matchers: named(metrics).map_err(failed)?.into_iter().collect(),
@@ -166,7 +166,7 @@ fn failed(error: impl ToString) -> SourceError {
     SourceError(error.to_string())
 }
 
-fn gone(partition: PartitionId) -> SourceError {
+fn not_leader(partition: PartitionId) -> SourceError {
     SourceError(format!("this node no longer leads partition {partition}"))
 }
 

@@ -156,7 +156,7 @@ impl WriteRouter {
     }
 
     /// Returns the rules by which the samples of a batch are accepted or rejected.
-    fn terms_of(&self, batch: &SampleBatch, routing: &TenantRouting) -> RecordRules {
+    fn record_rules(&self, batch: &SampleBatch, routing: &TenantRouting) -> RecordRules {
         let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
@@ -240,10 +240,10 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
-        let (selection, terms) = (Arc::new(selection), self.terms_of(batch, &route.routing));
+        let (selection, rules) = (Arc::new(selection), self.record_rules(batch, &route.routing));
         let selected = Arc::clone(&selection);
         let partitions =
-            scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, terms, routing)).await?;
+            scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, rules, routing)).await?;
         // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
         if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
             let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
@@ -255,16 +255,16 @@ impl WriteRouter {
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
         let send = |parts: PartitionParts| self.send(parts, route, linger, outbox.as_ref());
-        for answered in join_all(partitions.into_iter().map(send)).await {
-            for PartResponse { partition, positions, answer } in answered? {
+        for responses in join_all(partitions.into_iter().map(send)).await {
+            for PartResponse { partition, positions, response } in responses? {
                 let from = outcome.rejected.len();
-                merge(outcome, partition, &positions, &answer)?;
+                merge(outcome, partition, &positions, &response)?;
                 let held_back = match selection.ceiling(partition) {
                     Some(Ceiling::Series(_)) => RejectReason::SeriesLimit,
                     _ => RejectReason::MemoryLimit,
                 };
-                let taken = outcome.rejected.extract_if(from.., |(_, reason)| *reason == held_back);
-                delayed.extend(taken.filter_map(|(position, _)| match position {
+                let held = outcome.rejected.extract_if(from.., |(_, reason)| *reason == held_back);
+                delayed.extend(held.filter_map(|(position, _)| match position {
                     SamplePosition::Fresh(at) => Some(at),
                     SamplePosition::Known(_) => None,
                 }));
@@ -308,10 +308,10 @@ impl WriteRouter {
                 Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
                 None => self.cluster.propose_in(id, generation, command, sending).await,
             };
-            let answer = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
+            let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             self.health.succeeded(partition);
-            route.check(&answer)?;
-            Ok(PartResponse { partition, positions, answer })
+            route.check(&response)?;
+            Ok(PartResponse { partition, positions, response })
         };
         // A part that stopped for tokio's budget before it was queued could be passed by the next.
         tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
@@ -342,7 +342,7 @@ fn is_small(batch: &SampleBatch) -> bool {
 struct PartResponse {
     partition: usize,
     positions: SamplePositions,
-    answer: Bytes,
+    response: Bytes,
 }
 
 #[async_trait]
@@ -380,35 +380,35 @@ fn merge(
     outcome: &mut AppendOutcome,
     partition: usize,
     positions: &SamplePositions,
-    answer: &Bytes,
+    response: &Bytes,
 ) -> Result<(), AppendError> {
     let SamplePositions { known, fresh } = positions;
-    if answer.is_empty() && fresh.is_empty() {
+    if response.is_empty() && fresh.is_empty() {
         return Ok(());
     }
-    if *answer == dropped_tenants::REFUSED {
+    if *response == dropped_tenants::REFUSED {
         return Err(tenant_deleted());
     }
-    let answer = AppendResponse::decode(answer)
+    let response = AppendResponse::decode(response)
         .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
-    if answer.deferred > 0 {
+    if response.deferred > 0 {
         return Err(AppendError::Overloaded {
             limit: "late samples that wait for data files",
             retry_after: RETRY_AFTER,
         });
     }
-    for (&position, series) in fresh.iter().zip(&answer.fresh) {
+    for (&position, series) in fresh.iter().zip(&response.fresh) {
         outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
     }
-    outcome.unknown_handles.extend(answer.unknown_refs.iter().map(|&position| known[position as usize]));
-    outcome.rejected.extend(answer.rejected.iter().map(|refused| {
-        let position = match refused.position {
+    outcome.unknown_handles.extend(response.unknown_refs.iter().map(|&position| known[position as usize]));
+    outcome.rejected.extend(response.rejected.iter().map(|rejected| {
+        let position = match rejected.position {
             SamplePosition::Known(position) => SamplePosition::Known(known[position]),
             SamplePosition::Fresh(position) => SamplePosition::Fresh(fresh[position]),
         };
-        (position, refused.reason)
+        (position, rejected.reason)
     }));
-    outcome.duplicates += answer.duplicates as usize;
+    outcome.duplicates += response.duplicates as usize;
     Ok(())
 }
 

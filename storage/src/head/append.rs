@@ -187,7 +187,7 @@ impl Head {
         let series_max = record.limits.series_max as usize;
         let (is_delta, counts) = (record.is_delta, AppendCounts::default());
         let charged_bytes_max = record.ceiling_bytes.map_or(u64::MAX, |ceiling| ceiling.saturating_sub(others_bytes));
-        let mut round = RecordAppender {
+        let mut appender = RecordAppender {
             bounds,
             is_delta,
             has_version_7_rules: record.has_version_7_rules,
@@ -196,61 +196,61 @@ impl Head {
             counts,
             shared,
         };
-        let mut answer = AppendResponse::default();
+        let mut response = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
         for (at, &series) in record.known_refs.iter().enumerate() {
             let value = values.at(at, record.known_value_bits[at]);
-            let Some(slot) = round.shared.refs.resolve(self.head_number, series) else {
-                answer.unknown_refs.push(at as u32);
+            let Some(slot) = appender.shared.refs.resolve(self.head_number, series) else {
+                response.unknown_refs.push(at as u32);
                 continue;
             };
             let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
             if let Some(start) = start_timestamps.created_zero_sample(at) {
-                self.insert_zero_sample(slot, start, sample, &mut round);
+                self.insert_zero_sample(slot, start, sample, &mut appender);
             }
-            let taken = self.store_sample(slot, sample, &mut round);
-            note(taken, SamplePosition::Known(at), &mut answer, &mut round.counts);
+            let result = self.store_sample(slot, sample, &mut appender);
+            record_result(result, SamplePosition::Known(at), &mut response, &mut appender.counts);
         }
         let mut last: Option<(&LabelSet, Slot)> = None;
         for (at, fresh) in record.fresh.iter().enumerate() {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
             let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
-            let (created_before, charged_before) = (round.counts.series_created, self.series_charged_bytes());
+            let (created_before, charged_before) = (appender.counts.series_created, self.series_charged_bytes());
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
-            let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut round));
-            let taken = match found {
+            let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut appender));
+            let result = match found {
                 Ok(slot) => {
                     last = Some((&fresh.labels, slot));
-                    answer.fresh.push(Some(self.series[slot.0 as usize].series));
+                    response.fresh.push(Some(self.series[slot.0 as usize].series));
                     if let Some(start) = start_timestamps.created_zero_sample(position) {
-                        self.insert_zero_sample(slot, start, sample, &mut round);
+                        self.insert_zero_sample(slot, start, sample, &mut appender);
                     }
-                    self.store_sample(slot, sample, &mut round)
+                    self.store_sample(slot, sample, &mut appender)
                 }
                 Err(reason) => {
-                    answer.fresh.push(None);
+                    response.fresh.push(None);
                     Err(reason)
                 }
             };
-            if round.counts.series_created > created_before {
+            if appender.counts.series_created > created_before {
                 on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
             }
-            note(taken, SamplePosition::Fresh(at), &mut answer, &mut round.counts);
+            record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
         }
         let late_exemplars = match record.has_version_7_rules {
-            true => LateExemplars::From(round.bounds.out_of_order_from.unwrap_or(TimestampMs::MAX)),
+            true => LateExemplars::From(appender.bounds.out_of_order_from.unwrap_or(TimestampMs::MAX)),
             false => LateExemplars::Rejected,
         };
         for exemplar in &record.exemplars {
             match self.append_exemplar(exemplar, late_exemplars) {
-                true => round.counts.exemplars += 1,
-                false => round.counts.exemplars_rejected += 1,
+                true => appender.counts.exemplars += 1,
+                false => appender.counts.exemplars_rejected += 1,
             }
         }
-        (answer, round.counts)
+        (response, appender.counts)
     }
 
     /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be
@@ -259,25 +259,25 @@ impl Head {
         &mut self,
         labels: &[u8],
         ts: TimestampMs,
-        round: &mut RecordAppender<'_, '_>,
+        appender: &mut RecordAppender<'_, '_>,
     ) -> Result<Slot, RejectReason> {
         if let Some(slot) = self.index.find(labels) {
             return Ok(slot);
         }
-        round.bounds.route(ts, None)?;
-        if self.index.len() >= round.series_max || !self.index.has_space_for(labels) {
+        appender.bounds.route(ts, None)?;
+        if self.index.len() >= appender.series_max || !self.index.has_space_for(labels) {
             return Err(RejectReason::SeriesLimit);
         }
-        if self.charged_bytes() >= round.charged_bytes_max {
+        if self.charged_bytes() >= appender.charged_bytes_max {
             return Err(RejectReason::MemoryLimit);
         }
         let slot = self.index.insert(labels);
-        let Some(series) = round.shared.refs.assign(self.head_number, slot) else {
+        let Some(series) = appender.shared.refs.assign(self.head_number, slot) else {
             self.index.remove(slot);
             return Err(RejectReason::SeriesLimit);
         };
         self.register_series(slot, Series { chunk: OpenChunk::EMPTY, last_chunk: ChunkPtr::NONE, series });
-        round.counts.series_created += 1;
+        appender.counts.series_created += 1;
         Ok(slot)
     }
 
@@ -294,26 +294,29 @@ impl Head {
         &mut self,
         slot: Slot,
         sample: NewSample<'_>,
-        round: &mut RecordAppender<'_, '_>,
+        appender: &mut RecordAppender<'_, '_>,
     ) -> Result<StoredAs, RejectReason> {
         let NewSample { ts, value, .. } = sample;
-        match round.bounds.route(ts, self.newest_ts(slot))? {
-            path if round.is_delta => self.add_up(slot, path, sample, round),
+        match appender.bounds.route(ts, self.newest_ts(slot))? {
+            path if appender.is_delta => self.accumulate_delta(slot, path, sample, appender),
             AppendPath::InOrder => {
-                self.append_in_order(slot, sample, round.shared.files);
+                self.append_in_order(slot, sample, appender.shared.files);
                 Ok(StoredAs::InOrder)
             }
-            _ if round.has_version_7_rules && self.is_deleted(slot, ts) => self.overwrite_deleted(slot, sample, round),
+            _ if appender.has_version_7_rules && self.is_deleted(slot, ts) => {
+                self.overwrite_deleted(slot, sample, appender)
+            }
             AppendPath::Newest if self.newest_equals(slot, value) => Ok(StoredAs::Duplicate),
             AppendPath::Newest => Err(RejectReason::DuplicateTimestamp),
             route @ (AppendPath::OutOfOrder | AppendPath::Known) => {
-                let sought = SampleLookup { ts, value };
-                match self.find_sample(slot, sought, round.shared.files.list(), &mut round.counts.damaged_chunks) {
+                let lookup = SampleLookup { ts, value };
+                match self.find_sample(slot, lookup, appender.shared.files.list(), &mut appender.counts.damaged_chunks)
+                {
                     Some(true) => Ok(StoredAs::Duplicate),
                     _ if route == AppendPath::Known => Err(RejectReason::OutOfOrder),
                     Some(false) => Err(RejectReason::DuplicateTimestamp),
                     None => {
-                        self.append_out_of_order(slot, sample, round.shared.files);
+                        self.append_out_of_order(slot, sample, appender.shared.files);
                         Ok(StoredAs::OutOfOrder)
                     }
                 }
@@ -327,44 +330,44 @@ impl Head {
         &mut self,
         slot: Slot,
         sample: NewSample<'_>,
-        round: &mut RecordAppender<'_, '_>,
+        appender: &mut RecordAppender<'_, '_>,
     ) -> Result<StoredAs, RejectReason> {
         // This is checked first, so that a rejected sample cannot leave the series empty.
-        round.bounds.route(sample.ts, None)?;
-        if !self.purge_deleted(slot, round.shared.files) {
-            round.counts.damaged_chunks += 1;
+        appender.bounds.route(sample.ts, None)?;
+        if !self.purge_deleted(slot, appender.shared.files) {
+            appender.counts.damaged_chunks += 1;
             return Err(RejectReason::DuplicateTimestamp);
         }
         if self.newest_ts(slot) < Some(sample.ts) {
-            self.append_in_order(slot, sample, round.shared.files);
+            self.append_in_order(slot, sample, appender.shared.files);
             return Ok(StoredAs::InOrder);
         }
-        self.store_sample(slot, sample, round)
+        self.store_sample(slot, sample, appender)
     }
 
     /// Adds a delta sample to the newest value of its series. If the series already has its timestamp, the sample is a
     /// retry and is not added again.
-    fn add_up(
+    fn accumulate_delta(
         &mut self,
         slot: Slot,
         path: AppendPath,
         sample: NewSample<'_>,
-        round: &mut RecordAppender<'_, '_>,
+        appender: &mut RecordAppender<'_, '_>,
     ) -> Result<StoredAs, RejectReason> {
         let NewSample { ts, value, .. } = sample;
-        let damaged = &mut round.counts.damaged_chunks;
+        let damaged = &mut appender.counts.damaged_chunks;
         match path {
             AppendPath::InOrder => {
                 let total = self.total_with(slot, value);
                 // The start timestamp belongs to the delta, not to the total, so it is not stored.
                 let sample = NewSample { ts, value: total.as_value(), start_ts: 0 };
-                self.append_in_order(slot, sample, round.shared.files);
+                self.append_in_order(slot, sample, appender.shared.files);
                 Ok(StoredAs::InOrder)
             }
             AppendPath::Newest => Ok(StoredAs::Duplicate),
             AppendPath::OutOfOrder | AppendPath::Known => {
-                let sought = SampleLookup { ts, value };
-                let found = self.find_sample(slot, sought, round.shared.files.list(), damaged);
+                let lookup = SampleLookup { ts, value };
+                let found = self.find_sample(slot, lookup, appender.shared.files.list(), damaged);
                 // Later totals have already been read and must not change, so an out-of-order delta is rejected.
                 found.map(|_| StoredAs::Duplicate).ok_or(RejectReason::OutOfOrder)
             }
@@ -378,12 +381,12 @@ impl Head {
         slot: Slot,
         start: TimestampMs,
         sample: NewSample<'_>,
-        round: &mut RecordAppender<'_, '_>,
+        appender: &mut RecordAppender<'_, '_>,
     ) {
         let newest = self.newest_ts(slot);
-        let in_order = start < sample.ts && round.bounds.route(start, newest) == Ok(AppendPath::InOrder);
+        let in_order = start < sample.ts && appender.bounds.route(start, newest) == Ok(AppendPath::InOrder);
         // Each delta has its own start timestamp, but only the first one is the start of the total.
-        if !in_order || round.is_delta && newest.is_some() {
+        if !in_order || appender.is_delta && newest.is_some() {
             return;
         }
         let zero;
@@ -394,8 +397,8 @@ impl Head {
                 SampleValue::Histogram(&zero)
             }
         };
-        self.append_in_order(slot, NewSample { ts: start, value, start_ts: 0 }, round.shared.files);
-        round.counts.samples += 1;
+        self.append_in_order(slot, NewSample { ts: start, value, start_ts: 0 }, appender.shared.files);
+        appender.counts.samples += 1;
     }
 
     #[inline]
@@ -484,19 +487,19 @@ impl Head {
 }
 
 #[inline]
-fn note(
-    taken: Result<StoredAs, RejectReason>,
+fn record_result(
+    result: Result<StoredAs, RejectReason>,
     position: SamplePosition,
-    answer: &mut AppendResponse,
+    response: &mut AppendResponse,
     counts: &mut AppendCounts,
 ) {
-    match taken {
+    match result {
         Ok(StoredAs::InOrder) => counts.samples += 1,
         Ok(StoredAs::OutOfOrder) => {
             counts.samples += 1;
             counts.out_of_order_samples += 1;
         }
-        Ok(StoredAs::Duplicate) => answer.duplicates = answer.duplicates.saturating_add(1),
-        Err(reason) => answer.rejected.push(RejectedSample { position, reason }),
+        Ok(StoredAs::Duplicate) => response.duplicates = response.duplicates.saturating_add(1),
+        Err(reason) => response.rejected.push(RejectedSample { position, reason }),
     }
 }

@@ -62,12 +62,12 @@ impl MemoryGuard {
         {
             return counts;
         }
-        answer(&self.local, request).await
+        respond(&self.local, request).await
     }
 }
 
 /// Counts in the local replicas.
-pub async fn answer(local: &LocalPartitions, request: CountRequest) -> Counts {
+pub async fn respond(local: &LocalPartitions, request: CountRequest) -> Counts {
     let CountRequest { tenant, partitions, metrics } = request;
     let stores: Vec<_> = partitions.into_iter().filter_map(|id| local.stores.get(PartitionId(id))).collect();
     let mut counts = Counts { series: 0, metrics: metrics.into_iter().map(|name| (name, 0)).collect() };

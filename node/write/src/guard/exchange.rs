@@ -34,7 +34,7 @@ impl MemoryGuard {
     }
 
     /// Measures the heads for a peer that asks for this node's report.
-    pub async fn answer_report(self: Arc<Self>) -> Result<Bytes, CallError> {
+    pub async fn respond_with_report(self: Arc<Self>) -> Result<Bytes, CallError> {
         let report = spawn_blocking(move || self.measure(Vec::new())).await;
         report.map(|report| encode(&report)).map_err(|panicked| rejected(panicked.to_string()))
     }
@@ -51,7 +51,7 @@ impl MemoryGuard {
     }
 
     async fn fetch_report(&self, node: NodeId) -> Option<(NodeId, Report)> {
-        let answer = self.liveness.peers().call(node, method::MEMORY, Bytes::new(), REPORT_MAX).await.ok()?;
-        Some((node, decode(&answer).ok()?))
+        let response = self.liveness.peers().call(node, method::MEMORY, Bytes::new(), REPORT_MAX).await.ok()?;
+        Some((node, decode(&response).ok()?))
     }
 }

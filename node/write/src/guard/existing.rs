@@ -27,24 +27,24 @@ impl MemoryGuard {
         let mut exist = Vec::with_capacity(series.len());
         while exist.len() < series.len() {
             let (request, count) = encode_request(partition, tenant, &series[exist.len()..]);
-            let answer = self.ask(partition, &request).await.filter(|answer| answer.len() == count)?;
-            exist.extend(answer.iter().map(|byte| *byte != 0));
+            let response = self.call_leader(partition, &request).await.filter(|response| response.len() == count)?;
+            exist.extend(response.iter().map(|byte| *byte != 0));
         }
         Some(exist)
     }
 
-    async fn ask(&self, partition: PartitionId, request: &Bytes) -> Option<Bytes> {
+    async fn call_leader(&self, partition: PartitionId, request: &Bytes) -> Option<Bytes> {
         let cluster = &self.local.cluster;
         // An older leader does not know the request. The plan then covers only partitions with a local replica.
         let is_local_only = !cluster.supports(Feature::MemoryGuard);
-        let ask = |leader: NodeId| async move {
+        let call = |leader: NodeId| async move {
             if is_local_only || leader == cluster.node_id() {
-                answer(&self.local, request.clone()).await.ok()
+                respond(&self.local, request.clone()).await.ok()
             } else {
                 self.liveness.peers().call(leader, method::HAS_SERIES, request.clone(), CALL_MAX).await.ok()
             }
         };
-        cluster.call_leader(partition, LOOKUP_MAX, ask).await
+        cluster.call_leader(partition, LOOKUP_MAX, call).await
     }
 }
 
@@ -79,7 +79,7 @@ fn decode_request(bytes: &[u8]) -> Result<Request<'_>, Malformed> {
 }
 
 /// Handles a request with the local replica. The response has one byte for each series, which is 1 if it exists.
-pub async fn answer(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
+pub async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
     let malformed = |error: Malformed| rejected(error.to_string());
     let partition = decode_request(&request).map_err(malformed)?.partition;
     let readers = local.readers(&[usize::from(partition.0)]).await.map_err(|error| rejected(error.to_string()))?;
@@ -98,11 +98,11 @@ mod tests {
     #[test]
     fn a_request_keeps_the_layout_of_protocol_7() {
         let (tenant, labels) = (TenantId::new("t").unwrap(), LabelSet::from_pairs([("a", "b")]));
-        let kept = b"\x07\x01t\x04\x01a\x01b";
-        assert_eq!(encode_request(PartitionId(7), &tenant, &[&labels]), (Bytes::from_static(kept), 1));
+        let recorded = b"\x07\x01t\x04\x01a\x01b";
+        assert_eq!(encode_request(PartitionId(7), &tenant, &[&labels]), (Bytes::from_static(recorded), 1));
         let series = vec![labels.as_bytes()];
-        assert_eq!(decode_request(kept), Ok(Request { partition: PartitionId(7), tenant, series }));
-        assert!(decode_request(&kept[..kept.len() - 1]).is_err());
+        assert_eq!(decode_request(recorded), Ok(Request { partition: PartitionId(7), tenant, series }));
+        assert!(decode_request(&recorded[..recorded.len() - 1]).is_err());
     }
 
     #[test]

@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn a_report_of_protocol_7_is_decoded_and_encoded_unchanged() {
-        let kept = r#"{"limit_bytes":100,"uncharged_bytes":3,"partitions":{"7":90},"offenders":{"metrics":[{"tenant":"t","metric":"m","label":"id"}],"tenants":["t"],"largest":null,"is_reserve_spent":false}}"#;
-        let report: Report = serde_json::from_str(kept).unwrap();
+        let recorded = r#"{"limit_bytes":100,"uncharged_bytes":3,"partitions":{"7":90},"offenders":{"metrics":[{"tenant":"t","metric":"m","label":"id"}],"tenants":["t"],"largest":null,"is_reserve_spent":false}}"#;
+        let report: Report = serde_json::from_str(recorded).unwrap();
         assert_eq!(report.partitions, BTreeMap::from([(7, 90)]));
         assert_eq!(report.offenders.metrics[0].to_string(), r#"label "id" of metric "m""#);
-        assert_eq!(serde_json::to_string(&report).unwrap(), kept);
+        assert_eq!(serde_json::to_string(&report).unwrap(), recorded);
     }
 }

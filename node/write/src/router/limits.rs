@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenant_that_is_named_has_its_own_limit() {
+    fn a_configured_tenant_has_its_own_limit() {
         let tenant = |id: &str| TenantId::new(id).unwrap();
         let tenants = HashMap::from([(tenant("few"), Some(5)), (tenant("free"), None)]);
         let limits = SeriesLimits { default: Some(10), tenants, ..SeriesLimits::default() };

@@ -27,13 +27,13 @@ impl WriteRouter {
         routing: &Arc<TenantRouting>,
     ) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
-        let is_needed = request.has_several_parts() || outruns_itself(batch, self.window_ms_of(&batch.tenant));
+        let is_needed = request.has_several_parts() || spans_more_than_window(batch, self.window_ms_of(&batch.tenant));
         if !is_needed || !self.cluster.supports(Feature::LateSamples) {
             return Ok(());
         }
         let partitions = scan_batch(batch, routing, partitions_of).await?;
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let ask = |id: PartitionId| async move {
+        let read_reference = |id: PartitionId| async move {
             let (partition, command) = (usize::from(id.0), read_reference_time(&batch.tenant));
             let proposed = self.cluster.propose_in(id, routing.generation(partition), command, sending).await;
             let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
@@ -43,12 +43,12 @@ impl WriteRouter {
             Ok::<_, AppendError>(())
         };
         let missing: Vec<_> = partitions.into_iter().filter(|id| request.reference_ms(*id).is_none()).collect();
-        try_join_all(missing.into_iter().map(ask)).await.map(drop)
+        try_join_all(missing.into_iter().map(read_reference)).await.map(drop)
     }
 }
 
 /// Returns whether the newest sample of a batch can make its oldest sample too old.
-fn outruns_itself(batch: &SampleBatch, window_ms: i64) -> bool {
+fn spans_more_than_window(batch: &SampleBatch, window_ms: i64) -> bool {
     let times = batch.known.iter().map(|known| known.ts).chain(batch.fresh.iter().map(|fresh| fresh.sample.ts));
     let (oldest, newest) =
         times.fold((TimestampMs::MAX, TimestampMs::MIN), |(min, max), ts| (min.min(ts), max.max(ts)));

@@ -78,10 +78,10 @@ impl Selection {
 pub(super) fn split(
     batch: &SampleBatch,
     selection: &Selection,
-    terms: RecordRules,
+    rules: RecordRules,
     routing: &TenantRouting,
 ) -> Vec<PartitionParts> {
-    let mut splitter = Splitter::new(batch, selection, terms, routing);
+    let mut splitter = Splitter::new(batch, selection, rules, routing);
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let times = selection.times.unwrap_or(TimeRange::ALL);
@@ -136,7 +136,7 @@ struct Splitter<'a> {
     batch: &'a SampleBatch,
     selection: &'a Selection,
     routing: &'a TenantRouting,
-    terms: RecordRules,
+    rules: RecordRules,
     /// Indexed by partition: the full records, the record being filled, and the total number of known samples.
     full: Vec<Vec<Part>>,
     open: Vec<Option<OpenRecord>>,
@@ -158,10 +158,10 @@ impl OpenRecord {
 }
 
 impl<'a> Splitter<'a> {
-    fn new(batch: &'a SampleBatch, selection: &'a Selection, terms: RecordRules, routing: &'a TenantRouting) -> Self {
+    fn new(batch: &'a SampleBatch, selection: &'a Selection, rules: RecordRules, routing: &'a TenantRouting) -> Self {
         let partitions = routing.newest_layout().cluster_partitions();
         let (full, open) = (0..partitions).map(|_| (Vec::new(), None)).unzip();
-        Self { batch, selection, routing, terms, full, open, expected: vec![0; usize::from(partitions)], last: None }
+        Self { batch, selection, routing, rules, full, open, expected: vec![0; usize::from(partitions)], last: None }
     }
 
     fn expect_known(&mut self, known: &[KnownSample]) {
@@ -185,7 +185,7 @@ impl<'a> Splitter<'a> {
     /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
     /// an earlier era, where the series may belong to another partition.
     fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
-        let (mode, from_ms) = (self.terms.start_timestamps, self.routing.span_at(ts).from_ms);
+        let (mode, from_ms) = (self.rules.start_timestamps, self.routing.span_at(ts).from_ms);
         let is_in_era = start >= from_ms;
         if !mode.zero_samples {
             Some(start)
@@ -208,7 +208,7 @@ impl<'a> Splitter<'a> {
     #[inline]
     fn open(&mut self, partition: usize) -> &mut OpenRecord {
         if self.open[partition].as_ref().is_none_or(|open| open.record.is_full()) {
-            self.start_record(partition, self.terms.start_timestamps.zero_samples);
+            self.start_record(partition, self.rules.start_timestamps.zero_samples);
         }
         self.open[partition].as_mut().expect("a record has been started")
     }
@@ -217,15 +217,15 @@ impl<'a> Splitter<'a> {
     fn start_record(&mut self, partition: usize, inserts_zeros: bool) {
         self.full[partition].extend(self.open[partition].take().map(OpenRecord::finish));
         let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
-            Some(Ceiling::Bytes(bytes)) => (self.terms.limits, Some(bytes)),
-            Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.terms.limits }, None),
-            None => (self.terms.limits, None),
+            Some(Ceiling::Bytes(bytes)) => (self.rules.limits, Some(bytes)),
+            Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.rules.limits }, None),
+            None => (self.rules.limits, None),
         };
         let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
         record.set_ceiling(ceiling_bytes);
-        record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.terms.start_timestamps });
-        record.use_version_7_rules(self.terms.has_version_7_rules);
-        let (request, time) = (self.batch.request.as_ref(), self.terms.time);
+        record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.rules.start_timestamps });
+        record.use_version_7_rules(self.rules.has_version_7_rules);
+        let (request, time) = (self.batch.request.as_ref(), self.rules.time);
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
         let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
         record.set_time(RecordTime { settled_ms, ..time });

@@ -34,10 +34,10 @@ struct Bench {
 
 impl Bench {
     async fn open(proposer: ProposerOptions) -> Self {
-        Self::taking(proposer, WriteRules::default()).await
+        Self::with_rules(proposer, WriteRules::default()).await
     }
 
-    async fn taking(proposer: ProposerOptions, write_rules: WriteRules) -> Self {
+    async fn with_rules(proposer: ProposerOptions, write_rules: WriteRules) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let stores = Arc::new(Stores::new(StoreOptions {
             root: dir.path().join("head"),
@@ -95,7 +95,7 @@ fn a_handle_carries_partition_and_reference() {
 }
 
 #[test]
-fn what_does_not_fit_an_entry_never_will() {
+fn a_command_that_exceeds_a_raft_entry_is_a_permanent_error() {
     let error = append_error(0, ProposeError::TooLarge { bytes: 2, max: 1 });
     assert!(matches!(error, AppendError::TooLarge { .. }), "{error}");
 }
@@ -108,7 +108,7 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
     let parts = split(
         &SampleBatch { fresh: samples.clone(), ..SampleBatch::default() },
         &Selection::default(),
-        TERMS,
+        RULES,
         &fixed(PARTITIONS),
     );
     let bytes: usize = parts.iter().flat_map(|of| &of.parts).map(|part| part.command.len()).sum();
@@ -119,7 +119,7 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_samples_are_refused_where_the_batch_says_so() {
+async fn an_in_order_only_batch_rejects_out_of_order_samples() {
     let bench = Bench::open(ProposerOptions::default()).await;
     let series = LabelSet::from_pairs([("__name__", "m")]);
     let handle = bench.append(vec![sample(&series, NOW_MS)]).await.unwrap().handles[0].unwrap();
@@ -147,7 +147,7 @@ async fn a_write_needs_the_metadata_only_once_a_fence_has_refused_it() {
     bench.cluster.shutdown().await;
 }
 
-const TERMS: RecordRules = RecordRules {
+const RULES: RecordRules = RecordRules {
     has_version_7_rules: false,
     limits: AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: i64::MAX, series_max: u32::MAX },
     time: RecordTime::UNKNOWN,
@@ -155,7 +155,7 @@ const TERMS: RecordRules = RecordRules {
 };
 
 #[test]
-fn places_lead_back_to_the_batch() {
+fn the_positions_of_a_part_refer_to_the_batch() {
     let tenant = TenantId::anonymous();
     let series: Vec<_> = (0..6).map(|i| LabelSet::from_pairs([("i", i.to_string())])).collect();
     let of = |series: &LabelSet| usize::from(partition::of_series(&tenant, series, PARTITIONS).0);
@@ -173,7 +173,7 @@ fn places_lead_back_to_the_batch() {
             .collect(),
         ..SampleBatch::default()
     };
-    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), TERMS, &fixed(PARTITIONS)) {
+    for PartitionParts { partition, parts } in split(&batch, &Selection::default(), RULES, &fixed(PARTITIONS)) {
         let [Part { positions, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
         assert_eq!(positions.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
         assert_eq!(positions.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
@@ -181,7 +181,7 @@ fn places_lead_back_to_the_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn histograms_go_where_their_places_say() {
+async fn histograms_stay_with_their_series_across_partitions() {
     let bench = Bench::open(ProposerOptions::default()).await;
     let series = |i: i32| LabelSet::from_pairs([("__name__", format!("m{i}"))]);
     let histogram = |count: f64| {
@@ -235,10 +235,10 @@ async fn histograms_go_where_their_places_say() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn start_timestamps_go_where_their_places_say() {
+async fn start_timestamps_stay_with_their_series_across_partitions() {
     let start_timestamps = StartTimestampMode { stored: true, zero_samples: false };
     let bench =
-        Bench::taking(ProposerOptions::default(), WriteRules { start_timestamps, ..WriteRules::default() }).await;
+        Bench::with_rules(ProposerOptions::default(), WriteRules { start_timestamps, ..WriteRules::default() }).await;
     let series = |i: i64| LabelSet::from_pairs([("__name__", format!("m{i}"))]);
     // Of eight series in two partitions, every third one has a start timestamp. They are sent with labels first, then
     // by handle.
@@ -299,11 +299,11 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
         exemplars: series.iter().map(|of| SeriesExemplar { series: of.clone(), exemplar: exemplar.clone() }).collect(),
         ..SampleBatch::default()
     };
-    let terms = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..TERMS };
+    let rules = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..RULES };
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
         let ceilings = vec![Some(Ceiling::Bytes(7))];
         let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings, times: None };
-        let part = split(&batch, &selection, terms, &fixed(1)).remove(0).parts.remove(0);
+        let part = split(&batch, &selection, rules, &fixed(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
         assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));
         assert_eq!(record.histograms, [(known as u32, histogram(2.0))]);
@@ -329,7 +329,7 @@ fn a_batch_that_spans_eras_is_divided_at_their_starts() {
     let positions = |times: &[i64]| {
         let batch = SampleBatch { fresh: times.iter().map(|ts| sample(&series, *ts)).collect(), ..Default::default() };
         let of_era = |times| {
-            let partitions = split(&batch, &Selection { times: Some(times), ..Selection::default() }, TERMS, &routing);
+            let partitions = split(&batch, &Selection { times: Some(times), ..Selection::default() }, RULES, &routing);
             partitions.into_iter().flat_map(|it| it.parts).flat_map(|part| part.positions.fresh).collect::<Vec<_>>()
         };
         routing.divide(times.iter().copied()).into_iter().map(of_era).collect::<Vec<_>>()

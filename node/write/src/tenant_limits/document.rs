@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_rejected_with_its_place() {
+    fn an_error_names_its_location() {
         for (text, expected) in [
             ("tenants:\n  a: {series: 5}\n", "line 2"),
             ("tenants: {'a/b': {}}", "a/b"),

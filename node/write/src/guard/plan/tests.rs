@@ -64,19 +64,19 @@ fn refusals_widen_from_the_metric_to_the_tenant_to_all() {
 }
 
 #[test]
-fn only_its_own_tenant_is_told_the_name_of_an_offender() {
+fn an_offender_is_named_only_to_its_own_tenant() {
     let plan = plan_at(96, false);
-    let told = "all new series are refused, because the heads use 96% of their budget";
-    assert_eq!(plan.explain(Scope::All, &tenant("v"), Some("m")), told);
+    let message = "all new series are refused, because the heads use 96% of their budget";
+    assert_eq!(plan.explain(Scope::All, &tenant("v"), Some("m")), message);
     let cause = r#"likely cause: label "id" of metric "m""#;
-    assert_eq!(plan.explain(Scope::All, &tenant("t"), Some("other")), format!("{told}; {cause}"));
+    assert_eq!(plan.explain(Scope::All, &tenant("t"), Some("other")), format!("{message}; {cause}"));
     let notice = plan_at(81, false).notice(&tenant("v")).unwrap();
     assert_eq!(notice, "Memory is short: new series of another tenant are refused.");
     assert_eq!(plan_at(69, false).notice(&tenant("t")), None);
 }
 
 #[test]
-fn beside_older_nodes_the_ceiling_is_a_series_limit() {
+fn in_a_cluster_with_older_nodes_the_ceiling_is_a_series_limit() {
     let measure = |previous: &Plan, counts| {
         let mut plan = Plan::of(&[&[A, B], &[B]], &[(A, &report(100 * SERIES_BYTES, &[(0, 13 * SERIES_BYTES)]))]);
         plan.count_series(previous, [(0, counts)].into_iter());

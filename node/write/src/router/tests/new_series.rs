@@ -20,7 +20,8 @@ impl Bench {
         let global = GlobalLimits { series: series_max, series_per_metric: None };
         let default_write_limits = WriteLimits { global, ..WriteLimits::default() };
         let limits = SeriesLimits { default_write_limits, ..SeriesLimits::default() };
-        let mut bench = Self::taking(ProposerOptions::default(), WriteRules { limits, ..WriteRules::default() }).await;
+        let mut bench =
+            Self::with_rules(ProposerOptions::default(), WriteRules { limits, ..WriteRules::default() }).await;
         let (cluster, clock, registry) = (&bench.cluster, bench.router.clock.clone(), Registry::new());
         let url = format!("file://{}", bench.dir.path().join("objects").display());
         let bucket = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&registry).unwrap()).unwrap();

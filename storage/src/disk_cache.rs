@@ -4,8 +4,8 @@
 //! Cached data is neither synced nor trusted. The reader of a piece verifies it, and removes it if
 //! it is corrupt. The directory may be emptied at any time. Layout: `docs/format/disk-cache.md`.
 
-mod lru;
 mod metrics;
+mod policy;
 #[cfg(test)]
 mod tests;
 
@@ -20,8 +20,8 @@ use pharos_fs::FileSystem;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-pub(crate) use self::lru::{FileId, Lru, Piece, allocated};
 pub use self::metrics::DiskCacheMetrics;
+pub(crate) use self::policy::{FileId, Piece, Policy, allocated};
 
 /// Maximum size of the pending writes in bytes. Further pieces are not cached, so that no query waits for the disk.
 const PENDING_BYTES_MAX: usize = 32 << 20;
@@ -32,7 +32,7 @@ const FOLDER: &str = "v1";
 pub struct DiskCache {
     dir: PathBuf,
     files: Arc<dyn FileSystem>,
-    lru: Mutex<Lru>,
+    policy: Mutex<Policy>,
     pending_bytes: Arc<Semaphore>,
     metrics: DiskCacheMetrics,
 }
@@ -54,25 +54,25 @@ impl DiskCache {
         let bytes_max = bytes_max(found.iter().map(|(_, len)| allocated(*len)).sum());
         metrics.bytes_max.set(bytes_max as i64);
         let pending_bytes = Arc::new(Semaphore::new(PENDING_BYTES_MAX));
-        let cache = Self { dir, files, lru: Mutex::new(Lru::new(bytes_max)), pending_bytes, metrics };
+        let cache = Self { dir, files, policy: Mutex::new(Policy::new(bytes_max)), pending_bytes, metrics };
         found.into_iter().for_each(|(piece, len)| cache.note(piece, len));
         Ok(cache)
     }
 
     pub(crate) fn bytes_max(&self) -> u64 {
-        self.lru.lock().bytes_max()
+        self.policy.lock().bytes_max()
     }
 
     /// Returns whether a piece is cached, and marks it as recently used.
     pub(crate) fn touch(&self, piece: Piece) -> bool {
-        self.lru.lock().touch(piece).is_some()
+        self.policy.lock().touch(piece).is_some()
     }
 
     /// Returns the unverified contents of each piece, or `None` if it is not cached.
     pub(crate) async fn get(self: &Arc<Self>, pieces: &[Piece]) -> Vec<Option<Bytes>> {
         let known: Vec<_> = {
-            let mut lru = self.lru.lock();
-            pieces.iter().map(|piece| Some((*piece, lru.touch(*piece)?))).collect()
+            let mut policy = self.policy.lock();
+            pieces.iter().map(|piece| Some((*piece, policy.touch(*piece)?))).collect()
         };
         let mut found = vec![None; pieces.len()];
         if known.iter().any(Option::is_some) {
@@ -98,9 +98,9 @@ impl DiskCache {
 
     /// Writes the pieces that pass the admission policy, in the background.
     pub(crate) fn offer(self: &Arc<Self>, mut pieces: Vec<(Piece, Bytes)>) {
-        let mut lru = self.lru.lock();
-        pieces.retain(|(piece, bytes)| lru.admits(*piece, bytes.len() as u64));
-        drop(lru);
+        let mut policy = self.policy.lock();
+        pieces.retain(|(piece, bytes)| policy.admits(*piece, bytes.len() as u64));
+        drop(policy);
         let bytes = u32::try_from(pieces.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()).unwrap_or(u32::MAX);
         match Arc::clone(&self.pending_bytes).try_acquire_many_owned(bytes) {
             Ok(_) if pieces.is_empty() => {}
@@ -130,25 +130,25 @@ impl DiskCache {
     }
 
     fn note(&self, piece: Piece, len: u64) {
-        self.evict(|lru| lru.insert(piece, len));
+        self.evict(|policy| policy.insert(piece, len));
     }
 
     /// Removes a corrupt piece.
     pub(crate) fn remove(&self, piece: Piece) {
         self.metrics.damaged.inc();
-        self.evict(|lru| lru.remove(piece).into_iter().collect());
+        self.evict(|policy| policy.remove(piece).into_iter().collect());
     }
 
     /// Evicts the pieces of all files that are not in `files`. Blocks on disk I/O.
     pub(crate) fn retain(&self, files: &HashSet<FileId>) {
-        self.evict(|lru| lru.retain(files));
+        self.evict(|policy| policy.retain(files));
     }
 
-    fn evict(&self, change: impl FnOnce(&mut Lru) -> Vec<(Piece, u64)>) {
-        let mut lru = self.lru.lock();
-        let gone = change(&mut lru);
-        self.metrics.bytes.set(lru.bytes() as i64);
-        drop(lru);
+    fn evict(&self, change: impl FnOnce(&mut Policy) -> Vec<(Piece, u64)>) {
+        let mut policy = self.policy.lock();
+        let gone = change(&mut policy);
+        self.metrics.bytes.set(policy.bytes() as i64);
+        drop(policy);
         for (piece, len) in gone {
             // If the removal fails, the next start finds the file again.
             let _ = self.files.remove_file(&self.dir.join(piece.name(len)));

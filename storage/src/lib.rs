@@ -32,6 +32,7 @@ pub mod tenant_objects;
 
 pub mod change_log;
 mod keys;
+pub mod lru;
 pub mod metrics;
 mod read;
 mod retries;

@@ -14,9 +14,9 @@ use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
-use crate::results_cache::lru::{extent_bytes, retained_range};
+use crate::results_cache::store::{extent_bytes, retained_range};
 use crate::results_cache::{
-    Entry, Extent, ExtentLru, InputRange, Key, Metrics, Outcome, Steps, extents, is_of_each_step, reach_of,
+    Entry, Extent, ExtentStore, InputRange, Key, Metrics, Outcome, Steps, extents, is_of_each_step, reach_of,
 };
 use crate::value::Value;
 
@@ -34,7 +34,7 @@ const GAPS_MAX: usize = 2;
 /// The cached results by query key. The lock is held only to access the entries, never during evaluation.
 #[derive(Debug)]
 pub(super) struct ResultsCache {
-    kept: Mutex<ExtentLru>,
+    kept: Mutex<ExtentStore>,
     memory: Account,
     metrics: Metrics,
 }
@@ -43,7 +43,7 @@ impl ResultsCache {
     /// Creates a cache that is charged to the query memory budget and evicts entries when queries need the memory.
     pub(super) fn new(bytes_max: usize, budget: &MemoryBudget, metrics: Metrics) -> Arc<Self> {
         let memory = budget.account(MemoryKind::ResultsCache);
-        let cache = Arc::new(Self { kept: Mutex::new(ExtentLru::new(bytes_max)), memory, metrics });
+        let cache = Arc::new(Self { kept: Mutex::new(ExtentStore::new(bytes_max)), memory, metrics });
         let weak = Arc::downgrade(&cache);
         budget.set_cache(weak);
         cache

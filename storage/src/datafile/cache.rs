@@ -17,6 +17,7 @@ use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
 use crate::disk_cache::{DiskCache, allocated};
 use crate::keys::ROOT;
+use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
@@ -29,7 +30,7 @@ pub const FILE_CACHE_BYTES_MAX: usize = 256 << 20;
 pub struct FileCache {
     bytes_max: usize,
     metrics: StorageMetrics,
-    kept: Mutex<CacheState>,
+    state: Mutex<CacheState>,
     disk: Option<Arc<DiskCache>>,
     pages: Option<Arc<PageCache>>,
     /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
@@ -38,25 +39,16 @@ pub struct FileCache {
 
 #[derive(Debug, Default)]
 struct CacheState {
-    files: HashMap<String, Entry>,
+    /// Each file counts without the tables that it may share with other files.
+    files: Lru<Arc<str>, Arc<DataFile>>,
     tables: SharedTables,
-    /// Total memory of all files in bytes, counting each shared table once.
-    bytes: usize,
-    /// A logical clock for LRU order. The entry with the smallest value is the least recently used.
-    uses: u64,
-}
-
-#[derive(Debug)]
-struct Entry {
-    file: Arc<DataFile>,
-    /// Memory of the file in bytes, excluding the tables that it may share with other files.
-    own_bytes: usize,
-    used: u64,
+    /// The memory of `tables`, in bytes.
+    table_bytes: usize,
 }
 
 impl FileCache {
     pub fn new(bytes_max: usize, metrics: StorageMetrics) -> Self {
-        Self { bytes_max, metrics, kept: Mutex::default(), disk: None, pages: None, unreadable: Mutex::default() }
+        Self { bytes_max, metrics, state: Mutex::default(), disk: None, pages: None, unreadable: Mutex::default() }
     }
 
     /// Adds a disk cache, which is checked after memory and before the bucket.
@@ -108,7 +100,7 @@ impl FileCache {
 
     /// Opens a file, or returns it from the cache.
     pub(crate) async fn open(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<Arc<DataFile>, ReadError> {
-        if let Some(file) = self.kept.lock().mark_recent(&identity.key) {
+        if let Some(file) = self.state.lock().files.get(identity.key.as_str()).cloned() {
             self.metrics.index_cache_hits.inc();
             return Ok(file);
         }
@@ -117,9 +109,9 @@ impl FileCache {
         if origin == IndexOrigin::Rebuilt {
             self.metrics.index_rebuilds.inc();
         }
-        let mut kept = self.kept.lock();
-        let file = kept.insert(identity.key.clone(), file, self.bytes_max);
-        self.metrics.index_cache_bytes.set(kept.bytes as i64);
+        let mut state = self.state.lock();
+        let file = state.insert(&identity.key, file, self.bytes_max);
+        self.metrics.index_cache_bytes.set(state.bytes() as i64);
         Ok(file)
     }
 
@@ -138,51 +130,46 @@ impl FileCache {
 
     pub fn evict_tenant(&self, tenant: &TenantId) {
         let folder = format!("{ROOT}/{tenant}/");
-        let keys: Vec<_> = self.kept.lock().files.keys().filter(|key| key.starts_with(&folder)).cloned().collect();
+        let keys: Vec<_> =
+            self.state.lock().files.keys().filter(|key| key.starts_with(&folder)).map(|key| key.to_string()).collect();
         self.evict(&keys);
     }
 
     /// Evicts files that are no longer in any manifest.
     pub fn evict(&self, keys: &[String]) {
-        let mut kept = self.kept.lock();
-        keys.iter().for_each(|key| kept.remove(key));
+        let mut state = self.state.lock();
+        keys.iter().for_each(|key| state.remove(key));
         self.unreadable.lock().retain(|key, _| !keys.contains(key));
-        self.metrics.index_cache_bytes.set(kept.bytes as i64);
+        self.metrics.index_cache_bytes.set(state.bytes() as i64);
     }
 }
 
 impl CacheState {
-    fn mark_recent(&mut self, key: &str) -> Option<Arc<DataFile>> {
-        self.uses += 1;
-        let entry = self.files.get_mut(key)?;
-        entry.used = self.uses;
-        Some(Arc::clone(&entry.file))
+    fn bytes(&self) -> u64 {
+        self.files.bytes() + self.table_bytes as u64
     }
 
-    fn insert(&mut self, key: String, mut file: DataFile, bytes_max: usize) -> Arc<DataFile> {
-        self.remove(&key);
+    fn insert(&mut self, key: &str, mut file: DataFile, bytes_max: usize) -> Arc<DataFile> {
+        self.remove(key);
         if file.memory_bytes() + key.len() > bytes_max {
             return Arc::new(file);
         }
-        let (own_bytes, of_tables) = file.share_tables(&mut self.tables);
+        let (own_bytes, new_table_bytes) = file.share_tables(&mut self.tables);
         let own_bytes = own_bytes + key.len();
-        while self.bytes + own_bytes + of_tables > bytes_max {
-            let oldest = self.files.iter().min_by_key(|(_, entry)| entry.used).map(|(key, _)| key.clone());
-            match oldest {
-                Some(oldest) => self.remove(&oldest),
-                None => break,
-            }
+        self.table_bytes += new_table_bytes;
+        while let Some((_, oldest)) =
+            self.files.evict_above(bytes_max.saturating_sub(own_bytes + self.table_bytes) as u64)
+        {
+            self.table_bytes -= self.tables.release(oldest.index());
         }
-        self.uses += 1;
-        self.bytes += own_bytes + of_tables;
         let file = Arc::new(file);
-        self.files.insert(key, Entry { file: Arc::clone(&file), own_bytes, used: self.uses });
+        self.files.insert(key.into(), Arc::clone(&file), own_bytes as u64);
         file
     }
 
     fn remove(&mut self, key: &str) {
-        if let Some(entry) = self.files.remove(key) {
-            self.bytes -= entry.own_bytes + self.tables.release(entry.file.index());
+        if let Some(file) = self.files.remove(key) {
+            self.table_bytes -= self.tables.release(file.index());
         }
     }
 }

@@ -12,7 +12,7 @@ use prometheus::{IntCounter, IntGauge};
 
 use super::page::DecompressedPage;
 use super::page::values::Values;
-use crate::disk_cache::{Lru, Piece};
+use crate::disk_cache::{Piece, Policy};
 use crate::metrics::StorageMetrics;
 
 /// A [`DecompressedPage`] of any column. Each reader takes a clone, which shares the bytes but has its own position.
@@ -36,14 +36,14 @@ pub(crate) struct PageCache {
 
 #[derive(Debug)]
 struct State {
-    policy: Lru,
+    policy: Policy,
     pages: HashMap<Piece, CachedPage>,
 }
 
 impl PageCache {
     pub(super) fn new(bytes_max: usize, metrics: &StorageMetrics) -> Self {
         Self {
-            state: Mutex::new(State { policy: Lru::new(bytes_max as u64), pages: HashMap::new() }),
+            state: Mutex::new(State { policy: Policy::new(bytes_max as u64), pages: HashMap::new() }),
             hits: metrics.page_cache_hits.clone(),
             misses: metrics.page_cache_misses.clone(),
             bytes: metrics.page_cache_bytes.clone(),

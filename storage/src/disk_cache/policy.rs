@@ -1,8 +1,10 @@
 //! The admission and eviction policy of the disk cache, which the cache of decompressed pages also uses. Does no I/O.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashSet;
 
 use twox_hash::XxHash3_128;
+
+use crate::lru::Lru;
 
 /// The allocation unit of a file, in bytes. Rounding up to it also bounds the number of pieces.
 const BLOCK_BYTES: u64 = 4096;
@@ -50,23 +52,20 @@ pub(crate) fn allocated(len: u64) -> u64 {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Lru {
+pub(crate) struct Policy {
     bytes_max: u64,
-    bytes: u64,
-    /// The length of each piece and the logical time of its last use.
-    pieces: HashMap<Piece, (u64, u64)>,
-    by_use: BTreeMap<u64, Piece>,
-    uses: u64,
+    /// The length of each piece.
+    pieces: Lru<Piece, u64>,
     rejected: HashSet<Piece>,
 }
 
-impl Lru {
+impl Policy {
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, ..Self::default() }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+        self.pieces.bytes()
     }
 
     pub(super) fn bytes_max(&self) -> u64 {
@@ -75,18 +74,13 @@ impl Lru {
 
     /// Marks a piece as recently used and returns its length, if it is cached.
     pub(crate) fn touch(&mut self, piece: Piece) -> Option<u64> {
-        let (len, used) = self.pieces.get_mut(&piece)?;
-        self.by_use.remove(used);
-        self.uses += 1;
-        *used = self.uses;
-        self.by_use.insert(self.uses, piece);
-        Some(*len)
+        self.pieces.get(&piece).copied()
     }
 
     /// Returns whether to cache a piece. A full cache admits a page only on its second read, so that one full scan does
     /// not flush the cache.
     pub(crate) fn admits(&mut self, piece: Piece, len: u64) -> bool {
-        if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.rejected.remove(&piece) {
+        if piece.is_index() || self.bytes() + allocated(len) <= self.bytes_max || self.rejected.remove(&piece) {
             return true;
         }
         if self.rejected.len() >= REJECTED_MAX {
@@ -99,27 +93,17 @@ impl Lru {
     /// Inserts a piece and returns the evicted pieces.
     pub(crate) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
         let mut gone: Vec<_> = self.remove(piece).filter(|(_, before)| *before != len).into_iter().collect();
-        if allocated(len) > self.bytes_max {
+        let Some(others_max) = self.bytes_max.checked_sub(allocated(len)) else {
             gone.push((piece, len));
             return gone;
-        }
-        while self.bytes + allocated(len) > self.bytes_max
-            && let Some(oldest) = self.by_use.values().next().copied()
-        {
-            gone.extend(self.remove(oldest));
-        }
-        self.uses += 1;
-        self.bytes += allocated(len);
-        self.pieces.insert(piece, (len, self.uses));
-        self.by_use.insert(self.uses, piece);
+        };
+        gone.extend(std::iter::from_fn(|| self.pieces.evict_above(others_max)));
+        self.pieces.insert(piece, len, allocated(len));
         gone
     }
 
     pub(super) fn remove(&mut self, piece: Piece) -> Option<(Piece, u64)> {
-        let (len, used) = self.pieces.remove(&piece)?;
-        self.by_use.remove(&used);
-        self.bytes -= allocated(len);
-        Some((piece, len))
+        Some((piece, self.pieces.remove(&piece)?))
     }
 
     /// Removes and returns the pieces of all files that are not in `files`.
@@ -139,21 +123,24 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_go_first() {
-        let mut lru = Lru::new(3 * BLOCK_BYTES);
-        (0..3).for_each(|offset| assert_eq!(lru.insert(page(offset), 1), []));
-        assert_eq!(lru.touch(page(0)), Some(1));
-        assert_eq!(lru.insert(page(3), BLOCK_BYTES + 1), [(page(1), 1), (page(2), 1)]);
-        assert_eq!(lru.insert(page(4), 4 * BLOCK_BYTES), [(page(4), 4 * BLOCK_BYTES)], "it would never fit");
-        assert_eq!(lru.bytes(), 3 * BLOCK_BYTES);
+        let mut policy = Policy::new(3 * BLOCK_BYTES);
+        (0..3).for_each(|offset| assert_eq!(policy.insert(page(offset), 1), []));
+        assert_eq!(policy.touch(page(0)), Some(1));
+        assert_eq!(policy.insert(page(3), BLOCK_BYTES + 1), [(page(1), 1), (page(2), 1)]);
+        assert_eq!(policy.insert(page(4), 4 * BLOCK_BYTES), [(page(4), 4 * BLOCK_BYTES)], "it would never fit");
+        assert_eq!(policy.bytes(), 3 * BLOCK_BYTES);
     }
 
     #[test]
     fn a_full_cache_takes_what_is_read_twice() {
-        let mut lru = Lru::new(BLOCK_BYTES);
-        assert!(lru.admits(page(0), 1));
-        lru.insert(page(0), 1);
-        assert_eq!([lru.admits(page(1), 1), lru.admits(page(2), 1), lru.admits(page(1), 1)], [false, false, true]);
-        assert!(lru.admits(Piece { offset: None, ..page(0) }, 1));
+        let mut policy = Policy::new(BLOCK_BYTES);
+        assert!(policy.admits(page(0), 1));
+        policy.insert(page(0), 1);
+        assert_eq!(
+            [policy.admits(page(1), 1), policy.admits(page(2), 1), policy.admits(page(1), 1)],
+            [false, false, true]
+        );
+        assert!(policy.admits(Piece { offset: None, ..page(0) }, 1));
     }
 
     #[test]

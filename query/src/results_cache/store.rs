@@ -1,10 +1,9 @@
 //! The store for cached query results, with a size limit in bytes and least-recently-used eviction.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hashbrown::HashMap;
 use pharos_model::{Sample, TenantId, TimeRange};
+use pharos_storage::lru::Lru;
 
 use super::extents::{Extent, Steps};
 use crate::distributed::DataVersion;
@@ -38,83 +37,51 @@ pub struct Entry {
     pub extents: Vec<Extent>,
 }
 
-/// An LRU map of cache entries.
+/// The cache entries.
 #[derive(Debug)]
-pub struct ExtentLru {
+pub struct ExtentStore {
     bytes_max: usize,
-    bytes: usize,
-    entries: HashMap<Key, Slot>,
-    /// The keys, ordered by last use.
-    by_use: BTreeMap<u64, Key>,
-    uses: u64,
+    entries: Entries,
 }
 
-#[derive(Debug)]
-struct Slot {
-    entry: Arc<Entry>,
-    bytes: usize,
-    used: u64,
-}
+type Entries = Lru<Key, Arc<Entry>>;
 
-impl ExtentLru {
+impl ExtentStore {
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, bytes: 0, entries: HashMap::new(), by_use: BTreeMap::new(), uses: 0 }
+        Self { bytes_max, entries: Lru::default() }
     }
 
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.entries.bytes() as usize
     }
 
     pub fn get(&mut self, key: &Key) -> Option<Arc<Entry>> {
-        self.uses += 1;
-        let slot = self.entries.get_mut(key)?;
-        let key = self.by_use.remove(&slot.used).expect("each entry has a last use");
-        slot.used = self.uses;
-        self.by_use.insert(self.uses, key);
-        Some(Arc::clone(&slot.entry))
+        self.entries.get(key).cloned()
     }
 
     /// Inserts or replaces an entry. Returns the number of other entries that were evicted.
     pub fn insert(&mut self, key: Key, entry: Entry) -> usize {
-        self.remove(&key);
+        self.entries.remove(&key);
         let bytes = entry_bytes(&key, &entry);
         if entry.extents.is_empty() || bytes > self.bytes_max / ENTRY_SHARE {
             return 0;
         }
-        let evicted = self.evict((self.bytes + bytes).saturating_sub(self.bytes_max));
-        self.uses += 1;
-        self.bytes += bytes;
-        self.by_use.insert(self.uses, key.clone());
-        self.entries.insert(key, Slot { entry: Arc::new(entry), bytes, used: self.uses });
+        let evicted = self.evict((self.bytes() + bytes).saturating_sub(self.bytes_max));
+        self.entries.insert(key, Arc::new(entry), bytes as u64);
         evicted
     }
 
     /// Evicts the least recently used entries until `bytes` are freed or the cache is empty. Returns the number of
     /// evicted entries.
     pub fn evict(&mut self, bytes: usize) -> usize {
-        let (until, mut evicted) = (self.bytes.saturating_sub(bytes), 0);
-        while self.bytes > until
-            && let Some((_, oldest)) = self.by_use.pop_first()
-        {
-            let gone = self.entries.remove(&oldest).expect("each use is that of an entry");
-            self.bytes -= gone.bytes;
-            evicted += 1;
-        }
-        evicted
-    }
-
-    fn remove(&mut self, key: &Key) {
-        if let Some(slot) = self.entries.remove(key) {
-            self.by_use.remove(&slot.used);
-            self.bytes -= slot.bytes;
-        }
+        let bytes_left = self.bytes().saturating_sub(bytes) as u64;
+        std::iter::from_fn(|| self.entries.evict_above(bytes_left)).count()
     }
 }
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
-    // The key is stored twice, in `entries` and in `by_use`.
-    let of_key =
-        2 * (size_of::<Key>() + key.expr.len() + key.matchers.len() + key.tenant.as_str().len()) + size_of::<Slot>();
+    // The map stores the key twice.
+    let of_key = 2 * (key.expr.len() + key.matchers.len() + key.tenant.as_str().len()) + Entries::ENTRY_BYTES;
     of_key + entry.basis.memory_bytes() + entry.extents.iter().map(extent_bytes).sum::<usize>()
 }
 
@@ -175,7 +142,7 @@ mod tests {
     #[test]
     fn the_longest_unused_goes_when_there_is_no_room() {
         let one = entry_bytes(&key("a"), &entry(100));
-        let mut kept = ExtentLru::new(3 * one);
+        let mut kept = ExtentStore::new(3 * one);
         assert_eq!(["a", "b", "c"].map(|expr| kept.insert(key(expr), entry(100))), [0, 0, 0]);
         assert!(kept.get(&key("a")).is_some());
         assert_eq!(kept.insert(key("d"), entry(100)), 1);
@@ -183,12 +150,12 @@ mod tests {
         assert_eq!(kept.bytes(), 3 * one);
         // Replacing an entry with one of the same size evicts nothing.
         assert_eq!(kept.insert(key("c"), entry(100)), 0);
-        assert_eq!((kept.bytes(), kept.by_use.len()), (3 * one, 3));
+        assert_eq!((kept.bytes(), kept.entries.keys().count()), (3 * one, 3));
     }
 
     #[test]
     fn what_is_too_large_or_empty_is_not_kept_and_its_old_self_goes() {
-        let mut kept = ExtentLru::new(4 * entry_bytes(&key("a"), &entry(100)));
+        let mut kept = ExtentStore::new(4 * entry_bytes(&key("a"), &entry(100)));
         kept.insert(key("a"), entry(100));
         assert_eq!(kept.insert(key("a"), entry(1000)), 0);
         assert!(kept.get(&key("a")).is_none() && kept.bytes() == 0);

@@ -45,22 +45,26 @@ pub enum QueryError {
     /// type `internal`.
     #[error("worker {worker}: {reason}")]
     Worker { worker: WorkerId, reason: String },
+    /// The partitions were chosen by older layouts than those of the node that read them, which is `worker` unless it
+    /// is this node. The read is retried with current layouts.
+    #[error("{}{OUTDATED_LAYOUT}", .worker.as_ref().map(|worker| format!("worker {worker}: ")).unwrap_or_default())]
+    OutdatedLayout { worker: Option<WorkerId> },
     /// A bug in the engine, not a problem with the query or the data. API error type `internal`.
     #[error("unexpected error: {0}")]
     Internal(String),
 }
 
-/// Failures travel between nodes as text, so this text identifies the failure.
-const OUTDATED_LAYOUT: &str = "the layouts of tenants changed during the query";
+/// Nodes send [`QueryError::OutdatedLayout`] as this text, and all releases recognize it by that. It must not change.
+const OUTDATED_LAYOUT: &str = "unexpected error: the layouts of tenants changed during the query";
 
 impl QueryError {
-    /// Returns the error of a node that knows newer layouts than the node that chose the partitions to read.
-    pub fn outdated_layout() -> Self {
-        Self::Internal(OUTDATED_LAYOUT.to_owned())
-    }
-
-    pub fn is_outdated_layout(&self) -> bool {
-        matches!(self, Self::Internal(reason) | Self::Worker { reason, .. } if reason.ends_with(OUTDATED_LAYOUT))
+    /// Parses a failure that a worker has reported as text.
+    pub fn from_worker(worker: WorkerId, reason: String) -> Self {
+        if reason.ends_with(OUTDATED_LAYOUT) {
+            Self::OutdatedLayout { worker: Some(worker) }
+        } else {
+            Self::Worker { worker, reason }
+        }
     }
 
     /// Extracts a query error from DataFusion's wrappers. `memory_bytes_max` is the limit of the query's memory pool,

@@ -156,7 +156,7 @@ impl Node {
             let Some((node, error)) = failed else { return Ok(answers) };
             drop(answers);
             asked.memory.clear();
-            if error.is_outdated_layout() && !std::mem::replace(&mut is_refreshed, true) {
+            if matches!(error, QueryError::OutdatedLayout { .. }) && !std::mem::replace(&mut is_refreshed, true) {
                 self.local.refresh_layouts().await?;
                 continue;
             }
@@ -194,7 +194,7 @@ impl Node {
                 .local
                 .check_layouts(version, partitions)
                 .map(|()| found)
-                .map_err(|_| QueryError::outdated_layout());
+                .map_err(|_| QueryError::OutdatedLayout { worker: None });
         }
         let question = WireRequest::new(what, asked, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };

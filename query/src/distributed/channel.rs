@@ -63,7 +63,7 @@ pub(super) fn error_of(worker: &WorkerId, error: &DataFusionError) -> QueryError
         QueryError::Internal(text) => text,
         own => own.to_string(),
     };
-    QueryError::Worker { worker: worker.clone(), reason }
+    QueryError::from_worker(worker.clone(), reason)
 }
 
 struct NamedChannel {

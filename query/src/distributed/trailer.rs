@@ -73,7 +73,7 @@ impl Failure {
             Self::TooManySamples(Phase(phase)) => QueryError::TooManySamples { phase },
             Self::MemoryLimit(limit_bytes) => QueryError::MemoryLimit { limit_bytes },
             Self::FetchLimit(error) => error.into(),
-            Self::Broken(reason) => QueryError::Worker { worker: worker.clone(), reason },
+            Self::Broken(reason) => QueryError::from_worker(worker.clone(), reason),
             Self::Busy(limit_bytes) => MemoryError::Busy { limit_bytes }.into(),
         }
     }
@@ -148,6 +148,16 @@ mod tests {
         };
         let word = StreamTrailer::Done(report);
         assert_eq!(StreamTrailer::from_bytes(&word.to_bytes()), Ok(word));
+    }
+
+    #[test]
+    fn an_outdated_layout_is_sent_and_recognized_as_the_text_of_earlier_releases() {
+        let text = "unexpected error: the layouts of tenants changed during the query";
+        let released = Failure::Broken(text.into());
+        assert_eq!(Failure::from_error(QueryError::OutdatedLayout { worker: None }, u32::MAX), released);
+        let received = released.of(&WorkerId::new("w").unwrap());
+        assert!(matches!(received, QueryError::OutdatedLayout { worker: Some(_) }), "{received:?}");
+        assert_eq!(received.to_string(), format!("worker w: {text}"));
     }
 
     #[test]

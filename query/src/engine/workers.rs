@@ -33,7 +33,7 @@ impl QueryRun<'_> {
         let mut partitions = self.partitions_of_query(&lowered.query);
         let mut first =
             self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
-        if first.1.as_ref().is_err_and(QueryError::is_outdated_layout) {
+        if matches!(first.1, Err(QueryError::OutdatedLayout { .. })) {
             self.engine.source.refresh_layouts().await?;
             partitions = self.partitions_of_query(&lowered.query);
             first = self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
@@ -70,7 +70,9 @@ impl QueryRun<'_> {
     /// Returns the worker to exclude when retrying after this error, or `None` if a retry cannot help.
     pub(super) fn worker_to_exclude(&self, error: &QueryError) -> Option<WorkerId> {
         match error {
-            QueryError::Worker { worker, .. } => Some(worker.clone()),
+            QueryError::Worker { worker, .. } | QueryError::OutdatedLayout { worker: Some(worker) } => {
+                Some(worker.clone())
+            }
             QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => {
                 self.engine.workers.as_ref()?.placement.local_worker()
             }

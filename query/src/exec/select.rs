@@ -58,7 +58,7 @@ pub(super) fn selections(
             let mut selections = read.waiting(&*clock, source.select(&left, &request)).await.map_err(fail)?;
             // Selecting has brought this worker's layouts up to date. The coordinator did not wait for its own.
             if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
-                return Err(fail(QueryError::outdated_layout()));
+                return Err(fail(QueryError::OutdatedLayout { worker: None }));
             }
             // Only a selection shows whether raw samples have expired. Selecting again reads no samples, and leaves
             // the queries over raw samples as cheap as they can be.

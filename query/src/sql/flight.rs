@@ -181,6 +181,7 @@ impl From<QueryError> for Status {
             QueryError::Read(_)
             | QueryError::Unplaced(_)
             | QueryError::Worker { .. }
+            | QueryError::OutdatedLayout { .. }
             | QueryError::Memory(MemoryError::Busy { .. }) => Code::Unavailable,
             QueryError::QueueFull { .. }
             | QueryError::TooManySamples { .. }

@@ -151,7 +151,10 @@ impl From<QueryError> for ApiError {
             QueryError::Canceled { .. } => ErrorType::Canceled,
             QueryError::QueueFull { .. } => ErrorType::TooManyRequests,
             QueryError::Read(error) => return error.clone().into(),
-            QueryError::Unplaced(_) | QueryError::Worker { .. } | QueryError::Memory(MemoryError::Busy { .. }) => {
+            QueryError::Unplaced(_)
+            | QueryError::Worker { .. }
+            | QueryError::OutdatedLayout { .. }
+            | QueryError::Memory(MemoryError::Busy { .. }) => {
                 return Self::temporary(error.to_string());
             }
             QueryError::Internal(_) => ErrorType::Internal,

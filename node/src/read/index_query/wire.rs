@@ -160,7 +160,10 @@ pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memor
     }
     let found = run_index_query(local, &what, &asked, &partitions).await;
     let found = found.and_then(|found| {
-        local.check_layouts(version, &partitions).map(|()| found).map_err(|_| QueryError::outdated_layout())
+        local
+            .check_layouts(version, &partitions)
+            .map(|()| found)
+            .map_err(|_| QueryError::OutdatedLayout { worker: None })
     });
     let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
@@ -182,7 +185,7 @@ impl FindFailure {
     /// can be tried.
     pub(crate) fn of(self, worker: WorkerId) -> QueryError {
         match self {
-            Self::Words(reason) => QueryError::Worker { worker, reason },
+            Self::Words(reason) => QueryError::from_worker(worker, reason),
             Self::Busy { memory_busy } => MemoryError::Busy { limit_bytes: memory_busy }.into(),
             Self::TooMuch { memory_max } => MemoryError::TooMuch { limit_bytes: memory_max }.into(),
         }

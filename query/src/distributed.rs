@@ -31,7 +31,9 @@ mod transport;
 mod worker;
 mod worker_request;
 
-pub use crate::placement::{FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions};
+pub use crate::placement::{
+    FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions, WorkerUnits,
+};
 pub(crate) use channel::WithWorkerName;
 pub use channel::{Channels, WorkerChannel};
 pub(crate) use codec::PlanCodec;

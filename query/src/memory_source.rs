@@ -9,13 +9,15 @@ use async_trait::async_trait;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use pharos_model::matcher::all_match;
-use pharos_model::{FloatHistogram, LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs, partition};
+use pharos_model::{
+    FloatHistogram, LabelSet, Matcher, PartitionId, Sample, TenantId, TimeRange, TimestampMs, partition,
+};
 use pharos_storage::change_log::{self, ChangeLog};
 
 use self::hint::as_stored;
 use crate::source::{
-    ChangesSince, InMemorySelection, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesSource,
-    TrackedRange,
+    ChangesSince, InMemorySelection, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection,
+    SeriesSource, TrackedRange,
 };
 use crate::value::Point;
 
@@ -155,23 +157,19 @@ impl SeriesSource for MemorySource {
         self.partitions.len()
     }
 
-    fn partition_of(&self, _era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, request: &SelectRequest) -> Option<PartitionId> {
         let count = u16::try_from(self.partitions.len()).ok()?;
-        partition::of_matchers(&TenantId::anonymous(), &request.matchers, count).map(|only| usize::from(only.0))
+        partition::of_matchers(&TenantId::anonymous(), &request.matchers, count)
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let select = |partition: &usize| {
-            let series = self.partitions[*partition].read();
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let select = |unit: &ReadUnit| {
+            let series = self.partitions[usize::from(unit.partition().0)].read();
             let matching = series.iter().filter(|(labels, _)| all_match(&request.matchers, labels));
             let found = matching.map(|(labels, columns)| (labels.clone(), Arc::clone(columns))).collect();
             Box::new(InMemorySelection::new(found, request.clone())) as Box<dyn Selection>
         };
-        Ok(partitions.iter().map(select).collect())
+        Ok(units.iter().map(select).collect())
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

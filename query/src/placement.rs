@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use pharos_model::partition::NoReplica;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use url::Url;
 
-use crate::partition_set::partition_of;
+use crate::read_unit::ReadUnit;
 
 /// Reads that reach further back than this go to query nodes, if there are any.
 const HISTORY_AGE_MIN_MS: i64 = 24 * 3_600_000;
@@ -22,13 +22,21 @@ pub struct WorkerId(Arc<str>);
 #[error("invalid worker name `{0}`: only letters, digits, `.`, `-` and `_` are allowed")]
 pub struct WorkerIdError(String);
 
-/// A worker and the partitions that it reads for a query, which are called its *share*.
+/// A worker and the partitions that are assigned to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerPartitions {
     pub worker: WorkerId,
-    /// The partitions, or their [units](crate::source::PartitionSet), in ascending order. A worker reads both the head
-    /// and the data files, because the boundary between them may differ between replicas.
-    pub partitions: Arc<Vec<usize>>,
+    /// In ascending order.
+    pub partitions: Vec<PartitionId>,
+}
+
+/// A worker and the units that it reads for a selector, which are called its *share*.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkerUnits {
+    pub worker: WorkerId,
+    /// In ascending order. A worker reads both the head and the data files, because the boundary between them may
+    /// differ between replicas.
+    pub units: Arc<Vec<ReadUnit>>,
 }
 
 /// The assignment of partitions to workers at one point in time. Each partition is assigned to exactly one worker.
@@ -43,7 +51,7 @@ pub struct PlacementSnapshot {
 pub trait Placement: fmt::Debug + Send + Sync {
     /// Assigns `partitions`, which are in ascending order, to workers other than those in `lost`. Returns `None` if the
     /// local node holds them all, in which case its engine reads them directly.
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
     /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
 
@@ -56,7 +64,7 @@ pub trait Placement: fmt::Debug + Send + Sync {
     fn on_query_nodes(
         &self,
         _tenant: &TenantId,
-        _partitions: &[usize],
+        _partitions: &[PartitionId],
         _lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, NoReplica> {
         Ok(None)
@@ -101,13 +109,19 @@ impl WorkerId {
 }
 
 impl WorkerPartitions {
-    pub fn new(worker: WorkerId, partitions: Vec<usize>) -> Self {
-        Self { worker, partitions: Arc::new(partitions) }
+    pub fn new(worker: WorkerId, partitions: Vec<PartitionId>) -> Self {
+        Self { worker, partitions }
+    }
+}
+
+impl WorkerUnits {
+    pub fn new(worker: WorkerId, units: Vec<ReadUnit>) -> Self {
+        Self { worker, units: Arc::new(units) }
     }
 
     /// Returns a placeholder with a nonexistent worker and partition, so that reading it always fails.
     pub(crate) fn nowhere() -> Self {
-        Self::new(WorkerId("nowhere".into()), vec![usize::MAX])
+        Self::new(WorkerId("nowhere".into()), vec![ReadUnit::INVALID])
     }
 }
 
@@ -117,7 +131,7 @@ impl PlacementSnapshot {
     /// # Panics
     /// Panics if a partition is assigned to two workers, because its series would be counted twice.
     pub fn new(shares: Vec<WorkerPartitions>) -> Self {
-        let mut all: Vec<usize> = shares.iter().flat_map(|share| share.partitions.iter().copied()).collect();
+        let mut all: Vec<PartitionId> = shares.iter().flat_map(|share| share.partitions.iter().copied()).collect();
         all.sort_unstable();
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "a partition is in two shares: {shares:?}");
         Self { shares: shares.into(), replicas: None }
@@ -135,15 +149,15 @@ impl PlacementSnapshot {
 
     /// Assigns each unit to the worker of its partition, and returns the workers that got any. The first worker also
     /// gets the units of partitions that are newer than this snapshot.
-    pub(crate) fn divide(&self, units: impl Iterator<Item = usize>) -> Vec<WorkerPartitions> {
+    pub(crate) fn divide(&self, units: impl Iterator<Item = ReadUnit>) -> Vec<WorkerUnits> {
         let mut workers = HashMap::new();
         for (at, share) in self.shares.iter().enumerate() {
             workers.extend(share.partitions.iter().map(|partition| (*partition, at)));
         }
         let mut divided = vec![Vec::new(); self.shares.len().max(1)];
-        units.for_each(|unit| divided[workers.get(&partition_of(unit)).copied().unwrap_or(0)].push(unit));
+        units.for_each(|unit| divided[workers.get(&unit.partition()).copied().unwrap_or(0)].push(unit));
         let shares = self.shares.iter().zip(divided).filter(|(_, units)| !units.is_empty());
-        shares.map(|(share, units)| WorkerPartitions::new(share.worker.clone(), units)).collect()
+        shares.map(|(share, units)| WorkerUnits::new(share.worker.clone(), units)).collect()
     }
 
     pub fn shares(&self) -> &[WorkerPartitions] {
@@ -152,10 +166,12 @@ impl PlacementSnapshot {
 }
 
 impl Placement for FixedPlacement {
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
-        let mut shares: Vec<(WorkerId, Vec<usize>)> = Vec::new();
-        for (partition, replicas) in self.replicas.iter().enumerate().filter(|(at, _)| partitions.contains(at)) {
-            let worker = replicas.iter().find(|worker| !lost.contains(worker)).ok_or(NoReplica { partition })?;
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let mut shares: Vec<(WorkerId, Vec<PartitionId>)> = Vec::new();
+        for &partition in partitions {
+            let at = usize::from(partition.0);
+            let mut replicas = self.replicas.get(at).into_iter().flatten();
+            let worker = replicas.find(|worker| !lost.contains(worker)).ok_or(NoReplica { partition: at })?;
             match shares.iter_mut().find(|(known, _)| known == worker) {
                 Some((_, partitions)) => partitions.push(partition),
                 None => shares.push((worker.clone(), vec![partition])),
@@ -179,9 +195,9 @@ impl fmt::Display for WorkerId {
     }
 }
 
-impl fmt::Display for WorkerPartitions {
+impl fmt::Display for WorkerUnits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{:?}", self.worker, self.partitions)
+        write!(f, "{}{:?}", self.worker, self.units)
     }
 }
 
@@ -191,6 +207,10 @@ mod tests {
 
     fn worker(name: &str) -> WorkerId {
         WorkerId::new(name).unwrap()
+    }
+
+    fn ids(partitions: &[u16]) -> Vec<PartitionId> {
+        partitions.iter().copied().map(PartitionId).collect()
     }
 
     #[test]
@@ -208,14 +228,17 @@ mod tests {
         let [a, b] = ["a", "b"].map(worker);
         let replicas = vec![vec![a.clone(), b.clone()], vec![b.clone()], vec![a.clone()]];
         let placement = FixedPlacement { replicas, local_worker: None };
-        let whole = placement.snapshot(&[0, 1, 2], &[]).unwrap().unwrap();
+        let whole = placement.snapshot(&ids(&[0, 1, 2]), &[]).unwrap().unwrap();
         assert_eq!(
             whole.shares(),
-            [WorkerPartitions::new(a.clone(), vec![0, 2]), WorkerPartitions::new(b.clone(), vec![1])]
+            [WorkerPartitions::new(a.clone(), ids(&[0, 2])), WorkerPartitions::new(b.clone(), ids(&[1]))]
         );
-        assert_eq!(placement.snapshot(&[1], std::slice::from_ref(&a)).unwrap().unwrap().shares(), &whole.shares()[1..]);
-        assert_eq!(placement.snapshot(&[0, 1, 2], &[a]), Err(NoReplica { partition: 2 }));
-        assert_eq!(placement.snapshot(&[0, 1, 2], &[b]), Err(NoReplica { partition: 1 }));
+        assert_eq!(
+            placement.snapshot(&ids(&[1]), std::slice::from_ref(&a)).unwrap().unwrap().shares(),
+            &whole.shares()[1..]
+        );
+        assert_eq!(placement.snapshot(&ids(&[0, 1, 2]), &[a]), Err(NoReplica { partition: 2 }));
+        assert_eq!(placement.snapshot(&ids(&[0, 1, 2]), &[b]), Err(NoReplica { partition: 1 }));
     }
 
     #[test]
@@ -224,21 +247,21 @@ mod tests {
         let replicas = vec![vec![a.clone(), b.clone()], vec![a.clone(), b.clone()]];
         let of = |here: &WorkerId, lost: &[WorkerId]| {
             let local_worker = Some(here.clone());
-            FixedPlacement { replicas: replicas.clone(), local_worker }.snapshot(&[0, 1], lost).unwrap()
+            FixedPlacement { replicas: replicas.clone(), local_worker }.snapshot(&ids(&[0, 1]), lost).unwrap()
         };
         assert_eq!(of(&a, &[]), None);
-        assert_eq!(of(&b, &[]), Some(PlacementSnapshot::new(vec![WorkerPartitions::new(a.clone(), vec![0, 1])])));
+        assert_eq!(of(&b, &[]), Some(PlacementSnapshot::new(vec![WorkerPartitions::new(a.clone(), ids(&[0, 1]))])));
         assert_eq!(of(&b, &[a]), None);
     }
 
     #[test]
     fn units_follow_their_partitions_and_none_is_left_out() {
         let [a, b] = ["a", "b"].map(worker);
-        let shares = vec![WorkerPartitions::new(a.clone(), vec![0]), WorkerPartitions::new(b.clone(), vec![1, 2])];
-        let [second, third, newer] = [1, 2, 3].map(|partition| crate::partition_set::unit(1, partition));
+        let shares = vec![WorkerPartitions::new(a.clone(), ids(&[0])), WorkerPartitions::new(b.clone(), ids(&[1, 2]))];
+        let [second, third, newer] = [1, 2, 3].map(|partition| ReadUnit::new(1, PartitionId(partition)));
         assert_eq!(
             PlacementSnapshot::new(shares).divide([second, third, newer].into_iter()),
-            [WorkerPartitions::new(a, vec![newer]), WorkerPartitions::new(b, vec![second, third])]
+            [WorkerUnits::new(a, vec![newer]), WorkerUnits::new(b, vec![second, third])]
         );
     }
 
@@ -246,8 +269,8 @@ mod tests {
     #[should_panic(expected = "a partition is in two shares")]
     fn a_partition_is_read_once() {
         PlacementSnapshot::new(vec![
-            WorkerPartitions::new(worker("a"), vec![0, 1]),
-            WorkerPartitions::new(worker("b"), vec![1]),
+            WorkerPartitions::new(worker("a"), ids(&[0, 1])),
+            WorkerPartitions::new(worker("b"), ids(&[1])),
         ]);
     }
 }

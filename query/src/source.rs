@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use pharos_model::{Layout, Matcher, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
@@ -33,8 +33,8 @@ pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
 pub(crate) use self::scoped::{ScopedSource, scoped_requests};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
-use crate::partition_set;
-pub use crate::partition_set::PartitionSet;
+use crate::read_unit::partitions_of_units;
+pub use crate::read_unit::{ReadUnit, UnitSet};
 
 /// A batch of selected series. Some may have no samples.
 pub trait SeriesBatch: fmt::Debug + Send + Sync {
@@ -86,8 +86,8 @@ pub trait Selection: fmt::Debug + Send {
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError>;
 }
 
-/// The series of a node. In each era, a series belongs to exactly one partition. Methods that take a list of partitions
-/// also accept the [units](PartitionSet) of later eras.
+/// The series of a node. In each era, a series belongs to exactly one partition. It therefore belongs to one
+/// [`ReadUnit`] of that era.
 ///
 /// The main implementations are [`Local`], for the node's partitions, and [`crate::memory_source::MemorySource`], which
 /// scripts use either whole or split across workers.
@@ -104,7 +104,7 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
         0
     }
     /// Returns the only partition of an era that can match the request, or `None` if any partition can.
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize>;
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId>;
     /// Returns the layout of a tenant as this node knows it, or `None` if its series may be in any partition.
     fn layout(&self, _era: usize, _tenant: &TenantId) -> Option<Layout> {
         None
@@ -126,17 +126,16 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
         None
     }
     /// Lets a view wait for these partitions now, instead of in the first selection of each.
-    async fn catch_up(&self, _tenant: &TenantId, _partitions: &[usize]) -> Result<(), ReadError> {
+    async fn catch_up(&self, _tenant: &TenantId, _partitions: &[PartitionId]) -> Result<(), ReadError> {
         Ok(())
     }
     /// Returns an upper bound of the matching series, if none is in a data file and a bound is known at once.
     fn head_series_bound(&self, _request: &SelectRequest) -> Option<usize> {
         None
     }
-    /// Returns one selection for each partition in a prefix of `partitions`, in order. It returns at least one
+    /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one
     /// selection, and no more than should be held at a time.
-    async fn select(&self, partitions: &[usize], request: &SelectRequest)
-    -> Result<Vec<Box<dyn Selection>>, ReadError>;
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError>;
     /// Starts tracking changes to the given samples, and returns the changes since `since`, the revision from an
     /// earlier call. Any later change is either visible to selections made after this call or reported by the next
     /// call.
@@ -147,8 +146,8 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrackedRange {
     pub tenant: TenantId,
-    /// The partitions, as units of the newest era that the caller knew when it chose them.
-    pub partitions: Vec<usize>,
+    /// The units of the newest era that the caller knew when it chose them.
+    pub units: Vec<ReadUnit>,
     pub until_ms: TimestampMs,
 }
 
@@ -156,7 +155,7 @@ pub struct TrackedRange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Revision {
     /// The version of each partition.
-    Partitions(Arc<Vec<(usize, PartitionVersion)>>),
+    Partitions(Arc<Vec<(ReadUnit, PartitionVersion)>>),
     /// The revision of a source that does not track partitions separately.
     Whole(change_log::Revision),
 }
@@ -182,16 +181,16 @@ pub struct ChangesSince {
 
 /// Returns the units of a source that can match the request. They are those of its oldest era, because most samples of
 /// a long range are in data files, which each unit then reads from its own partition.
-pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> PartitionSet {
+pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> UnitSet {
     units_in_era(source, source.era_at(request.range.start_ms), request)
 }
 
-fn units_in_era(source: &dyn SeriesSource, era: usize, request: &SelectRequest) -> PartitionSet {
+fn units_in_era(source: &dyn SeriesSource, era: usize, request: &SelectRequest) -> UnitSet {
     match source.partition_of(era, request) {
-        Some(only) => PartitionSet::of_range(era, only..only + 1),
+        Some(only) => UnitSet::only(era, only),
         None => match source.layout(era, &request.tenant) {
-            Some(layout) => PartitionSet::of_layout(era, layout),
-            None => PartitionSet::of_range(era, 0..source.partitions()),
+            Some(layout) => UnitSet::of_layout(era, layout),
+            None => UnitSet::all(era, source.partitions()),
         },
     }
 }
@@ -203,14 +202,10 @@ pub(crate) fn partitions_since(
     tenant: &TenantId,
     matchers: &[Matcher],
     from_ms: TimestampMs,
-) -> Vec<usize> {
+) -> Vec<PartitionId> {
     let request = plain_request(tenant, matchers, TimeRange::ALL);
     let eras = source.era_at(from_ms)..=source.era_at(TimestampMs::MAX);
-    let units = eras.flat_map(|era| units_in_era(source, era, &request));
-    let mut partitions: Vec<usize> = units.map(partition_set::partition_of).collect();
-    partitions.sort_unstable();
-    partitions.dedup();
-    partitions
+    partitions_of_units(eras.flat_map(|era| units_in_era(source, era, &request)))
 }
 
 /// Returns the request for the raw samples of a range.
@@ -226,13 +221,13 @@ pub(crate) fn plain_request(tenant: &TenantId, matchers: &[Matcher], range: Time
     }
 }
 
-/// Estimates the cost of reading from the given partitions of a source.
+/// Estimates the cost of reading from the given units of a source.
 pub async fn estimate(
     source: &dyn SeriesSource,
-    partitions: &[usize],
+    units: &[ReadUnit],
     request: &SelectRequest,
 ) -> Result<Estimate, ReadError> {
-    let (mut sum, mut left) = (Estimate::default(), partitions);
+    let (mut sum, mut left) = (Estimate::default(), units);
     while !left.is_empty() {
         let selections = source.select(left, request).await?;
         for more in selections.iter().map(|selection| selection.estimate()) {

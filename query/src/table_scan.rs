@@ -27,7 +27,7 @@ use crate::annotation::INCOMPLETE;
 use crate::error::{QueryError, fail};
 use crate::exec::QueryContext;
 use crate::functions::function_annotation::rfc3339;
-use crate::source::{SampleColumns, SelectRequest, Selection, SeriesSamples};
+use crate::source::{ReadUnit, SampleColumns, SelectRequest, Selection, SeriesSamples};
 use crate::wire::wire_struct;
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Chunk>>;
@@ -71,7 +71,7 @@ impl TableScan {
     pub(crate) async fn read(
         &self,
         query: &Arc<QueryContext>,
-        mut partitions: &[usize],
+        mut units: &[ReadUnit],
         memory: &MemoryReservation,
         out: &mut ChunkWriter,
     ) -> Result<()> {
@@ -86,9 +86,9 @@ impl TableScan {
         };
         let summaries = self.buckets.map(|buckets| Summaries::new(buckets, memory.new_empty()));
         let mut reader = Reader { scan: self, query, summaries, out };
-        while !partitions.is_empty() {
-            let selections = query.source.select(partitions, &request).await.map_err(fail)?;
-            partitions = &partitions[selections.len()..];
+        while !units.is_empty() {
+            let selections = query.source.select(units, &request).await.map_err(fail)?;
+            units = &units[selections.len()..];
             let waiting = memory.new_empty();
             waiting.try_grow(selections.iter().map(|selection| selection.memory_bytes()).sum())?;
             for selection in selections {

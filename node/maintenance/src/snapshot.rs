@@ -82,7 +82,7 @@ impl Admin {
             return Err(SnapshotError::NoLocalReplica(partition));
         }
         // Like a query, this waits until the local replicas have every acknowledged sample.
-        let readers = self.local.readers(&partitions().map(|partition| partition.0.into()).collect::<Vec<_>>()).await?;
+        let readers = self.local.readers(&partitions().collect::<Vec<_>>()).await?;
         let target = self.snapshots.create(&name)?;
         target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
         for reader in &readers {

@@ -149,9 +149,9 @@ impl LocalPartitions {
     }
 
     /// Returns readers of the partitions in their current state.
-    fn current_readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    fn current_readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         let reader = |id| Ok(self.reader(id, self.stores.get(id).ok_or_else(|| elsewhere(id, "it is closed"))?));
-        partitions.iter().map(|partition| reader(PartitionId(*partition as u16))).collect()
+        partitions.iter().copied().map(reader).collect()
     }
 
     fn replica(&self, partition: PartitionId) -> Result<Arc<Group>, ReadError> {
@@ -198,18 +198,17 @@ impl Readers for LocalPartitions {
         self.cluster.meta().refresh_layouts().await.map_err(|error| ReadError::Stopped(with_causes(&error)))
     }
 
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         if !self.is_clustered {
             return self.current_readers(partitions);
         }
-        let ids: Vec<PartitionId> = partitions.iter().map(|partition| PartitionId(*partition as u16)).collect();
-        let points = self.cluster.read_indexes(ids.iter().copied(), READ_INDEX_TIMEOUT).await;
+        let points = self.cluster.read_indexes(partitions.iter().copied(), READ_INDEX_TIMEOUT).await;
         // Unlike `Elsewhere`, this error is final. A retry on the unreachable nodes would only hide it.
         if let Some(Err(lost)) = points.values().find(|point| matches!(point, Err(ReadIndexError::NoQuorum(_)))) {
             return Err(ReadError::Stopped(lost.to_string()));
         }
-        let mut readers = Vec::with_capacity(ids.len());
-        for id in ids {
+        let mut readers = Vec::with_capacity(partitions.len());
+        for &id in partitions {
             let index = match points.get(&id) {
                 Some(Ok(index)) => *index,
                 Some(Err(error)) => return Err(elsewhere(id, error)),
@@ -221,7 +220,11 @@ impl Readers for LocalPartitions {
     }
 
     /// Waits for the partitions and for the metadata together, so that their read indexes share calls.
-    async fn readers_for(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers_for(
+        &self,
+        tenant: &TenantId,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<PartitionReader>, ReadError> {
         // If a replica is missing, the error of `readers` says more.
         let Ok(current) = self.current_readers(partitions) else { return self.readers(partitions).await };
         let with_manifests = PartitionReader::with_current_manifests(current, tenant).map(Ok);

@@ -54,7 +54,7 @@ impl StateLog for RuleLog {
     }
 
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
-        let partition = usize::from(self.partition(file_key, group).0);
+        let partition = self.partition(file_key, group);
         // This returns once the local replica has applied everything that was acknowledged.
         self.local.readers(&[partition]).await.map_err(|error| error.to_string())?;
         Ok(self.known(file_key, group))

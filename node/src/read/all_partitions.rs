@@ -65,9 +65,9 @@ impl ClusterPartitions {
 impl AllPartitions for ClusterPartitions {
     /// In a cluster that has never changed, a storage node leaves a missing replica to another worker. The nodes may
     /// then be of a release that cannot copy heads.
-    fn reads_in_place(&self, partition: usize) -> bool {
+    fn reads_in_place(&self, partition: PartitionId) -> bool {
         let has_one_era = || self.locator.topology.borrow().eras.is_empty();
-        !self.is_query_node && (has_one_era() || self.local.stores.get(PartitionId(partition as u16)).is_some())
+        !self.is_query_node && (has_one_era() || self.local.stores.get(partition).is_some())
     }
 
     async fn copy_head(
@@ -142,5 +142,5 @@ async fn copy_local(
     request: &SelectRequest,
     filter: Option<&SeriesFilter>,
 ) -> Result<HeadCopy, ReadError> {
-    local.readers(&[partition.0.into()]).await?[0].copy_head(request, filter).await
+    local.readers(&[partition]).await?[0].copy_head(request, filter).await
 }

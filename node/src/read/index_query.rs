@@ -128,13 +128,10 @@ pub(crate) async fn run_index_query(
     asked: &IndexRequest,
     partitions: &[PartitionId],
 ) -> Result<Vec<IndexResult>, QueryError> {
-    let partitions: Vec<usize> = partitions.iter().map(|partition| usize::from(partition.0)).collect();
     let readers = match what {
         // These read no data files, so they also work while no manifest can be loaded.
-        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
-            local.readers(&partitions).await?
-        }
-        _ => local.readers_for(&asked.tenant, &partitions).await?,
+        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => local.readers(partitions).await?,
+        _ => local.readers_for(&asked.tenant, partitions).await?,
     };
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {

@@ -35,9 +35,9 @@ fn node_of(worker: &WorkerId) -> Option<NodeId> {
 pub(crate) struct WorkerPlacement(pub PartitionLocator);
 
 impl Placement for WorkerPlacement {
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
-        let shares = self.0.shares(ids(partitions), &lost)?;
+        let shares = self.0.shares(partitions.iter().copied(), &lost)?;
         if shares.iter().all(|(node, _)| *node == self.0.own) {
             return Ok(None);
         }
@@ -55,7 +55,7 @@ impl Placement for WorkerPlacement {
     fn on_query_nodes(
         &self,
         tenant: &TenantId,
-        partitions: &[usize],
+        partitions: &[PartitionId],
         lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let topology = Arc::clone(&self.0.topology.borrow());
@@ -69,27 +69,20 @@ impl Placement for WorkerPlacement {
             return Ok(None);
         }
         let readers = spread_over(&usable, tenant, partitions);
-        let replicas = self.0.shares(ids(partitions), &lost)?;
+        let replicas = self.0.shares(partitions.iter().copied(), &lost)?;
         Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(replicas))))
     }
 }
 
-fn ids(partitions: &[usize]) -> impl Iterator<Item = PartitionId> {
-    partitions.iter().map(|partition| PartitionId(*partition as u16))
-}
-
 fn of_workers(shares: Vec<(NodeId, Vec<PartitionId>)>) -> Vec<WorkerPartitions> {
-    let share = |(node, partitions): (NodeId, Vec<PartitionId>)| {
-        WorkerPartitions::new(worker_of(node), partitions.into_iter().map(|id| usize::from(id.0)).collect())
-    };
-    shares.into_iter().map(share).collect()
+    shares.into_iter().map(|(node, partitions)| WorkerPartitions::new(worker_of(node), partitions)).collect()
 }
 
 /// Assigns partitions to query nodes by rendezvous hashing, so that their caches stay warm when other nodes come and
 /// go. The hash uses the address, because a query node gets a new id at each start.
-fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[usize]) -> Vec<(NodeId, Vec<PartitionId>)> {
+fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[PartitionId]) -> Vec<(NodeId, Vec<PartitionId>)> {
     let mut shares = BTreeMap::<NodeId, Vec<PartitionId>>::new();
-    for partition in ids(partitions) {
+    for &partition in partitions {
         let seed = XxHash64::oneshot(partition.0.into(), tenant.as_str().as_bytes());
         if let Some(node) = nodes.iter().max_by_key(|node| XxHash64::oneshot(seed, node.peer.as_bytes())) {
             shares.entry(node.id).or_default().push(partition);

@@ -93,7 +93,7 @@ impl Pushgateway {
 
 /// Returns the pushed metrics of the local replica, once it has applied everything that was acknowledged.
 pub async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
-    local.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
+    local.readers(&[PARTITION]).await.map_err(|error| error.to_string())?;
     local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
 }
 

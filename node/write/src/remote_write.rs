@@ -46,7 +46,7 @@ pub struct SentRequest {
 impl SentRequest {
     /// Returns `false` if the local replicas cannot tell.
     pub async fn respond(self, local: &LocalPartitions) -> bool {
-        let partitions: Vec<usize> = self.partitions.iter().copied().map(usize::from).collect();
+        let partitions: Vec<_> = self.partitions.iter().copied().map(PartitionId).collect();
         let (Ok(tenant), Ok(readers)) = (TenantId::new(&self.tenant), local.readers(&partitions).await) else {
             return false;
         };
@@ -75,7 +75,7 @@ impl Source for LedPartitions {
     ) -> BoxFuture<'a, Result<Option<Position>, SourceError>> {
         Box::pin(async move {
             // This returns once the local replica has applied everything that was acknowledged.
-            self.local.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
+            self.local.readers(&[partition]).await.map_err(failed)?;
             Ok(self.local.stores.sent(partition).ok_or_else(|| not_leader(partition))?.get(of))
         })
     }

@@ -1,6 +1,6 @@
 //! Placement of the network boundary, which is as high in the plan as is possible without changing the result.
 //!
-//! A series belongs to one [unit](crate::source::PartitionSet), and one worker reads each unit. Operators that process each row
+//! A series belongs to one [unit](crate::source::ReadUnit), and one worker reads each unit. Operators that process each row
 //! independently can therefore run on the worker. So can the partial stage of an aggregation whose merged states equal
 //! the result of a single pass over all rows. The boundary is where rows of several partitions are combined. A
 //! single-process plan gathers its partitions at the same point, so both plans have the same operators and differ only
@@ -26,7 +26,7 @@ use crate::exec::leaf_request;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_exec::OperatorExec;
 use crate::functions::Grid;
-use crate::placement::WorkerPartitions;
+use crate::placement::WorkerUnits;
 use crate::plan::{Op, TopKKind};
 use crate::source::partitions_of;
 
@@ -104,15 +104,15 @@ fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
     depth > 0 && plan.inputs().iter().all(|input| is_cheap(input, depth - 1))
 }
 
-/// Returns the partitions that each worker reads for a leaf, restricted to those that can match the leaf's matchers.
+/// Returns the units that each worker reads for a leaf, restricted to those that can match the leaf's matchers.
 ///
 /// The list is padded to at least two entries, with entries that read nothing. A network boundary between two single
 /// tasks would be optimized away, and the leaf would then run on the coordinator.
-pub(crate) fn shares_of(query: &QueryContext, op: &Op, grid: &Grid) -> Vec<WorkerPartitions> {
+pub(crate) fn shares_of(query: &QueryContext, op: &Op, grid: &Grid) -> Vec<WorkerUnits> {
     let Some(snapshot) = &query.snapshot else { return Vec::new() };
     let mut shares = snapshot.divide(partitions_of(&*query.source, &leaf_request(op, grid, &query.tenant)));
-    if let Some(any) = shares.first().or(snapshot.shares().first()) {
-        let idle = WorkerPartitions::new(any.worker.clone(), Vec::new());
+    if let Some(any) = shares.first().map(|it| &it.worker).or(snapshot.shares().first().map(|it| &it.worker)) {
+        let idle = WorkerUnits::new(any.clone(), Vec::new());
         shares.resize(shares.len().max(2), idle);
     }
     shares
@@ -167,7 +167,7 @@ fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn 
 }
 
 /// Returns the worker and the storage partitions that each task of a plan reads, in task order.
-pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPartitions>> {
+pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerUnits>> {
     let mut shares = Vec::new();
     plan.apply(|node| {
         let Some(leaf) = node.downcast_ref::<DistributedLeafExec>() else { return Ok(TreeNodeRecursion::Continue) };

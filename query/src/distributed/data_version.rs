@@ -13,7 +13,7 @@ use pharos_model::{TenantId, TimeRange, TimestampMs};
 use super::channel::Channels;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, ask, unexpected_response};
 use crate::error::QueryError;
-use crate::placement::{PlacementSnapshot, WorkerPartitions};
+use crate::placement::WorkerUnits;
 use crate::source::{Revision, TrackedRange};
 
 /// The version of all samples that a result was computed from.
@@ -28,7 +28,7 @@ pub enum DataVersion {
 /// The revision that one worker reported for the partitions that it reads.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerVersion {
-    share: WorkerPartitions,
+    share: WorkerUnits,
     worker_revision: WorkerRevision,
 }
 
@@ -44,7 +44,7 @@ impl DataVersion {
 
 impl WorkerVersion {
     fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(self.share.partitions.as_slice()) + self.worker_revision.revision.memory_bytes()
+        size_of::<Self>() + size_of_val(self.share.units.as_slice()) + self.worker_revision.revision.memory_bytes()
     }
 }
 
@@ -55,18 +55,18 @@ pub(crate) struct TrackedVersion {
     pub changed: Vec<TimeRange>,
 }
 
-/// Starts change tracking on all workers of a snapshot, and collects their changes since the version `since`.
+/// Starts change tracking on the workers of all shares, and collects their changes since the version `since`.
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
-    snapshot: &PlacementSnapshot,
+    shares: &[WorkerUnits],
     tenant: &TenantId,
     until_ms: TimestampMs,
     since: Option<&DataVersion>,
 ) -> Result<TrackedVersion, QueryError> {
-    let earlier = since.map(|since| earlier_of(since, snapshot.shares()));
-    let asked = snapshot.shares().iter().enumerate().map(|(at, share)| {
-        let partitions = share.partitions.to_vec();
-        let tracked = TrackedRange { tenant: tenant.clone(), partitions, until_ms };
+    let earlier = since.map(|since| earlier_of(since, shares));
+    let asked = shares.iter().enumerate().map(|(at, share)| {
+        let units = share.units.to_vec();
+        let tracked = TrackedRange { tenant: tenant.clone(), units, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
         async move {
             match ask(channels, &share.worker, &WorkerRequest::TrackChanges { tracked, since }).await? {
@@ -87,13 +87,13 @@ pub(crate) async fn track_changes_on_workers(
 
 /// Returns each worker's revision in the earlier version `since`, or `None` for a worker that did not read the same
 /// partitions then.
-fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Option<&'a WorkerRevision>> {
+fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerUnits]) -> Vec<Option<&'a WorkerRevision>> {
     let known = match since {
         DataVersion::Workers(known) => &known[..],
         DataVersion::Here(_) => &[],
     };
     let worker_revision =
-        |share: &WorkerPartitions| known.iter().find(|known| known.share == *share).map(|known| &known.worker_revision);
+        |share: &WorkerUnits| known.iter().find(|known| known.share == *share).map(|known| &known.worker_revision);
     shares.iter().map(worker_revision).collect()
 }
 
@@ -101,18 +101,17 @@ fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Op
 mod tests {
     use super::*;
     use crate::distributed::WorkerId;
+    use crate::read_unit::tests::unit;
 
-    fn share(worker: &str, partitions: &[usize]) -> WorkerPartitions {
-        WorkerPartitions::new(WorkerId::new(worker).unwrap(), partitions.to_vec())
+    fn share(worker: &str, partitions: &[u16]) -> WorkerUnits {
+        WorkerUnits::new(WorkerId::new(worker).unwrap(), partitions.iter().copied().map(unit).collect())
     }
 
     #[test]
     fn only_the_same_worker_for_the_same_partitions_goes_on_from_what_it_noted() {
         let worker_revision = |incarnation| WorkerRevision { incarnation, revision: Revision::Whole(0) };
-        let of = |share: WorkerPartitions, incarnation| WorkerVersion {
-            share,
-            worker_revision: worker_revision(incarnation),
-        };
+        let of =
+            |share: WorkerUnits, incarnation| WorkerVersion { share, worker_revision: worker_revision(incarnation) };
         let since = DataVersion::Workers([of(share("a", &[0, 1]), 1), of(share("b", &[2]), 2)].into());
         for (shares, want) in [
             (vec![share("a", &[0, 1]), share("b", &[2])], vec![Some(1), Some(2)]),

@@ -57,6 +57,7 @@ mod tests {
     use crate::exec::operator_exec::OperatorExec;
     use crate::exec::{OperatorStats, OperatorTotals};
     use crate::functions::{FunctionAnnotation, Severity};
+    use crate::read_unit::tests::unit;
     use crate::source::{Revision, SelectRequest, TrackedRange};
     use crate::value::HistogramSample;
 
@@ -103,9 +104,9 @@ mod tests {
         found.extend([StreamTrailer::Done(report), failed].iter().map(|word| tagged(1, word.to_bytes())));
 
         let tenant = TenantId::anonymous();
-        let revision = Revision::Partitions(Arc::new(vec![(0, PartitionVersion { head: 1, files: 2 })]));
+        let revision = Revision::Partitions(Arc::new(vec![(unit(0), PartitionVersion { head: 1, files: 2 })]));
         let worker_revision = WorkerRevision { incarnation: u64::MAX, revision };
-        let tracked = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
+        let tracked = TrackedRange { tenant: tenant.clone(), units: vec![unit(0), unit(7)], until_ms: -3 };
         let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
         let request = SelectRequest {
             tenant,
@@ -117,7 +118,7 @@ mod tests {
             downsampling: None,
         };
         let changes_since = WorkerRequest::TrackChanges { tracked, since: Some(worker_revision.clone()) };
-        let estimate = WorkerRequest::Estimate { request, partitions: vec![3] };
+        let estimate = WorkerRequest::Estimate { request, units: vec![unit(3)] };
         found.extend([changes_since, estimate].iter().map(|question| tagged(2, worker_request::encode(question))));
         let relied = WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL] };
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });

@@ -20,7 +20,7 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::OperatorStats;
 use crate::exec::context::{QueryContext, evaluations_of};
-use crate::placement::{WorkerId, WorkerPartitions};
+use crate::placement::{WorkerId, WorkerUnits};
 use crate::wire::WireFormat;
 
 /// The plan node that receives rows from workers. Its output partitions are those of all workers, concatenated.
@@ -28,7 +28,7 @@ use crate::wire::WireFormat;
 pub(crate) struct ReceiveExec {
     input: Arc<dyn ExecutionPlan>,
     /// The worker and the storage partitions that each task reads, in task order.
-    shares: Arc<[WorkerPartitions]>,
+    shares: Arc<[WorkerUnits]>,
     /// The operator statistics of each task. All copies of this node share them, because the plan that is executed is a
     /// copy of the plan that was built.
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
@@ -47,7 +47,7 @@ struct Received {
 }
 
 impl ReceiveExec {
-    pub(super) fn new(input: Arc<dyn ExecutionPlan>, shares: Arc<[WorkerPartitions]>) -> Self {
+    pub(super) fn new(input: Arc<dyn ExecutionPlan>, shares: Arc<[WorkerUnits]>) -> Self {
         let figures = Arc::new(Mutex::new(vec![Vec::new(); shares.len()]));
         Self { input, shares, figures }
     }
@@ -58,9 +58,9 @@ impl ReceiveExec {
 
     /// Returns the tasks that have partitions to read, each with its worker and those partitions. If there are none,
     /// returns the first task.
-    pub(crate) fn working(&self) -> Vec<(usize, WorkerPartitions)> {
+    pub(crate) fn working(&self) -> Vec<(usize, WorkerUnits)> {
         let all = || self.shares.iter().cloned().enumerate();
-        let working: Vec<_> = all().filter(|(_, share)| !share.partitions.is_empty()).collect();
+        let working: Vec<_> = all().filter(|(_, share)| !share.units.is_empty()).collect();
         if working.is_empty() { all().take(1).collect() } else { working }
     }
 

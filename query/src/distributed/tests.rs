@@ -23,7 +23,7 @@ use futures::stream::BoxStream;
 use http::HeaderMap;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::clock::ManualClock;
-use pharos_model::{Clock, LabelSet, Sample, TenantId};
+use pharos_model::{Clock, LabelSet, PartitionId, Sample, TenantId};
 use pharos_promql::script::{CommandKind, EvalTime, Script};
 use pharos_promql::{Expr, ParserOptions, parse_expr};
 
@@ -37,9 +37,10 @@ use crate::functions::Grid;
 use crate::lower::{Settings, lower};
 use crate::memory_source::MemorySource;
 use crate::plan::{Op, Plan, Query, passes};
+use crate::read_unit::tests::unit;
 use crate::session::Session;
 use crate::source::{
-    ChangesSince, Estimate, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
+    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
 };
 use crate::testing::Cluster;
 use crate::testing::blocking_source::gated;
@@ -164,8 +165,8 @@ fn over_two_workers(text: &str) -> String {
     let bound = logical::bind(&inline_shared(plan), grid, 1 << 20).unwrap();
     let session = Session::new(2, 2).unwrap().with_workers(Arc::new(InProcess::default())).unwrap();
     let snapshot = PlacementSnapshot::new(vec![
-        WorkerPartitions::new(worker("a"), vec![0, 1, 4]),
-        WorkerPartitions::new(worker("b"), vec![2, 3, 5]),
+        WorkerPartitions::new(worker("a"), [0, 1, 4].map(PartitionId).to_vec()),
+        WorkerPartitions::new(worker("b"), [2, 3, 5].map(PartitionId).to_vec()),
     ]);
     let physical = block_on(session.physical(&bound, &context(Some(snapshot)))).unwrap();
     let text = displayable(&*physical).indent(false).to_string();
@@ -244,14 +245,14 @@ fn a_leaf_that_one_worker_can_answer_asks_no_other() {
             panic!("{text} is a vector")
         };
         let snapshot = PlacementSnapshot::new(vec![
-            WorkerPartitions::new(worker("a"), vec![0, 1, 4]),
-            WorkerPartitions::new(worker("b"), vec![2, 3, 5]),
+            WorkerPartitions::new(worker("a"), [0, 1, 4].map(PartitionId).to_vec()),
+            WorkerPartitions::new(worker("b"), [2, 3, 5].map(PartitionId).to_vec()),
         ]);
         boundary::shares_of(&context(Some(snapshot)), &plan.op, &Grid::instant(0))
     };
     assert_eq!(shares(leaf).len(), 2);
     let [asked, idle] = &shares(one)[..] else { panic!("two tasks") };
-    assert_eq!((asked.partitions.len(), idle.partitions.len()), (1, 0));
+    assert_eq!((asked.units.len(), idle.units.len()), (1, 0));
     // The second task reads nothing. It exists only so that the network boundary is not optimized away.
     assert_eq!(asked.worker, idle.worker);
 }
@@ -415,22 +416,18 @@ impl SeriesSource for Endless {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         self.inner.partition_of(era, request)
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selection = |_: &usize| {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selection = |_: &ReadUnit| {
             self.alive.fetch_add(1, Ordering::SeqCst);
             let (alive, handed_out) = (Arc::clone(&self.alive), Arc::clone(&self.handed_out));
             let (inner, request) = (self.inner.clone(), request.clone());
             Box::new(EndlessSelection { inner, request, alive, handed_out }) as Box<dyn Selection>
         };
-        Ok(partitions.iter().map(selection).collect())
+        Ok(units.iter().map(selection).collect())
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
@@ -454,7 +451,7 @@ impl Selection for EndlessSelection {
 
     async fn next_batch(&mut self) -> Result<Option<Box<dyn crate::source::SeriesBatch>>, ReadError> {
         self.handed_out.fetch_add(1, Ordering::SeqCst);
-        self.inner.select(&[0], &self.request).await?[0].next_batch().await
+        self.inner.select(&[unit(0)], &self.request).await?[0].next_batch().await
     }
 }
 
@@ -588,11 +585,11 @@ impl SeriesSource for Broken {
         1
     }
 
-    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(&self, _: &[usize], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, _: &[ReadUnit], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         Err(ReadError::DataFile { file: "f".into(), reason: "checksum".into() })
     }
 

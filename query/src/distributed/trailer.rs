@@ -7,7 +7,7 @@ use crate::error::QueryError;
 use crate::exec::context::PHASES;
 use crate::exec::{OperatorStats, OperatorTotals, QueryReport};
 use crate::fetch_limits::{FetchLimitError, Fetched};
-use crate::placement::{WorkerId, WorkerPartitions};
+use crate::placement::{WorkerId, WorkerUnits};
 use crate::plan::PlanEstimate;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
@@ -99,7 +99,7 @@ wire_enum!(Failure {
     6 = Busy(limit_bytes),
     7 = FetchLimit(error),
 });
-wire_struct!(WorkerPartitions { worker, partitions });
+wire_struct!(WorkerUnits { worker, units });
 
 impl WireFormat for Phase {
     fn encode(&self, out: &mut Vec<u8>) {

@@ -13,7 +13,7 @@ use super::trailer::Failure;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::error::QueryError;
 use crate::exec::check_units;
-use crate::source::{ChangesSince, SeriesSource, estimate};
+use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
 
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ impl Worker {
         let source = &self.worker_context.source;
         match question {
             WorkerRequest::TrackChanges { tracked, since } => {
-                self.check(&tracked.partitions)?;
+                self.check(&tracked.units)?;
                 let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
                 let ChangesSince { revision, mut changed } =
                     source.track_changes(&tracked, earlier.map(|earlier| &earlier.revision)).await?;
@@ -81,16 +81,16 @@ impl Worker {
                     changed,
                 })
             }
-            WorkerRequest::Estimate { request, partitions } => {
-                self.check(&partitions)?;
-                Ok(WorkerResponse::Estimated(estimate(&**source, &partitions, &request).await?))
+            WorkerRequest::Estimate { request, units } => {
+                self.check(&units)?;
+                Ok(WorkerResponse::Estimated(estimate(&**source, &units, &request).await?))
             }
         }
     }
 
-    /// Rejects partitions that do not exist.
-    pub(super) fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
-        check_units(partitions, self.worker_context.source.partitions())
+    /// Rejects units that do not exist.
+    pub(super) fn check(&self, units: &[ReadUnit]) -> Result<(), QueryError> {
+        check_units(units, self.worker_context.source.partitions())
     }
 }
 

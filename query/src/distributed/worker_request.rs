@@ -7,8 +7,8 @@ use pharos_storage::select::PartitionVersion;
 use super::channel::{Channels, error_of};
 use super::trailer::Failure;
 use crate::error::QueryError;
-use crate::placement::{WorkerId, WorkerPartitions};
-use crate::source::{Estimate, Revision, SelectRequest, TrackedRange};
+use crate::placement::{WorkerId, WorkerUnits};
+use crate::source::{Estimate, ReadUnit, Revision, SelectRequest, TrackedRange};
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
 /// Version of the encoding. Increment it when the meaning of a request or response changes.
@@ -18,8 +18,8 @@ const VERSION: u8 = 1;
 pub(super) enum WorkerRequest {
     /// Starts tracking changes, and returns the changes since the revision of an earlier response.
     TrackChanges { tracked: TrackedRange, since: Option<WorkerRevision> },
-    /// Estimates the cost of reading from the given partitions.
-    Estimate { request: SelectRequest, partitions: Vec<usize> },
+    /// Estimates the cost of reading from the given units.
+    Estimate { request: SelectRequest, units: Vec<ReadUnit> },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -38,10 +38,10 @@ pub(super) struct WorkerRevision {
     pub revision: Revision,
 }
 
-wire_enum!(WorkerRequest { 0 = TrackChanges { tracked, since }, 1 = Estimate { request, partitions } });
+wire_enum!(WorkerRequest { 0 = TrackChanges { tracked, since }, 1 = Estimate { request, units } });
 wire_enum!(WorkerResponse { 0 = Changes { worker_revision, changed }, 1 = Estimated(estimate), 2 = Failed(failure) });
 wire_struct!(WorkerRevision { incarnation, revision });
-wire_struct!(TrackedRange { tenant, partitions, until_ms });
+wire_struct!(TrackedRange { tenant, units, until_ms });
 wire_enum!(Revision { 0 = Partitions(relied), 1 = Whole(revision) });
 wire_struct!(PartitionVersion { head, files });
 wire_struct!(TimeRange { start_ms, end_ms });
@@ -114,10 +114,10 @@ pub(super) async fn ask(
 /// Returns a worker's estimate of the cost of reading the partitions that are assigned to it.
 pub(crate) async fn estimate_on_worker(
     channels: &dyn Channels,
-    share: &WorkerPartitions,
+    share: &WorkerUnits,
     request: SelectRequest,
 ) -> Result<Estimate, QueryError> {
-    let question = WorkerRequest::Estimate { request, partitions: share.partitions.to_vec() };
+    let question = WorkerRequest::Estimate { request, units: share.units.to_vec() };
     match ask(channels, &share.worker, &question).await? {
         WorkerResponse::Estimated(estimate) => Ok(estimate),
         _ => Err(unexpected_response(&share.worker)),
@@ -134,12 +134,15 @@ mod tests {
     use pharos_model::Matcher;
 
     use super::*;
+    use crate::read_unit::tests::unit;
 
     fn questions() -> Vec<WorkerRequest> {
         let tenant = TenantId::anonymous();
-        let tracked = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
-        let relied =
-            vec![(0, PartitionVersion { head: 1, files: 2 }), (7, PartitionVersion { head: 1 << 41, files: 0 })];
+        let tracked = TrackedRange { tenant: tenant.clone(), units: vec![unit(0), unit(7)], until_ms: -3 };
+        let relied = vec![
+            (unit(0), PartitionVersion { head: 1, files: 2 }),
+            (unit(7), PartitionVersion { head: 1 << 41, files: 0 }),
+        ];
         let revision = Revision::Partitions(std::sync::Arc::new(relied));
         let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
         let request = SelectRequest {
@@ -154,7 +157,7 @@ mod tests {
         vec![
             WorkerRequest::TrackChanges { tracked: tracked.clone(), since: None },
             WorkerRequest::TrackChanges { tracked, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) },
-            WorkerRequest::Estimate { request, partitions: vec![3] },
+            WorkerRequest::Estimate { request, units: vec![unit(3)] },
         ]
     }
 

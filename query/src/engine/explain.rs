@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_memory::MemoryKind;
 use pharos_model::duration::format_ms;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 
 use self::tree::{Read, Tree, reads};
 use super::run::{PlannedQuery, QueryRun};
@@ -112,7 +112,7 @@ impl QueryRun<'_> {
     async fn explain_on(
         &self,
         lowered: &Lowered,
-        partitions: &[usize],
+        partitions: &[PartitionId],
         snapshot: Option<PlacementSnapshot>,
         analyze: bool,
     ) -> Result<Explanation, QueryError> {
@@ -153,7 +153,10 @@ impl QueryRun<'_> {
                 let request = raw_request(selector, *range, self.times.start_ms, self.tenant);
                 let read = |share| Read { request: request.clone(), share };
                 match &query.snapshot {
-                    Some(snapshot) => snapshot.shares().iter().cloned().map(|share| read(Some(share))).collect(),
+                    Some(snapshot) => {
+                        let shares = snapshot.divide(partitions_of(&*query.source, &request));
+                        shares.into_iter().map(|share| read(Some(share))).collect()
+                    }
                     None => vec![read(None)],
                 }
             }
@@ -176,8 +179,8 @@ impl QueryRun<'_> {
             (Some(share), Some(workers)) => estimate_on_worker(&*workers.channels, &share, request).await?,
             _ => {
                 let source = &*self.engine.source;
-                let partitions: Vec<usize> = partitions_of(source, &request).collect();
-                estimate(source, &partitions, &request).await?
+                let units: Vec<_> = partitions_of(source, &request).collect();
+                estimate(source, &units, &request).await?
             }
         };
         Ok(PlanEstimate { series, samples, bytes })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pharos_model::{Matcher, TimestampMs};
+use pharos_model::{Matcher, PartitionId, TimestampMs};
 
 use super::QueryOrigin;
 use super::run::QueryRun;
@@ -16,7 +16,7 @@ use crate::source::{ScopedSource, partitions_since};
 
 impl QueryRun<'_> {
     /// Returns the partitions that a query can read, in ascending order.
-    pub(super) fn partitions_of_query(&self, query: &Query) -> Vec<usize> {
+    pub(super) fn partitions_of_query(&self, query: &Query) -> Vec<PartitionId> {
         let from_ms = self.unless_one_era(|| self.start_of_query(query));
         match query {
             Query::Rows(plan) | Query::Subquery { inner: plan, .. } => self.partitions_since(plan, from_ms),
@@ -25,7 +25,7 @@ impl QueryRun<'_> {
         }
     }
 
-    pub(super) fn partitions_of_plan(&self, plan: &Plan) -> Vec<usize> {
+    pub(super) fn partitions_of_plan(&self, plan: &Plan) -> Vec<PartitionId> {
         self.partitions_since(plan, self.unless_one_era(|| self.start_of_plan(plan, self.times.start_ms)))
     }
 
@@ -34,7 +34,7 @@ impl QueryRun<'_> {
         if self.engine.source.era_at(TimestampMs::MAX) == 0 { TimestampMs::MIN } else { start_ms() }
     }
 
-    fn partitions_since(&self, plan: &Plan, from_ms: TimestampMs) -> Vec<usize> {
+    fn partitions_since(&self, plan: &Plan, from_ms: TimestampMs) -> Vec<PartitionId> {
         let (mut partitions, mut left) = (BTreeSet::new(), vec![plan]);
         while let Some(plan) = left.pop() {
             if let Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } = &plan.op {
@@ -49,7 +49,7 @@ impl QueryRun<'_> {
         partitions.into_iter().collect()
     }
 
-    fn partitions_matching(&self, matchers: &[Matcher], from_ms: TimestampMs) -> Vec<usize> {
+    fn partitions_matching(&self, matchers: &[Matcher], from_ms: TimestampMs) -> Vec<PartitionId> {
         let source = &self.engine.source;
         match self.scope() {
             Some(scope) => partitions_since(&ScopedSource::new(source, scope.clone()), self.tenant, matchers, from_ms),
@@ -88,7 +88,7 @@ impl QueryRun<'_> {
     pub(super) fn snapshot(
         &self,
         query: &Query,
-        partitions: &[usize],
+        partitions: &[PartitionId],
         lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, QueryError> {
         let Some(workers) = &self.engine.workers else { return Ok(None) };
@@ -110,7 +110,7 @@ impl QueryRun<'_> {
     }
 
     /// Waits until the local partitions of a query have everything that was acknowledged before it.
-    pub(super) async fn catch_up(&self, query: &QueryContext, partitions: &[usize]) -> Result<(), QueryError> {
+    pub(super) async fn catch_up(&self, query: &QueryContext, partitions: &[PartitionId]) -> Result<(), QueryError> {
         if query.snapshot.is_none() {
             query.source.catch_up(self.tenant, partitions).await?;
         }

@@ -10,13 +10,15 @@ use std::sync::atomic::AtomicUsize;
 
 use async_trait::async_trait;
 use pharos_model::clock::ManualClock;
-use pharos_model::{LabelSet, Sample};
+use pharos_model::{LabelSet, PartitionId, Sample};
 use tokio::sync::Notify;
 
 use super::*;
 use crate::exec::{Limits, QueryContext};
 use crate::memory_source::MemorySource;
-use crate::source::{ChangesSince, Estimate, ReadError, Revision, SelectRequest, Selection, SeriesBatch, TrackedRange};
+use crate::source::{
+    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesBatch, TrackedRange,
+};
 use crate::value::{Point, Series, Value};
 
 /// Returns the series `m{i="0"}`, `m{i="1"}`, ..., each with its index as the value, sampled every 10 s for 100 s.
@@ -226,16 +228,12 @@ impl SeriesSource for Counting {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         self.inner.partition_of(era, request)
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selections = self.inner.select(partitions, request).await?.into_iter();
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selections = self.inner.select(units, request).await?.into_iter();
         let counting =
             |selection| Box::new(CountingSelection(selection, Arc::clone(&self.batches))) as Box<dyn Selection>;
         Ok(selections.map(counting).collect())
@@ -331,19 +329,15 @@ impl SeriesSource for Waiting {
         1
     }
 
-    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.selecting.fetch_add(1, Ordering::SeqCst);
         let _under_way = Selecting(Arc::clone(&self.selecting));
         self.go.notified().await;
-        self.inner.select(partitions, request).await
+        self.inner.select(units, request).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
@@ -378,17 +372,13 @@ impl SeriesSource for Slow {
         self.0.partitions()
     }
 
-    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.1.advance(Duration::from_secs(61));
-        self.0.select(partitions, request).await
+        self.0.select(units, request).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

@@ -7,7 +7,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::LogicalPlan;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::{PartitionId, TimeRange, TimestampMs};
 use pharos_promql::Expr;
 
 use super::run::{Evaluated, QueryRun};
@@ -18,9 +18,8 @@ use crate::error::fail;
 use crate::exec::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::lower::Lowered;
-use crate::partition_set::unit;
 use crate::plan::{FloatBits, Op, Plan};
-use crate::source::{ReadError, TrackedRange, partitions_since};
+use crate::source::{ReadError, ReadUnit, TrackedRange, partitions_since};
 
 impl QueryRun<'_> {
     /// Runs the query. If a worker is lost or the local read fails, retries once without that node. This is safe
@@ -53,7 +52,7 @@ impl QueryRun<'_> {
         &self,
         tree: &Expr,
         lowered: &Lowered,
-        partitions: &[usize],
+        partitions: &[PartitionId],
         snapshot: Option<PlacementSnapshot>,
     ) -> (Arc<QueryContext>, Evaluated) {
         let query = Arc::new(self.context(snapshot));
@@ -91,18 +90,19 @@ impl QueryRun<'_> {
     ) -> Result<TrackedVersion, QueryError> {
         // The era is read first, so that the partitions which are chosen afterwards include all of it.
         let era = self.engine.source.era_at(TimestampMs::MAX);
-        let units = |partitions: Vec<usize>| partitions.into_iter().map(move |partition| unit(era, partition));
+        let units =
+            |partitions: Vec<PartitionId>| partitions.into_iter().map(move |partition| ReadUnit::new(era, partition));
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
             let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
-            let snapshot = PlacementSnapshot::new(snapshot.of_replicas().divide(units(own)));
-            return track_changes_on_workers(&*workers.channels, &snapshot, self.tenant, until_ms, since).await;
+            let shares = snapshot.of_replicas().divide(units(own));
+            return track_changes_on_workers(&*workers.channels, &shares, self.tenant, until_ms, since).await;
         }
-        let (tenant, partitions) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
+        let (tenant, units) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,
         };
-        let relied = query.source.track_changes(&TrackedRange { tenant, partitions, until_ms }, earlier).await?;
+        let relied = query.source.track_changes(&TrackedRange { tenant, units, until_ms }, earlier).await?;
         let mut changed = relied.changed;
         if since.is_some() && earlier.is_none() {
             changed.push(TimeRange::ALL);

@@ -17,7 +17,7 @@ use super::operator_metrics::Counters;
 use super::stage::Stage;
 use crate::annotation::Annotation;
 use crate::functions::{FunctionAnnotations, Grid, ScalarArg};
-use crate::placement::WorkerPartitions;
+use crate::placement::WorkerUnits;
 use crate::plan::{Op, Param};
 use crate::source::ResolutionRead;
 
@@ -28,7 +28,7 @@ pub(super) struct OperatorContext {
     pub stage: Stage,
     pub grid: Grid,
     pub span: Span,
-    pub share: Option<WorkerPartitions>,
+    pub share: Option<WorkerUnits>,
     pub partition: usize,
     pub partitions: usize,
     pub query: Arc<QueryContext>,

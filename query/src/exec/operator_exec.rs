@@ -22,7 +22,7 @@ pub use super::stage::Stage;
 use super::{aggregate, dispatch, share};
 use crate::batch::batch_schema;
 use crate::functions::Grid;
-use crate::placement::WorkerPartitions;
+use crate::placement::WorkerUnits;
 use crate::plan::Op;
 
 /// The serializable description of an operator, without its inputs.
@@ -34,7 +34,7 @@ pub struct Operator {
     pub span: Span,
     pub partitions: usize,
     /// The partitions that a leaf reads, or `None` if it reads the whole source.
-    pub share: Option<WorkerPartitions>,
+    pub share: Option<WorkerUnits>,
 }
 
 /// An operator in the physical plan.
@@ -51,7 +51,7 @@ pub struct OperatorExec {
 
 impl Operator {
     /// Creates a leaf with `partitions` execution partitions.
-    pub(crate) fn leaf(node: &QueryNode, partitions: usize, share: Option<WorkerPartitions>) -> Self {
+    pub(crate) fn leaf(node: &QueryNode, partitions: usize, share: Option<WorkerUnits>) -> Self {
         Self { partitions, share, ..Self::over(node, Stage::Whole, &[]) }
     }
 

@@ -19,10 +19,11 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::Grid;
 use crate::functions::function_annotation::rfc3339;
-use crate::partition_set::era_of;
 use crate::plan::{Op, Read};
 use crate::resolution::lookback::with_neighbors;
-use crate::source::{Estimate, LostSamples, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
+use crate::source::{
+    Estimate, LostSamples, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of,
+};
 
 /// A selection, with the memory reservation for it and for its most recent batch.
 pub(super) struct Selected {
@@ -33,12 +34,12 @@ pub(super) struct Selected {
     matchers: Arc<[Matcher]>,
 }
 
-/// Selects from the source partitions that are assigned to this execution partition of the leaf.
+/// Selects from the units that are assigned to this execution partition of the leaf.
 pub(super) fn selections(
     call: &OperatorContext,
     request: SelectRequest,
 ) -> Result<BoxStream<'static, Result<Selected>>> {
-    let own = own_partitions(call, &request)?;
+    let own = own_units(call, &request)?;
     let (source, task) = (Arc::clone(&call.query.source), Arc::clone(&call.task));
     let (counters, clock) = (call.read.clone(), Arc::clone(call.query.clock()));
     let counters = counters.expect("a leaf counts what it reads");
@@ -65,9 +66,9 @@ pub(super) fn selections(
             let resolutions = selections.iter().map(|selection| selection.resolution());
             let resolution = resolutions.fold(ResolutionRead::default(), ResolutionRead::and);
             if is_instant && let Some(wider) = with_neighbors(&request, resolution) {
-                let partitions = &left[..selections.len()];
+                let units = &left[..selections.len()];
                 selections.clear();
-                selections = read.waiting(&*clock, source.select(partitions, &wider)).await.map_err(fail)?;
+                selections = read.waiting(&*clock, source.select(units, &wider)).await.map_err(fail)?;
             }
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {
@@ -101,30 +102,35 @@ pub(super) fn threads(call: &OperatorContext, request: &SelectRequest) -> Result
     Ok((call.task.session_config().target_partitions() / reading.max(1)).max(1))
 }
 
-fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
+fn own_units(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<ReadUnit>> {
     if call.share.is_none() {
         // The list shrinks if the tenant is registered during the query, so positions in it are not stable.
-        return Ok(readable(call, request)?.into_iter().filter(|id| id % call.partitions == call.partition).collect());
+        let is_own = |unit: &ReadUnit| usize::from(unit.partition().0) % call.partitions == call.partition;
+        return Ok(readable(call, request)?.into_iter().filter(is_own).collect());
     }
     // The partition numbers that a worker reads need not be consecutive, so distribute them by their position in the
     // list.
     Ok(readable(call, request)?.into_iter().skip(call.partition).step_by(call.partitions).collect())
 }
 
-/// Returns the source partitions that the leaf as a whole reads, excluding those that cannot match.
-fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
+/// Returns the units that the leaf as a whole reads, excluding those that cannot match.
+fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<ReadUnit>> {
     let Some(share) = &call.share else { return Ok(partitions_of(&*call.query.source, request).collect()) };
-    check_units(&share.partitions, call.query.source.partitions()).map_err(fail)?;
+    check_units(&share.units, call.query.source.partitions()).map_err(fail)?;
     // The coordinator has pruned the share. This worker's layouts may be older.
-    Ok(share.partitions.to_vec())
+    Ok(share.units.to_vec())
 }
 
 /// Fails if a worker was assigned a partition that a source with `count` partitions does not have. The units of later
 /// eras are checked when they are read, because the worker may first have to learn of their era.
-pub(crate) fn check_units(units: &[usize], count: usize) -> Result<(), QueryError> {
-    match units.iter().find(|unit| **unit >= count && !(1..ERAS_MAX).contains(&era_of(**unit))) {
+pub(crate) fn check_units(units: &[ReadUnit], count: usize) -> Result<(), QueryError> {
+    let is_unknown = |unit: &&ReadUnit| match unit.era() {
+        0 => usize::from(unit.partition().0) >= count,
+        era => era >= ERAS_MAX,
+    };
+    match units.iter().find(is_unknown) {
         Some(unknown) => {
-            Err(QueryError::Internal(format!("partition {unknown} does not exist: there are {count} partitions")))
+            Err(QueryError::Internal(format!("partition {unknown:?} does not exist: there are {count} partitions")))
         }
         None => Ok(()),
     }

@@ -15,7 +15,7 @@ use crate::exec::context::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_context::SharedScalars;
 use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
-use crate::placement::WorkerPartitions;
+use crate::placement::WorkerUnits;
 use crate::plan::Op;
 
 type Input = Arc<dyn ExecutionPlan>;
@@ -103,11 +103,11 @@ impl RowsPlanner {
             return Ok(leaf(if is_small(node, query) { 1 } else { self.scan_partitions }, None));
         }
         let shares = shares_of(query, &node.op, &node.grid);
-        let longest = shares.iter().map(|share| share.partitions.len()).max().unwrap_or_default();
+        let longest = shares.iter().map(|share| share.units.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);
         // The library needs a default plan for the leaf. It never runs, because there are always several tasks, each
         // with its own variant. If it did run, it would fail.
-        let nowhere = leaf(partitions, Some(WorkerPartitions::nowhere()));
+        let nowhere = leaf(partitions, Some(WorkerUnits::nowhere()));
         let variants = shares.into_iter().map(|share| leaf(partitions, Some(share)));
         Ok(Arc::new(DistributedLeafExec::try_new(nowhere, variants)?))
     }

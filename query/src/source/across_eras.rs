@@ -13,8 +13,7 @@ use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::select::{HeadCopy, MergedPart, MergedReader, Selection};
 
-use super::{ReadError, Readers, SelectRequest};
-use crate::partition_set::{era_of, partition_of};
+use super::{ReadError, ReadUnit, Readers, SelectRequest};
 
 /// Maximum number of units that are selected together, and of heads that one unit copies at a time.
 const UNITS_AT_ONCE: usize = 2;
@@ -24,7 +23,7 @@ const HEADS_AT_ONCE: usize = 8;
 #[async_trait]
 pub trait AllPartitions: fmt::Debug + Send + Sync {
     /// Returns whether a read of this partition alone should go to [`Readers`].
-    fn reads_in_place(&self, partition: usize) -> bool;
+    fn reads_in_place(&self, partition: PartitionId) -> bool;
 
     /// Copies samples from the head of a replica that has all writes which were acknowledged before this call.
     async fn copy_head(
@@ -43,7 +42,7 @@ pub trait AllPartitions: fmt::Debug + Send + Sync {
 pub(super) async fn select_merged(
     readers: &dyn Readers,
     all: &dyn AllPartitions,
-    units: &[usize],
+    units: &[ReadUnit],
     request: &SelectRequest,
 ) -> Result<Vec<Selection>, ReadError> {
     readers.refresh_layouts().await?;
@@ -60,10 +59,10 @@ pub(super) async fn select_merged(
 async fn select_unit(
     all: &dyn AllPartitions,
     layouts: &Layouts,
-    unit: usize,
+    unit: ReadUnit,
     request: &SelectRequest,
 ) -> Result<Selection, ReadError> {
-    let (era, home) = (era_of(unit), PartitionId(partition_of(unit) as u16));
+    let (era, home) = (unit.era(), unit.partition());
     if era > layouts.schedule().newest_era() || home.0 >= layouts.schedule().partitions() {
         return Err(ReadError::Stopped(format!("partition {home} does not exist in era {era}")));
     }

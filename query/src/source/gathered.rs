@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use hashbrown::HashMap;
-use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, TimestampMs};
+use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, PartitionId, TimestampMs};
 
 use super::{
-    ChangesSince, InMemorySelection, InMemorySeries, ReadError, RemoteSelector, Revision, SampleColumns, SelectRequest,
-    Selection, SeriesSource, TrackedRange,
+    ChangesSince, InMemorySelection, InMemorySeries, ReadError, ReadUnit, RemoteSelector, Revision, SampleColumns,
+    SelectRequest, Selection, SeriesSource, TrackedRange,
 };
 use crate::value::{Point, Series};
 
@@ -38,11 +38,11 @@ impl SeriesSource for GatheredSource {
         1
     }
 
-    fn partition_of(&self, _: usize, _: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _: usize, _: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(&self, _: &[usize], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, _: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let unknown = || ReadError::Stopped("a selector was not gathered before the query ran".into());
         let series = self.find(request).ok_or_else(unknown)?.clone();
         Ok(vec![Box::new(InMemorySelection::new(series, request.clone()))])

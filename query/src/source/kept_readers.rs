@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use pharos_model::{Schedule, TenantId};
+use pharos_model::{PartitionId, Schedule, TenantId};
 use pharos_storage::select::PartitionReader;
 
 use super::{ReadError, Readers};
@@ -12,7 +12,7 @@ use super::{ReadError, Readers};
 /// What a query has obtained so far.
 #[derive(Debug, Default)]
 pub(super) struct KeptReaders {
-    by_partition: Mutex<BTreeMap<usize, PartitionReader>>,
+    by_partition: Mutex<BTreeMap<PartitionId, PartitionReader>>,
     /// The threads that share a selector must choose their units from the same eras.
     pub schedule: OnceLock<Schedule>,
 }
@@ -23,9 +23,9 @@ impl KeptReaders {
         &self,
         all: &dyn Readers,
         tenant: &TenantId,
-        partitions: &[usize],
+        partitions: &[PartitionId],
     ) -> Result<Vec<PartitionReader>, ReadError> {
-        let missing: Vec<usize> = {
+        let missing: Vec<PartitionId> = {
             let kept = self.by_partition.lock();
             partitions.iter().copied().filter(|partition| !kept.contains_key(partition)).collect()
         };
@@ -37,7 +37,7 @@ impl KeptReaders {
     }
 
     /// Returns a reader for each partition, if all of them are kept.
-    pub(super) fn kept(&self, partitions: impl Iterator<Item = usize>) -> Option<Vec<PartitionReader>> {
+    pub(super) fn kept(&self, partitions: impl Iterator<Item = PartitionId>) -> Option<Vec<PartitionReader>> {
         let kept = self.by_partition.lock();
         partitions.map(|partition| kept.get(&partition).cloned()).collect()
     }

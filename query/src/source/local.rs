@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{Layout, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Layout, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, SampleSlices};
 
 use super::across_eras::{AllPartitions, select_merged};
 use super::kept_readers::KeptReaders;
 use super::{
-    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ResolutionRead, Revision,
+    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ReadUnit, ResolutionRead, Revision,
     SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
     partitions_of,
 };
-use crate::partition_set::{era_of, partition_of};
 
 /// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
 #[derive(Clone, Debug)]
@@ -41,21 +40,25 @@ impl Local {
         Self { fetched_bytes_max, ..self }
     }
 
-    async fn readers(&self, tenant: &TenantId, units: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        let partitions: Vec<usize> = units.iter().copied().map(partition_of).collect();
+    async fn readers(&self, tenant: &TenantId, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         match &self.kept {
-            Some(kept) => kept.get(&*self.readers, tenant, &partitions).await,
-            None => self.readers.readers_for(tenant, &partitions).await,
+            Some(kept) => kept.get(&*self.readers, tenant, partitions).await,
+            None => self.readers.readers_for(tenant, partitions).await,
         }
     }
 
-    fn reads_in_place(&self, unit: usize) -> bool {
-        self.all.as_ref().is_none_or(|all| all.reads_in_place(partition_of(unit)))
+    async fn readers_of_units(&self, tenant: &TenantId, units: &[ReadUnit]) -> Result<Vec<PartitionReader>, ReadError> {
+        let partitions: Vec<PartitionId> = units.iter().map(|unit| unit.partition()).collect();
+        self.readers(tenant, &partitions).await
+    }
+
+    fn reads_in_place(&self, partition: PartitionId) -> bool {
+        self.all.as_ref().is_none_or(|all| all.reads_in_place(partition))
     }
 
     /// Returns how many of the leading units can be read from their own local replicas alone, as far as this node knows.
-    fn count_direct(&self, units: &[usize], request: &SelectRequest) -> usize {
-        let (schedule, era) = (self.readers.schedule(), units.first().copied().map_or(0, era_of));
+    fn count_direct(&self, units: &[ReadUnit], request: &SelectRequest) -> usize {
+        let (schedule, era) = (self.readers.schedule(), units.first().copied().map_or(0, ReadUnit::era));
         let is_uniform = || match self.readers.layouts(&request.tenant) {
             Some(layouts) => layouts.is_uniform(era, request.range),
             None => !self.readers.awaits_census(&request.tenant),
@@ -64,20 +67,20 @@ impl Local {
         if !is_known || !(schedule.eras_in(request.range).all(|other| other == era) || is_uniform()) {
             return 0;
         }
-        units.iter().take_while(|unit| era_of(**unit) == era && self.reads_in_place(**unit)).count()
+        units.iter().take_while(|unit| unit.era() == era && self.reads_in_place(unit.partition())).count()
     }
 
     /// Selects from local replicas, or returns `None` if the first unit needs more than that.
     async fn select_direct(
         &self,
-        units: &[usize],
+        units: &[ReadUnit],
         request: &SelectRequest,
     ) -> Result<Option<Vec<select::Selection>>, ReadError> {
         let direct = &units[..self.count_direct(units, request)];
         if direct.is_empty() {
             return Ok(None);
         }
-        let readers = self.readers(&request.tenant, direct).await?;
+        let readers = self.readers_of_units(&request.tenant, direct).await?;
         // Getting the readers has waited for the metadata, which may have revealed a new era.
         if self.count_direct(&direct[..1], request) == 0 {
             return Ok(None);
@@ -103,9 +106,8 @@ impl SeriesSource for Local {
         }
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
-        let only = self.layout(era, &request.tenant)?.of_matchers(&request.tenant, &request.matchers)?;
-        Some(usize::from(only.0))
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
+        self.layout(era, &request.tenant)?.of_matchers(&request.tenant, &request.matchers)
     }
 
     fn layout(&self, era: usize, tenant: &TenantId) -> Option<Layout> {
@@ -125,8 +127,8 @@ impl SeriesSource for Local {
         Some(Arc::new(Self { kept: Some(Arc::default()), ..self.clone() }))
     }
 
-    async fn catch_up(&self, tenant: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
-        let local: Vec<usize> = partitions.iter().copied().filter(|unit| self.reads_in_place(*unit)).collect();
+    async fn catch_up(&self, tenant: &TenantId, partitions: &[PartitionId]) -> Result<(), ReadError> {
+        let local: Vec<_> = partitions.iter().copied().filter(|partition| self.reads_in_place(*partition)).collect();
         if local.is_empty() && !partitions.is_empty() {
             return self.refresh_layouts().await;
         }
@@ -137,43 +139,39 @@ impl SeriesSource for Local {
         if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
             return None;
         }
-        let readers = self.kept.as_ref()?.kept(partitions_of(self, request).map(partition_of))?;
+        let readers = self.kept.as_ref()?.kept(partitions_of(self, request).map(ReadUnit::partition))?;
         readers.iter().map(|reader| reader.head_series_bound(request)).sum()
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selections = match (self.select_direct(partitions, request).await?, &self.all) {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selections = match (self.select_direct(units, request).await?, &self.all) {
             (Some(selections), _) => selections,
-            (None, _) if partitions.is_empty() => Vec::new(),
-            (None, Some(all)) => Box::pin(select_merged(&*self.readers, &**all, partitions, request)).await?,
+            (None, _) if units.is_empty() => Vec::new(),
+            (None, Some(all)) => Box::pin(select_merged(&*self.readers, &**all, units, request)).await?,
             (None, None) => return Err(ReadError::Stopped("this source cannot read across eras".to_owned())),
         };
         Ok(selections.into_iter().map(|selection| Box::new(LocalSelection(selection)) as Box<dyn Selection>).collect())
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        let of_same = |relied: &Vec<(usize, PartitionVersion)>| relied.iter().map(|(at, _)| at).eq(&tracked.partitions);
+        let of_same = |relied: &Vec<(ReadUnit, PartitionVersion)>| relied.iter().map(|(at, _)| at).eq(&tracked.units);
         let earlier = match since {
             Some(Revision::Partitions(relied)) if of_same(relied) => Some(relied),
             _ => None,
         };
-        let readers = self.readers(&tracked.tenant, &tracked.partitions).await?;
-        let relies = tracked.partitions.iter().zip(&readers).enumerate().map(|(at, (partition, reader))| {
+        let readers = self.readers_of_units(&tracked.tenant, &tracked.units).await?;
+        let relies = tracked.units.iter().zip(&readers).enumerate().map(|(at, (unit, reader))| {
             let earlier = earlier.map(|relied| relied[at].1);
             async move {
                 let (relied, changed) = reader.changes_since(&tracked.tenant, tracked.until_ms, earlier).await?;
-                Ok::<_, ReadError>(((*partition, relied), changed))
+                Ok::<_, ReadError>(((*unit, relied), changed))
             }
         });
         let (relied, changed): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
         let mut changed = changed.concat();
         // A caller that does not know the newest era has left out its partitions.
         let newest_era = self.readers.schedule().era_at(tracked.until_ms);
-        let is_incomplete = tracked.partitions.iter().any(|unit| era_of(*unit) < newest_era);
+        let is_incomplete = tracked.units.iter().any(|unit| unit.era() < newest_era);
         if since.is_some() && (earlier.is_none() || is_incomplete) {
             changed.push(TimeRange::ALL);
         }

@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use pharos_model::{Layout, ReadScope, TenantId, TimestampMs};
+use pharos_model::{Layout, PartitionId, ReadScope, TenantId, TimestampMs};
 
 use self::selection::TenantSelections;
-use super::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, units_in_era};
-use crate::partition_set::era_of;
+use super::{
+    ChangesSince, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, units_in_era,
+};
 
 /// Number of tenants whose series are selected concurrently in one partition.
 const TENANTS_AT_ONCE: usize = 8;
@@ -42,26 +43,26 @@ impl ScopedSource {
         Self { scope, sources }
     }
 
-    /// Selects one tenant's series in the first of `partitions`, and prepares the others in the same round trip.
+    /// Selects one tenant's series in the first of `units`, and prepares the others in the same round trip.
     async fn select_first(
         &self,
         at: usize,
-        partitions: &[usize],
+        units: &[ReadUnit],
         request: &SelectRequest,
     ) -> Result<Option<(TenantId, Box<dyn Selection>)>, ReadError> {
         let source = &*self.sources[at];
-        let era = partitions.first().copied().map_or(0, era_of);
+        let era = units.first().copied().map_or(0, ReadUnit::era);
         // A worker that does not know the era yet would skip its new partitions.
         if era > 0 && source.layout(era, &request.tenant).is_none() {
             source.refresh_layouts().await?;
         }
         let may_match = units_in_era(source, era, request);
-        if !partitions.first().is_some_and(|first| may_match.contains(first)) {
+        if !units.first().is_some_and(|first| may_match.contains(*first)) {
             return Ok(None);
         }
-        let own: Vec<usize> = partitions.iter().copied().filter(|partition| may_match.contains(partition)).collect();
+        let own: Vec<_> = units.iter().filter(|unit| may_match.contains(**unit)).map(|unit| unit.partition()).collect();
         source.catch_up(&request.tenant, &own).await?;
-        let selection = source.select(&own[..1], request).await?.pop();
+        let selection = source.select(&units[..1], request).await?.pop();
         Ok(selection.map(|selection| (request.tenant.clone(), selection)))
     }
 }
@@ -80,7 +81,7 @@ impl SeriesSource for ScopedSource {
         self.sources[0].era_at(ts)
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         match scoped_requests(&self.scope, request).as_slice() {
             [(at, only)] => self.sources[*at].partition_of(era, only),
             _ => None,
@@ -104,7 +105,7 @@ impl SeriesSource for ScopedSource {
         self.sources[0].refresh_layouts().await
     }
 
-    async fn catch_up(&self, _: &TenantId, partitions: &[usize]) -> Result<(), ReadError> {
+    async fn catch_up(&self, _: &TenantId, partitions: &[PartitionId]) -> Result<(), ReadError> {
         // Only a selector shows which of several tenants are read.
         if self.scope.is_cross_tenant() {
             return self.refresh_layouts().await;
@@ -117,20 +118,15 @@ impl SeriesSource for ScopedSource {
         requests.iter().map(|(at, request)| self.sources[*at].head_series_bound(request)).sum()
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let requests = scoped_requests(&self.scope, request);
         if let ([source], [(_, only)]) = (self.sources.as_slice(), requests.as_slice()) {
-            return source.select(partitions, only).await;
+            return source.select(units, only).await;
         }
         // One partition at a time, because storage bounds the memory of only one tenant's selections.
         let mut parts = Vec::new();
         for requests in requests.chunks(TENANTS_AT_ONCE) {
-            let selects: Vec<_> =
-                requests.iter().map(|(at, request)| self.select_first(*at, partitions, request)).collect();
+            let selects: Vec<_> = requests.iter().map(|(at, request)| self.select_first(*at, units, request)).collect();
             let selected = try_join_all(selects).await?;
             parts.extend(selected.into_iter().flatten());
         }

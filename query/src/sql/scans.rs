@@ -8,11 +8,11 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use pharos_model::duration::format_ms;
 
 use super::host::SqlContext;
-use crate::distributed::{WorkerId, WorkerPartitions, scan_on_worker};
+use crate::distributed::{WorkerId, WorkerUnits, scan_on_worker};
 use crate::error::{QueryError, fail};
-use crate::partition_set::partition_of;
 use crate::placement::is_history;
-use crate::source::{ReadError, partitions_of, plain_request};
+use crate::read_unit::partitions_of_units;
+use crate::source::{ReadError, ReadUnit, partitions_of, plain_request};
 use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
 
 /// The scan of one table, in shares that run in parallel.
@@ -25,23 +25,23 @@ pub(super) struct Scans {
 struct Share {
     /// `None` for this node.
     worker: Option<WorkerId>,
-    partitions: Vec<usize>,
+    units: Vec<ReadUnit>,
 }
 
 impl Scans {
     pub(super) fn plan(context: Arc<SqlContext>, scan: TableScan, threads: usize) -> Result<Arc<Self>> {
         let request = plain_request(&context.query.tenant, &scan.matchers, scan.range);
         let may_match = partitions_of(&*context.query.source, &request);
-        let partitions: Vec<usize> = may_match.filter(|_| !scan.range.is_empty()).collect();
+        let units: Vec<ReadUnit> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();
-        for Share { worker, partitions } in assign(&context, &scan, &partitions, &[])? {
+        for Share { worker, units } in assign(&context, &scan, &units, &[])? {
             // A connection has a limited number of streams, and those with samples may wait for a slow client.
             let streams = if worker.is_some() && scan.buckets.is_none() { 1 } else { threads };
-            let parts = partitions.chunks(partitions.len().div_ceil(streams).max(1));
-            shares.extend(parts.map(|part| Share { worker: worker.clone(), partitions: part.to_vec() }));
+            let parts = units.chunks(units.len().div_ceil(streams).max(1));
+            shares.extend(parts.map(|part| Share { worker: worker.clone(), units: part.to_vec() }));
         }
         if shares.is_empty() {
-            shares.push(Share { worker: None, partitions: Vec::new() });
+            shares.push(Share { worker: None, units: Vec::new() });
         }
         Ok(Arc::new(Self { context, scan, shares }))
     }
@@ -68,7 +68,7 @@ impl Scans {
             _ => None,
         };
         let Some(worker) = lost.filter(|_| out.rewind()) else { return Err(error) };
-        let Ok(others) = assign(&self.context, &self.scan, &share.partitions, std::slice::from_ref(&worker)) else {
+        let Ok(others) = assign(&self.context, &self.scan, &share.units, std::slice::from_ref(&worker)) else {
             return Err(error);
         };
         tracing::warn!(%worker, %error, "SQL scan retried without a node that failed");
@@ -81,20 +81,18 @@ impl Scans {
 
     async fn read(&self, share: &Share, memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
         let SqlContext { query, transport, .. } = &*self.context;
-        let Some(worker) = &share.worker else { return self.scan.read(query, &share.partitions, memory, out).await };
+        let Some(worker) = &share.worker else { return self.scan.read(query, &share.units, memory, out).await };
         let transport = transport.as_ref().ok_or_else(|| internal_datafusion_err!("no transport reaches {worker}"))?;
-        let share = WorkerPartitions::new(worker.clone(), share.partitions.clone());
+        let share = WorkerUnits::new(worker.clone(), share.units.clone());
         scan_on_worker(&**transport, &share, &self.scan, query, out).await
     }
 }
 
-/// Assigns each partition to one node that is not lost.
-fn assign(context: &SqlContext, scan: &TableScan, partitions: &[usize], lost: &[WorkerId]) -> Result<Vec<Share>> {
-    let all_local = || Ok(vec![Share { worker: None, partitions: partitions.to_vec() }]);
+/// Assigns each unit to one node that is not lost.
+fn assign(context: &SqlContext, scan: &TableScan, units: &[ReadUnit], lost: &[WorkerId]) -> Result<Vec<Share>> {
+    let all_local = || Ok(vec![Share { worker: None, units: units.to_vec() }]);
     let Some(placement) = &context.placement else { return all_local() };
-    let mut placed: Vec<usize> = partitions.iter().copied().map(partition_of).collect();
-    placed.sort_unstable();
-    placed.dedup();
+    let placed = partitions_of_units(units.iter().copied());
     let mut snapshot = None;
     if is_history(scan.range.start_ms, context.query.clock().now_ms()) {
         snapshot = placement.on_query_nodes(&context.query.tenant, &placed, lost).map_err(fail)?;
@@ -104,9 +102,9 @@ fn assign(context: &SqlContext, scan: &TableScan, partitions: &[usize], lost: &[
     }
     let Some(snapshot) = snapshot else { return all_local() };
     let own = placement.local_worker();
-    let shares = snapshot.divide(partitions.iter().copied()).into_iter().map(|share| Share {
+    let shares = snapshot.divide(units.iter().copied()).into_iter().map(|share| Share {
         worker: Some(share.worker).filter(|worker| Some(worker) != own.as_ref()),
-        partitions: share.partitions.to_vec(),
+        units: share.units.to_vec(),
     });
     Ok(shares.collect())
 }
@@ -126,7 +124,7 @@ impl fmt::Display for Scans {
             Some(Buckets::Every(width_ms)) => write!(f, ", aggregated per {}", format_ms(*width_ms))?,
             None => {}
         }
-        let remote = self.shares.iter().filter(|share| share.worker.is_some()).map(|share| share.partitions.len());
+        let remote = self.shares.iter().filter(|share| share.worker.is_some()).map(|share| share.units.len());
         write!(f, ", remote_partitions={}", remote.sum::<usize>())
     }
 }

@@ -5,10 +5,11 @@ use std::sync::mpsc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use pharos_model::PartitionId;
 
 use crate::source::{
-    ChangesSince, Estimate, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch, SeriesSamples,
-    SeriesSource, TrackedRange,
+    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch,
+    SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// Number of series in the only batch of the only partition.
@@ -53,17 +54,13 @@ impl SeriesSource for GatedSource {
         1
     }
 
-    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        _request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selection = |_: &usize| Box::new(GatedSelection(self.batch.lock().take())) as Box<dyn Selection>;
-        Ok(partitions.iter().map(selection).collect())
+    async fn select(&self, units: &[ReadUnit], _request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selection = |_: &ReadUnit| Box::new(GatedSelection(self.batch.lock().take())) as Box<dyn Selection>;
+        Ok(units.iter().map(selection).collect())
     }
 
     async fn track_changes(

@@ -19,8 +19,8 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http::HeaderMap;
 use parking_lot::Mutex;
-use pharos_model::Clock;
 use pharos_model::partition::NoReplica;
+use pharos_model::{Clock, PartitionId};
 
 use super::{SplitSource, random};
 use crate::distributed::{
@@ -119,7 +119,7 @@ fn worker_id(at: usize) -> WorkerId {
 
 impl Placement for Cluster {
     /// Returns the placement. A call without lost workers marks the start of a new query.
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         if let (Some(victims), []) = (&self.state.victims, lost) {
             let drawn = random(self.state.seed, victims.queries.fetch_add(1, Ordering::Relaxed));
             let worker = worker_id(drawn as usize % WORKERS);

@@ -4,13 +4,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use pharos_model::TimestampMs;
+use pharos_model::{PartitionId, TimestampMs};
 
 use super::random;
 use crate::memory_source::MemorySource;
 use crate::source::{
-    ChangesSince, Estimate, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch, SeriesSamples,
-    SeriesSource, TrackedRange,
+    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch,
+    SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// Maximum time, in half minutes since the epoch, of the split between the simulated data files and the head.
@@ -43,20 +43,16 @@ impl SeriesSource for SplitSource {
         self.memory.partitions()
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         self.memory.partition_of(era, request)
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        if let Some(foreign) = partitions.iter().find(|partition| !self.held.contains(partition)) {
-            return Err(ReadError::Stopped(format!("partition {foreign} is not held here")));
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        if let Some(foreign) = units.iter().find(|unit| !self.held.contains(&usize::from(unit.partition().0))) {
+            return Err(ReadError::Stopped(format!("partition {foreign:?} is not held here")));
         }
         let boundary = self.boundary();
-        let whole = self.memory.select(partitions, request).await?;
+        let whole = self.memory.select(units, request).await?;
         Ok(whole.into_iter().map(|whole| Box::new(SplitSelection { whole, boundary }) as Box<dyn Selection>).collect())
     }
 

@@ -29,7 +29,7 @@ use tempfile::TempDir;
 
 use crate::memory_source::MemorySource;
 use crate::source::{
-    AllPartitions, Local, ReadError, Readers, SampleColumns, SelectRequest, SeriesSamples, SeriesSource,
+    AllPartitions, Local, ReadError, Readers, SampleColumns, SelectRequest, SeriesSamples, SeriesSource, UnitSet,
 };
 
 /// Most scripts have a sample every 30 or 60 s, so each block holds a few samples and the head holds the newest.
@@ -149,9 +149,10 @@ async fn route(
         start_timestamps: true,
         downsampling: None,
     };
-    let (layouts, partitions) = (schedule.clone().of_wide_tenant(&tenant), Vec::from_iter(0..memory.partitions()));
+    let (layouts, units) =
+        (schedule.clone().of_wide_tenant(&tenant), Vec::from_iter(UnitSet::all(0, memory.partitions())));
     let (mut records, mut scratch) = (BTreeMap::new(), SampleColumns::default());
-    for mut selection in memory.select(&partitions, &all).await? {
+    for mut selection in memory.select(&units, &all).await? {
         while let Some(batch) = selection.next_batch().await? {
             for i in 0..batch.len() {
                 let labels = LabelSet::from_canonical(batch.label_bytes(i)).expect("labels of the source");
@@ -206,14 +207,14 @@ impl Readers for Stores {
         self.schedule.clone()
     }
 
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         self.readers.readers(partitions).await
     }
 }
 
 #[async_trait]
 impl AllPartitions for Stores {
-    fn reads_in_place(&self, _: usize) -> bool {
+    fn reads_in_place(&self, _: PartitionId) -> bool {
         true
     }
 
@@ -237,7 +238,7 @@ impl AllPartitions for Stores {
 
 #[async_trait]
 impl AllPartitions for WithoutReplicas {
-    fn reads_in_place(&self, _: usize) -> bool {
+    fn reads_in_place(&self, _: PartitionId) -> bool {
         false
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use async_trait::async_trait;
-use pharos_model::{Layouts, Schedule, TenantId};
+use pharos_model::{Layouts, PartitionId, Schedule, TenantId};
 
 use super::reader::PartitionReader;
 use crate::read::ReadError;
@@ -36,9 +36,13 @@ pub trait Readers: fmt::Debug + Send + Sync {
     }
     /// Returns a reader for each partition that sees all writes acknowledged before this call. Fails with
     /// [`ReadError::Elsewhere`] if this node cannot guarantee that for a partition.
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError>;
+    async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError>;
     /// Returns readers like [`Self::readers`] that also know the tenant's current manifests.
-    async fn readers_for(&self, tenant: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers_for(
+        &self,
+        tenant: &TenantId,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<PartitionReader>, ReadError> {
         PartitionReader::with_current_manifests(self.readers(partitions).await?, tenant).await
     }
 }
@@ -49,12 +53,12 @@ impl Readers for Vec<PartitionReader> {
         Schedule::fixed(self.len() as u16)
     }
 
-    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
-        Ok(partitions.iter().map(|partition| self[*partition].clone()).collect())
+    async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
+        Ok(partitions.iter().map(|partition| self[usize::from(partition.0)].clone()).collect())
     }
 
     /// The readers look up manifests themselves, unless they already know them.
-    async fn readers_for(&self, _: &TenantId, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+    async fn readers_for(&self, _: &TenantId, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         self.readers(partitions).await
     }
 }

@@ -19,7 +19,7 @@ use pharos_model::vector::Point;
 use pharos_model::{Clock as _, FloatHistogram, LabelSet, Supervisor, TenantId, TimeRange, TimestampMs};
 use pharos_promql::series::{SequenceValue, SeriesDescription};
 use pharos_promql::{ParserOptions, parse_series_description};
-use pharos_query::source::{SampleColumns, SelectRequest};
+use pharos_query::source::{SampleColumns, SelectRequest, UnitSet};
 use pharos_query::{Engine, EngineOptions};
 use pharos_rules::check::{UnknownKeys, read_groups};
 use pharos_rules::evaluate::EvaluationContext;
@@ -205,8 +205,8 @@ impl Bench {
             downsampling: None,
         };
         let (mut all, mut scratch) = (Samples::new(), SampleColumns::default());
-        for partition in 0..self.node.source().partitions() {
-            for mut selection in self.node.source().select(&[partition], &request).await.unwrap() {
+        for unit in UnitSet::all(0, self.node.source().partitions()) {
+            for mut selection in self.node.source().select(&[unit], &request).await.unwrap() {
                 while let Some(batch) = selection.next_batch().await.unwrap() {
                     for at in 0..batch.len() {
                         let labels = LabelSet::from_canonical(batch.label_bytes(at)).unwrap();

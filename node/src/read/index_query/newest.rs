@@ -6,7 +6,7 @@ use pharos_memory::Account;
 use pharos_model::sample::is_stale;
 use pharos_model::{FloatHistogram, LabelSet, TimestampMs};
 use pharos_query::QueryError;
-use pharos_query::source::{Local, SeriesSamples, SeriesSource, partitions_of};
+use pharos_query::source::{Local, ReadUnit, SeriesSamples, SeriesSource, UnitSet, partitions_of};
 use pharos_storage::select::{PartitionReader, SampleColumns, SelectRequest};
 
 use super::labels_bytes;
@@ -56,7 +56,7 @@ pub(super) async fn of_all(
     select: &SelectRequest,
     memory: &Account,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
-    let positions: Vec<usize> = (0..readers.len()).collect();
+    let positions: Vec<ReadUnit> = UnitSet::all(0, readers.len()).collect();
     of_units(&Local::new(Arc::new(readers.to_vec())), &positions, select, memory).await
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn of_source(
 
 async fn of_units(
     source: &dyn SeriesSource,
-    mut left: &[usize],
+    mut left: &[ReadUnit],
     select: &SelectRequest,
     memory: &Account,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {

@@ -82,7 +82,7 @@ fn decode_request(bytes: &[u8]) -> Result<Request<'_>, Malformed> {
 pub async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
     let malformed = |error: Malformed| rejected(error.to_string());
     let partition = decode_request(&request).map_err(malformed)?.partition;
-    let readers = local.readers(&[usize::from(partition.0)]).await.map_err(|error| rejected(error.to_string()))?;
+    let readers = local.readers(&[partition]).await.map_err(|error| rejected(error.to_string()))?;
     let found = tokio::task::spawn_blocking(move || {
         let Request { tenant, series, .. } = decode_request(&request).map_err(malformed)?;
         let exist = readers[0].partition().has_series(&tenant, series.into_iter());

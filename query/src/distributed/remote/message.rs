@@ -11,6 +11,7 @@ use url::Url;
 use uuid::Uuid;
 
 use crate::distributed::fragment::Settings;
+use crate::source::ReadUnit;
 use crate::table_scan::TableScan;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
@@ -28,7 +29,7 @@ pub(super) struct ScanRequest {
     pub settings: Settings,
     pub scope: Option<ReadScope>,
     pub scan: TableScan,
-    pub partitions: Vec<usize>,
+    pub units: Vec<ReadUnit>,
 }
 
 /// A plan fragment, which the worker stores for its tasks.
@@ -59,7 +60,7 @@ struct Header {
 }
 
 wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan) });
-wire_struct!(ScanRequest { settings, scope, scan, partitions });
+wire_struct!(ScanRequest { settings, scope, scan, units });
 wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, begun_ns });
 wire_struct!(TaskRequest { key, partition });
 wire_struct!(Header { name, value });

@@ -21,7 +21,7 @@ use crate::distributed::worker::Worker;
 use crate::error::{QueryError, fail};
 use crate::exec::{QueryContext, QueryReport};
 use crate::fetch_limits::Fetched;
-use crate::placement::WorkerPartitions;
+use crate::placement::WorkerUnits;
 use crate::table_scan::{Chunk, ChunkWriter, TableScan, produce};
 use crate::wire::{WireFormat, wire_enum};
 
@@ -50,7 +50,7 @@ impl Message {
 /// Runs a scan on a worker, and passes its chunks on.
 pub(crate) async fn scan_on_worker(
     transport: &dyn Transport,
-    share: &WorkerPartitions,
+    share: &WorkerUnits,
     scan: &TableScan,
     query: &QueryContext,
     out: &mut ChunkWriter,
@@ -60,7 +60,7 @@ pub(crate) async fn scan_on_worker(
         settings: Settings::of(query),
         scope: query.scope().cloned(),
         scan: scan.clone(),
-        partitions: share.partitions.to_vec(),
+        units: share.units.to_vec(),
     });
     let pieces = transport.stream(&share.worker, request.to_bytes()).await.map_err(lost)?;
     let mut batches = pin!(rows::read(pieces));
@@ -79,8 +79,8 @@ pub(crate) async fn scan_on_worker(
 
 impl Worker {
     pub(super) fn scan_table(&self, request: ScanRequest) -> Result<ByteStream> {
-        let ScanRequest { settings, scope, scan, partitions } = request;
-        self.check(&partitions).map_err(fail)?;
+        let ScanRequest { settings, scope, scan, units } = request;
+        self.check(&units).map_err(fail)?;
         let mut query = settings.context(&self.worker_context)?;
         if let Some(scope) = scope {
             query.restrict(scope);
@@ -92,7 +92,7 @@ impl Worker {
             if reading.scope().is_some() {
                 reading.source.refresh_layouts().await.map_err(fail)?;
             }
-            scan.read(&reading, &partitions, &reading.reserve_result(), &mut out).await
+            scan.read(&reading, &units, &reading.reserve_result(), &mut out).await
         });
         let batches = stream::unfold(Some((chunks, query)), move |state| async move {
             let (mut chunks, query) = state?;

@@ -17,8 +17,9 @@ impl SeriesSource for Lagging {
         self.inner.partitions()
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
-        Some((self.inner.partition_of(era, request)? + usize::from(self.layout_epoch() == 0)) % self.partitions())
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
+        let PartitionId(right) = self.inner.partition_of(era, request)?;
+        Some(PartitionId((right + u16::from(self.layout_epoch() == 0)) % self.partitions() as u16))
     }
 
     fn layout_epoch(&self) -> u64 {
@@ -30,17 +31,13 @@ impl SeriesSource for Lagging {
         Ok(())
     }
 
-    async fn catch_up(&self, _: &TenantId, _: &[usize]) -> Result<(), ReadError> {
+    async fn catch_up(&self, _: &TenantId, _: &[PartitionId]) -> Result<(), ReadError> {
         self.refresh_layouts().await
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.refresh_layouts().await?;
-        self.inner.select(partitions, request).await
+        self.inner.select(units, request).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

@@ -11,7 +11,7 @@ use pharos_model::TenantId;
 
 use super::{Explained, OnWorker};
 use crate::distributed::boundary::leaf_of;
-use crate::distributed::{ReceiveExec, WorkerPartitions};
+use crate::distributed::{ReceiveExec, WorkerUnits};
 use crate::exec::operator_exec::{OperatorExec, Stage};
 use crate::exec::{OperatorStats, OperatorTotals, measured, request_of};
 use crate::plan::{Op, PlanEstimate};
@@ -21,7 +21,7 @@ use crate::source::SelectRequest;
 pub(super) struct Read {
     pub request: SelectRequest,
     /// The worker and partitions that serve the read, or `None` if the coordinator does.
-    pub share: Option<WorkerPartitions>,
+    pub share: Option<WorkerUnits>,
 }
 
 /// Where a part of a plan runs.
@@ -110,7 +110,7 @@ impl Tree {
                 self.operator(node, figures, |tree, child| tree.explained(child, location, given))
             }
             Node::Received(received) => {
-                let of_task = |(task, share): (usize, WorkerPartitions)| {
+                let of_task = |(task, share): (usize, WorkerUnits)| {
                     let mut given = received.figures(task).into();
                     let part = self.explained(received.children()[0], Location::Task(task), &mut given);
                     (share, part)
@@ -147,9 +147,9 @@ impl Tree {
 }
 
 /// Merges the trees of several workers, which all have the same shape.
-fn merged(parts: Vec<(WorkerPartitions, Explained)>) -> Explained {
+fn merged(parts: Vec<(WorkerUnits, Explained)>) -> Explained {
     let mut merged = Explained::default();
-    let mut below: Vec<Vec<(WorkerPartitions, Explained)>> = Vec::new();
+    let mut below: Vec<Vec<(WorkerUnits, Explained)>> = Vec::new();
     for (share, part) in parts {
         let Explained { operator, detail, estimated, measured, children, .. } = part;
         below.resize_with(children.len(), Vec::new);

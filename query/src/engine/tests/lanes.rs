@@ -75,21 +75,17 @@ impl SeriesSource for Rendezvous {
         1
     }
 
-    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, _era: usize, _request: &SelectRequest) -> Option<PartitionId> {
         None
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        _request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, units: &[ReadUnit], _request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let (state, series_count) = (&self.state, self.series_count);
-        let selection = |_: &usize| {
+        let selection = |_: &ReadUnit| {
             let selection = MeetingSelection { state: Arc::clone(state), series_count, batches: 2 };
             Box::new(selection) as Box<dyn Selection>
         };
-        Ok(partitions.iter().map(selection).collect())
+        Ok(units.iter().map(selection).collect())
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

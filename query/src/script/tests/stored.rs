@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use pharos_model::{Schedule, TenantId, TimestampMs};
+use pharos_model::{PartitionId, Schedule, TenantId, TimestampMs};
 use tokio::sync::Mutex;
 
 use crate::memory_source::MemorySource;
-use crate::source::{ChangesSince, Local, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange};
+use crate::source::{
+    ChangesSince, Local, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, UnitSet,
+};
 use crate::testing::stores::Stores;
 
 /// A store with the samples of a [`MemorySource`]. It is rebuilt whenever they change.
@@ -27,7 +29,7 @@ impl Stored {
         let mut built = self.built.lock().await;
         let everything = TrackedRange {
             tenant: TenantId::anonymous(),
-            partitions: (0..self.memory.partitions()).collect(),
+            units: UnitSet::all(0, self.memory.partitions()).collect(),
             until_ms: TimestampMs::MAX,
         };
         let since = built.as_ref().map(|(revision, _)| revision);
@@ -51,17 +53,13 @@ impl SeriesSource for Stored {
         self.schedule.era_at(ts)
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         let layout = self.schedule.clone().of_wide_tenant(&request.tenant).in_era(era);
-        layout.of_matchers(&request.tenant, &request.matchers).map(|only| only.0.into())
+        layout.of_matchers(&request.tenant, &request.matchers)
     }
 
-    async fn select(
-        &self,
-        partitions: &[usize],
-        request: &SelectRequest,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.source().await?.select(partitions, request).await
+    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.source().await?.select(units, request).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

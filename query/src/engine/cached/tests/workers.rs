@@ -1,6 +1,7 @@
 //! Tests of caching results that were read by workers.
 
 use async_trait::async_trait;
+use pharos_model::PartitionId;
 use pharos_model::partition::NoReplica;
 
 use super::*;
@@ -8,7 +9,9 @@ use crate::QueryError;
 use crate::distributed::{
     Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Worker, WorkerChannel, WorkerId,
 };
-use crate::source::{ChangesSince, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange};
+use crate::source::{
+    ChangesSince, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
+};
 use crate::testing::Cluster;
 
 /// Workers over the same series, any of which can read every partition.
@@ -41,7 +44,7 @@ impl Movable {
 }
 
 impl Placement for Movable {
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         // Each worker is the fallback for the other.
         let stand_ins = [worker("a"), worker("b")];
         let in_order = |first: &WorkerId| {
@@ -174,7 +177,7 @@ struct AtHome {
 }
 
 impl Placement for AtHome {
-    fn snapshot(&self, partitions: &[usize], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+    fn snapshot(&self, partitions: &[PartitionId], lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         let snapshot = self.movable.snapshot(partitions, lost)?;
         let is_here = |snapshot: &PlacementSnapshot| snapshot.shares().iter().all(|share| share.worker == worker("a"));
         Ok(snapshot.filter(|snapshot| !is_here(snapshot)))
@@ -198,11 +201,11 @@ impl SeriesSource for Lacking {
         self.source.partitions()
     }
 
-    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<usize> {
+    fn partition_of(&self, era: usize, request: &SelectRequest) -> Option<PartitionId> {
         self.source.partition_of(era, request)
     }
 
-    async fn select(&self, _: &[usize], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(&self, _: &[ReadUnit], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         Err(self.error.clone())
     }
 

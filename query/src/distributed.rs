@@ -11,8 +11,8 @@
 //! - `channel` and `worker` are the two ends of the connection. A transport implements [`Channels`].
 //!
 //! Joins, sorts and other operators that need all rows run on the coordinator, the node that received the query. If a
-//! worker is lost, the query fails with [`crate::QueryError::Worker`]. The engine then retries it once without that
-//! worker, before any result has been returned.
+//! worker is lost, the query fails with [`crate::QueryError::Worker`]. Its [`crate::read_plan`] then retries it once
+//! without that worker, before any result has been returned.
 
 pub(crate) mod boundary;
 mod channel;

@@ -22,6 +22,7 @@ pub mod memory;
 pub mod placement;
 pub mod plan;
 mod point;
+pub mod read_plan;
 mod read_unit;
 pub mod resolution;
 pub mod results_cache;

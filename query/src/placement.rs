@@ -5,13 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use pharos_model::partition::NoReplica;
-use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId};
 use url::Url;
 
 use crate::read_unit::ReadUnit;
-
-/// Reads that reach further back than this go to query nodes, if there are any.
-const HISTORY_AGE_MIN_MS: i64 = 24 * 3_600_000;
 
 /// A worker's name, which appears in errors. It consists of letters, digits, `.`, `-` and `_`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -69,11 +66,6 @@ pub trait Placement: fmt::Debug + Send + Sync {
     ) -> Result<Option<PlacementSnapshot>, NoReplica> {
         Ok(None)
     }
-}
-
-/// Returns whether a read that starts at `start_ms` is for query nodes.
-pub(crate) fn is_history(start_ms: TimestampMs, now_ms: TimestampMs) -> bool {
-    now_ms.saturating_sub(start_ms) > HISTORY_AGE_MIN_MS
 }
 
 /// A placement in which replicas do not move.

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use pharos_model::partition::NoReplica;
 use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
+use pharos_query::QueryError;
+use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{AllPartitions, ReadError, Readers, SelectRequest};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::client::{download_bytes, method, rejected};
@@ -16,6 +19,8 @@ use pharos_storage::manifest::{Catalog, MatcherText};
 use pharos_storage::select::{HEAD_COPY_BYTES_MAX, HeadCopy};
 use prometheus::{IntCounter, Registry};
 use serde::{Deserialize, Serialize};
+
+use crate::read::workers::worker_of;
 
 #[derive(Debug)]
 pub(crate) struct ClusterPartitions {
@@ -76,18 +81,26 @@ impl AllPartitions for ClusterPartitions {
         request: &SelectRequest,
         filter: Option<&SeriesFilter>,
     ) -> Result<HeadCopy, ReadError> {
-        let mut reasons = Vec::new();
-        for node in self.locator.replicas_by_preference(partition) {
+        let replicas = self.locator.replicas_by_preference(partition);
+        let choose = |plan: &ReadPlan| {
+            let node = replicas.iter().find(|node| !plan.has_lost(&worker_of(**node)));
+            node.copied().ok_or(NoReplica { partition: partition.0.into() })
+        };
+        let (mut plan, mut reasons) = (ReadPlan::new(ReadKind::HeadCopy, None), Vec::new());
+        let mut next = choose(&plan).ok();
+        while let Some(node) = next {
             let copied = if node == self.locator.own {
                 copy_local(&self.local, partition, request, filter).await.map_err(|error| error.to_string())
             } else {
                 let request = CopyRequest::new(partition, request, filter);
                 self.download(node, &request).await.map_err(|error| error.to_string())
             };
-            match copied {
+            let reason = match copied {
                 Ok(copy) => return Ok(copy),
-                Err(reason) => reasons.push(reason),
-            }
+                Err(reason) => reason,
+            };
+            reasons.push(reason.clone());
+            next = plan.retry(QueryError::Worker { worker: worker_of(node), reason }, choose).await.ok();
         }
         reasons.dedup();
         Err(ReadError::Stopped(format!(

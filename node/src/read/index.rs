@@ -2,15 +2,17 @@
 //! statistics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::future::join_all;
 use pharos_model::partition::NoReplica;
-use pharos_model::{Exemplar, LabelSet, NodeId, PartitionId, StringList};
+use pharos_model::{Exemplar, LabelSet, PartitionId, StringList};
 use pharos_query::QueryError;
+use pharos_query::placement::WorkerPartitions;
+use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{ReadError, Readers};
 use pharos_replica::local_partitions::LayoutVersion;
 use pharos_replica::peers::client::{self, DownloadError, method};
-use tracing::warn;
 
 use crate::Node;
 pub(crate) use crate::read::head_stats::HeadStats;
@@ -18,13 +20,17 @@ use crate::read::head_stats::HeadStatsTotals;
 use crate::read::index_query::{FindAnswer, IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query};
 pub use crate::read::index_query::{IndexRequest, Newest, NewestValue};
 use crate::read::label_counts::LabelCounts;
-use crate::read::workers::worker_of;
+use crate::read::workers::{WorkerPlacement, node_of, worker_of};
 
-/// Number of node failures that one request tolerates.
-const FAILED_NODES_MAX: usize = 2;
 /// Minimum number of entries per list to request from each partition. An entry that is large in total need not be large
 /// in every partition.
 const PARTITION_COUNTS_MIN: usize = 1_000;
+
+/// The nodes of one attempt, and the layouts by which their partitions were chosen.
+struct Assignment {
+    shares: Vec<WorkerPartitions>,
+    version: LayoutVersion,
+}
 
 impl Node {
     /// Returns the sorted label names of the matching series.
@@ -132,69 +138,67 @@ impl Node {
         Ok(all)
     }
 
-    /// Runs the query on one replica of each partition. If a node fails, retries without it.
+    /// Runs the query on one replica of each partition, with the retries of its read plan.
     async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
-        let (mut lost, mut is_refreshed) = (Vec::new(), false);
+        let placement = self.member.as_ref().map(|_| Arc::new(WorkerPlacement(self.local.locator.clone())) as _);
+        let mut plan = ReadPlan::new(ReadKind::Lookup, placement).with_layouts(Arc::clone(&self.source));
+        let mut assignment = self.assign(&plan, asked)?;
         loop {
-            // After a refresh, the layouts cover all writes that were acknowledged before the request.
-            let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
-            let version = if is_refreshed { newest } else { self.local.layout_version() };
-            let shares = self.shares(asked, &lost)?;
-            let asking = shares.iter().map(|(node, partitions)| self.find_at(*node, what, asked, partitions, version));
-            let mut answers = Vec::new();
-            let mut failed = None;
-            for (answer, (node, _)) in join_all(asking).await.into_iter().zip(&shares) {
-                match answer {
-                    Ok(found) => answers.extend(found),
-                    // Retrying on another node does not help with a memory error or a lost quorum.
-                    Err(error @ (QueryError::Memory(_) | QueryError::Read(ReadError::Stopped(_)))) => {
-                        return Err(error);
-                    }
-                    Err(error) => failed = Some((*node, error)),
-                }
+            match self.find_once(what, asked, &assignment).await {
+                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, asked)).await?,
+                found => return found,
             }
-            let Some((node, error)) = failed else { return Ok(answers) };
-            drop(answers);
             asked.memory.clear();
-            if matches!(error, QueryError::OutdatedLayout { .. }) && !std::mem::replace(&mut is_refreshed, true) {
-                self.local.refresh_layouts().await?;
-                continue;
-            }
-            lost.push(node);
-            if lost.len() > FAILED_NODES_MAX || self.shares(asked, &lost).is_err() {
-                return Err(error);
-            }
-            warn!(node = %worker_of(node), %error, "request for labels or series retried without a node that failed");
         }
     }
 
-    /// Returns the partitions to request from each node, without those that cannot match.
-    fn shares(&self, asked: &IndexRequest, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+    /// Chooses the partitions to request from each node, without those that cannot match.
+    fn assign(&self, plan: &ReadPlan, asked: &IndexRequest) -> Result<Assignment, NoReplica> {
+        let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
+        let version = if plan.is_refreshed() { newest } else { self.local.layout_version() };
         let partitions: Vec<PartitionId> = match self.local.layouts(&asked.tenant) {
             Some(layouts) => asked.partitions(&layouts).into_iter().collect(),
             None => self.local.partitions().collect(),
         };
-        match &self.member {
-            None if !partitions.is_empty() => Ok(vec![(self.id(), partitions)]),
-            _ => self.local.locator.shares(partitions, lost),
+        let shares = match plan.assign(&partitions)? {
+            Some(snapshot) => snapshot.shares().to_vec(),
+            None if partitions.is_empty() => Vec::new(),
+            None => vec![WorkerPartitions::new(worker_of(self.id()), partitions)],
+        };
+        Ok(Assignment { shares, version })
+    }
+
+    async fn find_once(
+        &self,
+        what: &IndexQuery,
+        asked: &IndexRequest,
+        assignment: &Assignment,
+    ) -> Result<Vec<IndexResult>, QueryError> {
+        let calls = assignment.shares.iter().map(|share| self.find_at(share, what, asked, assignment.version));
+        let (mut all, mut failed) = (Vec::new(), None);
+        for result in join_all(calls).await {
+            match result {
+                Ok(found) => all.extend(found),
+                // These come before the failure of another node, because a retry does not help with them.
+                Err(error @ (QueryError::Memory(_) | QueryError::Read(ReadError::Stopped(_)))) => return Err(error),
+                Err(error) => failed = Some(error),
+            }
         }
+        failed.map_or(Ok(all), Err)
     }
 
     async fn find_at(
         &self,
-        node: NodeId,
+        share: &WorkerPartitions,
         what: &IndexQuery,
         asked: &IndexRequest,
-        partitions: &[PartitionId],
         version: LayoutVersion,
     ) -> Result<Vec<IndexResult>, QueryError> {
+        let (node, partitions) = (node_of(&share.worker).expect("the placement names nodes"), &share.partitions);
         if node == self.id() {
             let found = run_index_query(&self.local, what, asked, partitions).await?;
-            return self
-                .local
-                .check_layouts(version, partitions)
-                .map(|()| found)
-                .map_err(|_| QueryError::OutdatedLayout { worker: None });
+            self.local.check_layouts(version, partitions).map_err(|_| QueryError::OutdatedLayout { worker: None })?;
+            return Ok(found);
         }
         let question = WireRequest::new(what, asked, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };

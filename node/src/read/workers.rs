@@ -26,7 +26,7 @@ pub(crate) fn worker_of(node: NodeId) -> WorkerId {
     WorkerId::new(&node.to_string()).expect("hexadecimal digits")
 }
 
-fn node_of(worker: &WorkerId) -> Option<NodeId> {
+pub(super) fn node_of(worker: &WorkerId) -> Option<NodeId> {
     worker.as_str().parse().ok()
 }
 

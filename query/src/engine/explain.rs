@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_memory::MemoryKind;
 use pharos_model::duration::format_ms;
-use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_model::{TenantId, TimestampMs};
 
 use self::tree::{Read, Tree, reads};
+use super::partitions::Assignment;
 use super::run::{PlannedQuery, QueryRun};
 use super::{Engine, Expression, PHASE_EVALUATION, QueryOptions, QueryRange, Times, over_time};
-use crate::distributed::{PlacementSnapshot, WorkerId, estimate_on_worker};
+use crate::distributed::{WorkerId, estimate_on_worker};
 use crate::error::QueryError;
 use crate::exec::{OperatorTotals, QueryContext, raw_request};
 use crate::lower::Lowered;
@@ -94,35 +95,33 @@ impl Engine {
 }
 
 impl QueryRun<'_> {
-    /// Explains the query. As with a normal query, if a worker is lost or the local read fails, it retries once without
-    /// that node.
+    /// Explains the query, with the retries of a normal query.
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
         let (_, lowered) = self.lowered().await?;
-        let partitions = self.partitions_of_query(&lowered.query);
-        let first =
-            self.explain_on(&lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?, analyze).await;
-        let lost = first.as_ref().err().and_then(|error| self.worker_to_exclude(error));
-        let Some(worker) = lost else { return first };
-        match self.snapshot(&lowered.query, &partitions, std::slice::from_ref(&worker)) {
-            Ok(snapshot) => self.explain_on(&lowered, &partitions, snapshot, analyze).await,
-            Err(_) => first,
+        let mut plan = self.read_plan(&lowered.query);
+        let mut assignment = self.assign(&plan, &lowered.query)?;
+        loop {
+            match self.explain_on(&lowered, assignment, analyze).await {
+                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, &lowered.query)).await?,
+                explained => return explained,
+            }
         }
     }
 
     async fn explain_on(
         &self,
         lowered: &Lowered,
-        partitions: &[PartitionId],
-        snapshot: Option<PlacementSnapshot>,
+        assignment: Assignment,
         analyze: bool,
     ) -> Result<Explanation, QueryError> {
+        let Assignment { partitions, snapshot } = assignment;
         let mut query = self.context(snapshot);
         query.measures = analyze;
         let query = Arc::new(query);
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
-        self.catch_up(&query, partitions).await?;
+        self.catch_up(&query, &partitions).await?;
         let prepared = self.prepare(lowered.query.clone(), &query).await?;
         let estimates = try_join_all(self.reads(&prepared, &query).into_iter().map(|read| self.estimate(read))).await?;
         let begun = self.now();

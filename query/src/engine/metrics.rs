@@ -20,7 +20,7 @@ pub struct Metrics {
     pub(super) queued: IntGaugeVec,
     pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
-    retries: IntCounter,
+    pub(super) retries: IntCounter,
     pub(super) background: IntCounter,
     pub(super) demotions: IntCounter,
     pub(super) inline_plans: IntCounter,
@@ -139,11 +139,6 @@ impl Metrics {
 
     pub(super) fn read(&self, samples: u64) {
         self.samples.inc_by(samples);
-    }
-
-    /// Counts a query retry.
-    pub(super) fn retried(&self) {
-        self.retries.inc();
     }
 
     fn parts(&self) -> [&dyn Collector; 13] {

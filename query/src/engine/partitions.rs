@@ -1,22 +1,31 @@
 //! Finds the partitions that a query reads, so that it waits for them once and avoids workers that it does not need.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use pharos_model::partition::NoReplica;
 use pharos_model::{Matcher, PartitionId, TimestampMs};
 
-use super::QueryOrigin;
 use super::run::QueryRun;
-use crate::distributed::{PlacementSnapshot, WorkerId};
+use super::{Engine, QueryOrigin};
+use crate::distributed::PlacementSnapshot;
 use crate::error::QueryError;
 use crate::exec::{QueryContext, leaf_request, raw_request};
 use crate::functions::Grid;
-use crate::placement::is_history;
 use crate::plan::{Op, Plan, Query, Scan, SubqueryWindow};
+use crate::read_plan::{ReadKind, ReadPlan};
 use crate::source::{ScopedSource, partitions_since};
+
+/// What one attempt of a query reads, and where.
+pub(super) struct Assignment {
+    pub partitions: Vec<PartitionId>,
+    /// `None` if this node reads all of `partitions`.
+    pub snapshot: Option<PlacementSnapshot>,
+}
 
 impl QueryRun<'_> {
     /// Returns the partitions that a query can read, in ascending order.
-    pub(super) fn partitions_of_query(&self, query: &Query) -> Vec<PartitionId> {
+    fn partitions_of_query(&self, query: &Query) -> Vec<PartitionId> {
         let from_ms = self.unless_one_era(|| self.start_of_query(query));
         match query {
             Query::Rows(plan) | Query::Subquery { inner: plan, .. } => self.partitions_since(plan, from_ms),
@@ -84,29 +93,25 @@ impl QueryRun<'_> {
         start_ms
     }
 
-    /// Returns the workers of a query, or `None` if this node would read all of `partitions` anyway.
-    pub(super) fn snapshot(
-        &self,
-        query: &Query,
-        partitions: &[PartitionId],
-        lost: &[WorkerId],
-    ) -> Result<Option<PlacementSnapshot>, QueryError> {
-        let Some(workers) = &self.engine.workers else { return Ok(None) };
-        let placement = &workers.placement;
-        // Workers are chosen for all partitions of the tenant, because the results cache tracks changes in all of them.
-        let of_tenant = || self.partitions_matching(&[], TimestampMs::MIN);
+    pub(super) fn read_plan(&self, query: &Query) -> ReadPlan {
+        let Engine { workers, source, metrics, clock, .. } = self.engine;
+        let plan = ReadPlan::new(ReadKind::Query, workers.as_ref().map(|workers| Arc::clone(&workers.placement)));
+        let plan = plan.with_layouts(Arc::clone(source)).with_retry_counter(metrics.retries.clone());
         // Rules stay on the replicas, so that they do not depend on nodes that come and go.
-        if placement.has_query_nodes()
-            && matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }))
-            && is_history(self.start_of_query(query), self.engine.clock.now_ms())
-            && let Some(snapshot) = placement.on_query_nodes(self.tenant, &of_tenant(), lost)?
-        {
-            return Ok(Some(snapshot));
+        match self.options.origin.as_deref() {
+            Some(QueryOrigin::HttpRequest { .. }) => {
+                plan.with_query_nodes(self.tenant, || self.start_of_query(query), clock.now_ms())
+            }
+            _ => plan,
         }
-        if placement.snapshot(partitions, lost)?.is_none() {
-            return Ok(None);
-        }
-        Ok(placement.snapshot(&of_tenant(), lost)?)
+    }
+
+    /// Chooses the partitions and the workers for one attempt.
+    pub(super) fn assign(&self, plan: &ReadPlan, query: &Query) -> Result<Assignment, NoReplica> {
+        let partitions = self.partitions_of_query(query);
+        // Workers are chosen for all partitions of the tenant, because the results cache tracks changes in all of them.
+        let snapshot = plan.assign_all(&partitions, || self.partitions_matching(&[], TimestampMs::MIN))?;
+        Ok(Assignment { partitions, snapshot })
     }
 
     /// Waits until the local partitions of a query have everything that was acknowledged before it.

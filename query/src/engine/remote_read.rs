@@ -108,7 +108,7 @@ impl QueryRun<'_> {
             begun: self.begun,
             memory: Arc::clone(&self.memory),
         };
-        let (context, evaluated) = Box::pin(run.retry_without_lost(tree, &lowered)).await?;
+        let (context, evaluated) = Box::pin(run.run_with_retries(tree, &lowered)).await?;
         let (Value::Matrix(series), _) = evaluated? else { unreachable!("samples are a matrix") };
         context.annotations.list().into_iter().for_each(|annotation| outer.annotations.add(annotation));
         Ok((series, context.take_answer_memory()))

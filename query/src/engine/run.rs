@@ -71,7 +71,7 @@ impl QueryRun<'_> {
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
             Some(evaluated) => evaluated,
-            None => self.retry_without_lost(&tree, &lowered).await?,
+            None => self.run_with_retries(&tree, &lowered).await?,
         };
         let done = self.now();
         let sorting = evaluated.as_ref().map_or(Duration::ZERO, |(_, sorting)| *sorting);

@@ -156,6 +156,7 @@ impl Statement {
             threads,
             placement: engine.workers.as_ref().map(|workers| Arc::clone(&workers.placement)),
             transport: engine.workers.as_ref().and_then(|workers| workers.channels.transport()),
+            retries: engine.metrics.retries.clone(),
         }
     }
 
@@ -246,9 +247,5 @@ impl Host for EngineHost {
 
     fn account(&self) -> Account {
         self.statement.engine.options.memory.account(MemoryKind::Query)
-    }
-
-    fn count_retry(&self) {
-        self.statement.engine.metrics.retried();
     }
 }

@@ -10,73 +10,49 @@ use futures::future::BoxFuture;
 use pharos_model::{PartitionId, TimeRange, TimestampMs};
 use pharos_promql::Expr;
 
+use super::partitions::Assignment;
 use super::run::{Evaluated, QueryRun};
 use crate::distributed::boundary::must_precompute;
-use crate::distributed::{DataVersion, PlacementSnapshot, TrackedVersion, WorkerId, track_changes_on_workers};
+use crate::distributed::{DataVersion, TrackedVersion, track_changes_on_workers};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::lower::Lowered;
 use crate::plan::{FloatBits, Op, Plan};
-use crate::source::{ReadError, ReadUnit, TrackedRange, partitions_since};
+use crate::source::{ReadUnit, TrackedRange, partitions_since};
 
 impl QueryRun<'_> {
-    /// Runs the query. If a worker is lost or the local read fails, retries once without that node. This is safe
-    /// because no partial result has been returned yet.
-    pub(super) async fn retry_without_lost(
+    /// Runs the query, and retries it as its read plan allows. This is safe because no partial result has been returned
+    /// yet.
+    pub(super) async fn run_with_retries(
         &self,
         tree: &Expr,
         lowered: &Lowered,
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
-        let mut partitions = self.partitions_of_query(&lowered.query);
-        let mut first =
-            self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
-        if matches!(first.1, Err(QueryError::OutdatedLayout { .. })) {
-            self.engine.source.refresh_layouts().await?;
-            partitions = self.partitions_of_query(&lowered.query);
-            first = self.attempt(tree, lowered, &partitions, self.snapshot(&lowered.query, &partitions, &[])?).await;
+        let mut plan = self.read_plan(&lowered.query);
+        let mut assignment = self.assign(&plan, &lowered.query)?;
+        loop {
+            let (query, evaluated) = self.attempt(tree, lowered, assignment).await;
+            let Err(error) = evaluated else { return Ok((query, evaluated)) };
+            assignment = match plan.retry(error, |plan| self.assign(plan, &lowered.query)).await {
+                Ok(assignment) => assignment,
+                Err(error) => return Ok((query, Err(error))),
+            };
         }
-        let Err(error) = &first.1 else { return Ok(first) };
-        let Some(worker) = self.worker_to_exclude(error) else { return Ok(first) };
-        // If no other replica can replace the worker, report the original error, which names it.
-        let Ok(snapshot) = self.snapshot(&lowered.query, &partitions, std::slice::from_ref(&worker)) else {
-            return Ok(first);
-        };
-        tracing::warn!(%worker, %error, "query retried without a node that failed");
-        self.engine.metrics.retried();
-        Ok(self.attempt(tree, lowered, &partitions, snapshot).await)
     }
 
-    async fn attempt(
-        &self,
-        tree: &Expr,
-        lowered: &Lowered,
-        partitions: &[PartitionId],
-        snapshot: Option<PlacementSnapshot>,
-    ) -> (Arc<QueryContext>, Evaluated) {
+    async fn attempt(&self, tree: &Expr, lowered: &Lowered, assignment: Assignment) -> (Arc<QueryContext>, Evaluated) {
+        let Assignment { partitions, snapshot } = assignment;
         let query = Arc::new(self.context(snapshot));
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
-        let evaluated = match self.catch_up(&query, partitions).await {
+        let evaluated = match self.catch_up(&query, &partitions).await {
             Ok(()) => self.answer(tree, lowered.query.clone(), &query).await,
             Err(error) => Err(error),
         };
         (query, evaluated)
-    }
-
-    /// Returns the worker to exclude when retrying after this error, or `None` if a retry cannot help.
-    pub(super) fn worker_to_exclude(&self, error: &QueryError) -> Option<WorkerId> {
-        match error {
-            QueryError::Worker { worker, .. } | QueryError::OutdatedLayout { worker: Some(worker) } => {
-                Some(worker.clone())
-            }
-            QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => {
-                self.engine.workers.as_ref()?.placement.local_worker()
-            }
-            _ => None,
-        }
     }
 
     /// Starts tracking changes to samples up to `until_ms` on the nodes that the query reads from, and returns the

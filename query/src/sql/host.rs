@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::{StringList, TimeRange, TimestampMs};
+use prometheus::IntCounter;
 use tokio::runtime::Handle;
 
 use crate::distributed::{Placement, Transport};
@@ -35,8 +36,6 @@ pub(crate) trait Host: Send + Sync {
     fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     /// Returns an account for temporary memory.
     fn account(&self) -> Account;
-    /// Counts a scan that is repeated without a node that failed.
-    fn count_retry(&self);
 }
 
 /// The arguments of `promql()`.
@@ -60,6 +59,8 @@ pub(crate) struct SqlContext {
     pub threads: Handle,
     pub placement: Option<Arc<dyn Placement>>,
     pub transport: Option<Arc<dyn Transport>>,
+    /// Counts the scans that are repeated without a node that failed.
+    pub retries: IntCounter,
 }
 
 impl fmt::Debug for SqlContext {

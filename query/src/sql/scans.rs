@@ -6,13 +6,14 @@ use std::sync::Arc;
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::memory_pool::MemoryReservation;
 use pharos_model::duration::format_ms;
+use pharos_model::partition::NoReplica;
 
 use super::host::SqlContext;
 use crate::distributed::{WorkerId, WorkerUnits, scan_on_worker};
 use crate::error::{QueryError, fail};
-use crate::placement::is_history;
+use crate::read_plan::{ReadKind, ReadPlan};
 use crate::read_unit::partitions_of_units;
-use crate::source::{ReadError, ReadUnit, partitions_of, plain_request};
+use crate::source::{ReadUnit, partitions_of, plain_request};
 use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
 
 /// The scan of one table, in shares that run in parallel.
@@ -22,6 +23,7 @@ pub(super) struct Scans {
     shares: Vec<Share>,
 }
 
+#[derive(Clone)]
 struct Share {
     /// `None` for this node.
     worker: Option<WorkerId>,
@@ -34,7 +36,7 @@ impl Scans {
         let may_match = partitions_of(&*context.query.source, &request);
         let units: Vec<ReadUnit> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();
-        for Share { worker, units } in assign(&context, &scan, &units, &[])? {
+        for Share { worker, units } in assign(&read_plan(&context, &scan), &units).map_err(fail)? {
             // A connection has a limited number of streams, and those with samples may wait for a slow client.
             let streams = if worker.is_some() && scan.buckets.is_none() { 1 } else { threads };
             let parts = units.chunks(units.len().div_ceil(streams).max(1));
@@ -57,24 +59,22 @@ impl Scans {
         })
     }
 
-    /// Reads a share. If its node fails before it has returned a row, other replicas are tried once.
+    /// Reads a share. If its node fails before it has returned a row, other replicas are tried.
     async fn read_with_retry(&self, share: &Share, memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
-        let Err(error) = self.read(share, memory, out).await else { return Ok(()) };
-        let lost = match QueryError::from_datafusion(&error, 0) {
-            QueryError::Worker { worker, .. } => Some(worker),
-            QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => {
-                self.context.placement.as_ref().and_then(|placement| placement.local_worker())
+        let (mut plan, mut shares) = (read_plan(&self.context, &self.scan), vec![share.clone()]);
+        loop {
+            let Err(error) = self.read_all(&shares, memory, out).await else { return Ok(()) };
+            if !out.rewind() {
+                return Err(error);
             }
-            _ => None,
-        };
-        let Some(worker) = lost.filter(|_| out.rewind()) else { return Err(error) };
-        let Ok(others) = assign(&self.context, &self.scan, &share.units, std::slice::from_ref(&worker)) else {
-            return Err(error);
-        };
-        tracing::warn!(%worker, %error, "SQL scan retried without a node that failed");
-        self.context.host.count_retry();
-        for other in &others {
-            self.read(other, memory, out).await?;
+            let cause = QueryError::from_datafusion(&error, 0);
+            shares = plan.retry(cause, |plan| assign(plan, &share.units)).await.map_err(|_| error)?;
+        }
+    }
+
+    async fn read_all(&self, shares: &[Share], memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
+        for share in shares {
+            self.read(share, memory, out).await?;
         }
         Ok(())
     }
@@ -88,20 +88,18 @@ impl Scans {
     }
 }
 
-/// Assigns each unit to one node that is not lost.
-fn assign(context: &SqlContext, scan: &TableScan, units: &[ReadUnit], lost: &[WorkerId]) -> Result<Vec<Share>> {
-    let all_local = || Ok(vec![Share { worker: None, units: units.to_vec() }]);
-    let Some(placement) = &context.placement else { return all_local() };
-    let placed = partitions_of_units(units.iter().copied());
-    let mut snapshot = None;
-    if is_history(scan.range.start_ms, context.query.clock().now_ms()) {
-        snapshot = placement.on_query_nodes(&context.query.tenant, &placed, lost).map_err(fail)?;
-    }
-    if snapshot.is_none() {
-        snapshot = placement.snapshot(&placed, lost).map_err(fail)?;
-    }
-    let Some(snapshot) = snapshot else { return all_local() };
-    let own = placement.local_worker();
+/// The statement has refreshed the layouts before it planned its scans.
+fn read_plan(context: &SqlContext, scan: &TableScan) -> ReadPlan {
+    let plan = ReadPlan::new(ReadKind::SqlScan, context.placement.clone()).with_retry_counter(context.retries.clone());
+    plan.with_query_nodes(&context.query.tenant, || scan.range.start_ms, context.query.clock().now_ms())
+}
+
+/// Assigns each unit to one node.
+fn assign(plan: &ReadPlan, units: &[ReadUnit]) -> Result<Vec<Share>, NoReplica> {
+    let Some(snapshot) = plan.assign(&partitions_of_units(units.iter().copied()))? else {
+        return Ok(vec![Share { worker: None, units: units.to_vec() }]);
+    };
+    let own = plan.local_worker();
     let shares = snapshot.divide(units.iter().copied()).into_iter().map(|share| Share {
         worker: Some(share.worker).filter(|worker| Some(worker) != own.as_ref()),
         units: share.units.to_vec(),

@@ -1,0 +1,53 @@
+use futures::FutureExt as _;
+
+use super::*;
+use crate::memory_source::MemorySource;
+use crate::placement::FixedPlacement;
+
+fn worker(name: &str) -> WorkerId {
+    WorkerId::new(name).unwrap()
+}
+
+/// Returns the plan of node `a` for one partition, whose replicas are `a` to `d`.
+fn plan(kind: ReadKind) -> ReadPlan {
+    let replicas = vec![["a", "b", "c", "d"].map(worker).to_vec()];
+    let placement = FixedPlacement { replicas, local_worker: Some(worker("a")) };
+    ReadPlan::new(kind, Some(Arc::new(placement))).with_layouts(Arc::new(MemorySource::new(1)))
+}
+
+/// Returns the node that is read after an error, or the text of the error to report.
+fn next(plan: &mut ReadPlan, error: QueryError) -> Result<String, String> {
+    let retried = plan.retry(error, |plan| plan.assign(&[PartitionId(0)])).now_or_never().unwrap();
+    let snapshot = retried.map_err(|error| error.to_string())?;
+    Ok(snapshot.map_or_else(|| "a".to_owned(), |snapshot| snapshot.shares()[0].worker.to_string()))
+}
+
+#[test]
+fn each_kind_tolerates_its_number_of_failed_nodes_and_then_reports_the_last() {
+    use ReadKind::{HeadCopy, Lookup, Query, SqlScan};
+    for (kind, last) in [(Query, "b"), (SqlScan, "b"), (Lookup, "c"), (HeadCopy, "d")] {
+        let (mut plan, mut node) = (plan(kind), Ok("a".to_owned()));
+        while let Ok(name) = &node {
+            node = next(&mut plan, QueryError::Worker { worker: worker(name), reason: "down".into() });
+        }
+        assert_eq!(node, Err(format!("worker {last}: down")), "{kind:?}");
+    }
+}
+
+#[test]
+fn outdated_layouts_are_refreshed_once_before_a_node_is_excluded() {
+    let (mut plan, outdated) = (plan(ReadKind::Query), QueryError::OutdatedLayout { worker: Some(worker("a")) });
+    assert_eq!(next(&mut plan, outdated.clone()).unwrap(), "a");
+    assert!(plan.is_refreshed());
+    assert_eq!(next(&mut plan, outdated).unwrap(), "b");
+}
+
+#[test]
+fn a_local_error_is_retried_only_if_another_replica_can_help() {
+    let retried = |kind, error: ReadError| next(&mut plan(kind), error.into()).ok();
+    let behind = ReadError::Elsewhere { partition: PartitionId(0), reason: "it is catching up".into() };
+    assert_eq!(retried(ReadKind::Query, behind).unwrap(), "b");
+    assert_eq!(retried(ReadKind::Lookup, ReadError::ObjectStore("unreachable".into())).unwrap(), "b");
+    assert_eq!(retried(ReadKind::Query, ReadError::ObjectStore("unreachable".into())), None);
+    assert_eq!(retried(ReadKind::Lookup, ReadError::Stopped("no quorum".into())), None);
+}

@@ -38,6 +38,7 @@ use self::admission::{RegisteredQuery, over_time};
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
 use self::gate::Gate;
+pub use self::gate::{GatedRequest, Permit, RequestGate};
 pub use self::inputs::ExpressionInputs;
 pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
@@ -240,7 +241,7 @@ impl Engine {
             threads: None,
             background_threads: None,
             loads: TenantLoads::default(),
-            gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, &metrics),
+            gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics)),
             active: ActiveQueries::default(),
             usage: MetricUsage::default(),
             log: RwLock::default(),

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use pharos_memory::{Account, MemoryKind};
-use pharos_model::metrics;
 use pharos_model::regex::{self, OverBudget};
+use pharos_model::{TenantId, metrics};
 use pharos_query::QueryError;
+use pharos_query::engine::RequestGate;
 use pharos_query::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use pharos_query::memory::{MEMORY_WAIT_MAX, MemoryWaits};
 use pharos_replica::off_thread;
-use prometheus::{IntGauge, Registry};
+use prometheus::Registry;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,12 +20,11 @@ use crate::App;
 /// The number of requests whose regular expressions are compiled at once.
 const PARSERS_MAX: usize = 4;
 
-/// Limits the number of concurrent lookups. Further lookups wait in FIFO order.
+/// Limits the number of concurrent lookups. Tenants share the limit fairly.
 #[derive(Debug)]
 pub(crate) struct LookupGate {
-    turns: Semaphore,
+    turns: RequestGate,
     parsers: Arc<Semaphore>,
-    requests: IntGauge,
 }
 
 impl LookupGate {
@@ -34,20 +34,7 @@ impl LookupGate {
             "pharos_metadata_requests",
             "Series and target metadata requests that are running or queued. Their concurrency limit equals that of queries.",
         )?;
-        Ok(Self {
-            turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)),
-            parsers: Arc::new(Semaphore::new(PARSERS_MAX)),
-            requests,
-        })
-    }
-}
-
-/// A guard that counts a request until it is dropped.
-struct Counted<'a>(&'a IntGauge);
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
+        Ok(Self { turns: RequestGate::new(concurrency_max, requests), parsers: Arc::new(Semaphore::new(PARSERS_MAX)) })
     }
 }
 
@@ -55,16 +42,15 @@ impl Drop for Counted<'_> {
 /// response is sent. If other requests hold the memory that it needs, the lookup is retried with a new account.
 pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
     app: &App,
+    tenant: &TenantId,
     work: impl Fn(Arc<Account>) -> W,
 ) -> Result<(T, Arc<Account>), QueryError> {
-    app.lookups.requests.inc();
-    let _counted = Counted(&app.lookups.requests);
+    let _counted = app.lookups.turns.count();
     let ends = Instant::now() + app.flags.query_timeout;
     let timed_out = |phase| move |_| QueryError::Timeout { phase };
     let work = &work;
     let attempt = |memory: Arc<Account>| async move {
-        let turn = timeout_at(ends, app.lookups.turns.acquire()).await.map_err(timed_out(PHASE_QUEUE))?;
-        let _turn = turn.expect("the gate is never closed");
+        let _permit = timeout_at(ends, app.lookups.turns.enter(tenant)).await.map_err(timed_out(PHASE_QUEUE))?;
         let found = timeout_at(ends, work(Arc::clone(&memory))).await.map_err(timed_out(PHASE_EVALUATION))??;
         Ok((found, memory))
     };

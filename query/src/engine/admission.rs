@@ -97,7 +97,7 @@ pub(super) struct QueryPermit<'a> {
     pub queued: Duration,
     listed: &'a Listed,
     _load: Option<Counted<'a>>,
-    _permit: Permit<'a>,
+    _permit: Permit,
 }
 
 impl Drop for QueryPermit<'_> {

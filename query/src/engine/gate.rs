@@ -1,4 +1,4 @@
-//! The limit on concurrent queries, which tenants share fairly.
+//! A limit on concurrent work, which tenants share fairly. Queries, lookups and remote reads each have their own gate.
 //!
 //! Each [`Class`] waits in its own queue, and a free permit goes to the first class that has a waiter. Each class may
 //! always run a quarter of the limit, even while the others hold all permits. No permit therefore stands idle, and no
@@ -7,14 +7,18 @@
 //! Invariants: at most the limit plus two such quarters run at once, and a class has waiters only while it has no room.
 
 mod queue;
+mod requests;
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pharos_model::TenantId;
 use prometheus::IntCounter;
 
 use self::queue::{FairQueue, Ticket};
+pub use self::requests::{GatedRequest, RequestGate};
 use super::{Metrics, QueryOrigin};
 use crate::error::QueryError;
 
@@ -39,10 +43,10 @@ impl Class {
 
 #[derive(Debug)]
 pub(super) struct Gate {
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
     /// Maximum number of waiting requests of one tenant. Waiting rules are bounded by the number of their groups.
     queued_max: Option<usize>,
-    refused: IntCounter,
+    refused: Option<IntCounter>,
 }
 
 #[derive(Debug)]
@@ -55,42 +59,44 @@ struct State {
 
 /// A place in the queue that becomes a permit. Dropping it gives up whichever it is.
 #[derive(Debug)]
-pub(super) struct Permit<'a> {
-    gate: &'a Gate,
-    tenant: &'a TenantId,
+pub struct Permit {
+    state: Arc<Mutex<State>>,
+    tenant: TenantId,
     class: Class,
     ticket: Option<Ticket>,
 }
 
 impl Gate {
-    pub(super) fn new(permits: usize, queued_max: Option<usize>, metrics: &Metrics) -> Self {
-        let queue = |class| FairQueue::new(metrics.queued.with_label_values(&[class]));
+    pub(super) fn new(permits: usize, queued_max: Option<usize>, metrics: Option<&Metrics>) -> Self {
+        let queue = |class| FairQueue::new(metrics.map(|metrics| metrics.queued.with_label_values(&[class])));
         let state = State {
             permits: permits.max(1),
             rules: queue("rule"),
             requests: queue("request"),
             background: queue("background"),
         };
-        Self { state: Mutex::new(state), queued_max, refused: metrics.queue_refusals.clone() }
+        let refused = metrics.map(|metrics| metrics.queue_refusals.clone());
+        Self { state: Arc::new(Mutex::new(state)), queued_max, refused }
     }
 
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
-    pub(super) async fn enter<'a>(&'a self, tenant: &'a TenantId, class: Class) -> Result<Permit<'a>, QueryError> {
+    pub(super) async fn enter(&self, tenant: &TenantId, class: Class) -> Result<Permit, QueryError> {
+        let permit = |ticket| Permit { state: Arc::clone(&self.state), tenant: tenant.clone(), class, ticket };
         let (ticket, started) = {
             let mut state = self.state.lock();
             if state.is_below_limit() || state.is_below_guarantee(class) {
                 state.queue(class).start(tenant);
-                return Ok(Permit { gate: self, tenant, class, ticket: None });
+                return Ok(permit(None));
             }
             if let (Class::Request | Class::Background, Some(limit)) = (class, self.queued_max)
                 && state.requests.waiting(tenant) + state.background.waiting(tenant) >= limit
             {
-                self.refused.inc();
+                self.refused.iter().for_each(IntCounter::inc);
                 return Err(QueryError::QueueFull { limit });
             }
             state.queue(class).push(tenant)
         };
-        let permit = Permit { gate: self, tenant, class, ticket: Some(ticket) };
+        let permit = permit(Some(ticket));
         started.await.expect("a waiter stays in the queue until it starts or its permit is dropped");
         Ok(permit)
     }
@@ -124,12 +130,12 @@ impl State {
     }
 }
 
-impl Drop for Permit<'_> {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut state = self.gate.state.lock();
+        let mut state = self.state.lock();
         let queue = state.queue(self.class);
-        if !self.ticket.is_some_and(|ticket| queue.cancel(self.tenant, ticket)) {
-            queue.finish(self.tenant);
+        if !self.ticket.is_some_and(|ticket| queue.cancel(&self.tenant, ticket)) {
+            queue.finish(&self.tenant);
             state.pass_on(self.class);
         }
     }

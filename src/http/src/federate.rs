@@ -45,7 +45,7 @@ async fn exposed(
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.
     let range = TimeRange::new(now_ms - app.flags.query_lookback.as_millis() as i64 + 1, now_ms);
-    let (found, memory) = look_up(app, |memory| {
+    let (found, memory) = look_up(app, scope.first(), |memory| {
         let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
         let asked = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
         async move { if asked.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(asked).await } }

@@ -22,7 +22,6 @@ mod paths;
 mod patterns;
 pub mod process;
 mod pushgateway;
-mod read_gate;
 mod read_scope;
 mod refusals;
 mod remote_read;

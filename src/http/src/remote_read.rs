@@ -17,6 +17,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::compression::snappy_block_bytes;
 use pharos_model::{LabelSet, ReadScope};
 use pharos_node::{App, IndexRequest, look_up};
+use pharos_query::engine::RequestGate;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -59,13 +60,28 @@ impl IntoResponse for Rejection {
     }
 }
 
+/// Returns the gate that limits the number of concurrent requests. A request holds its permit until the response is
+/// sent.
+pub(crate) fn gate(app: &App) -> Result<RequestGate, prometheus::Error> {
+    let queries = pharos_model::metrics::gauge(
+        &app.registry,
+        "prometheus_remote_read_handler_queries",
+        "The current number of remote read queries that are either in execution or queued on the handler.",
+    )?;
+    Ok(RequestGate::new(app.flags.remote_read.concurrent_max.unwrap_or(usize::MAX), queries))
+}
+
 pub(crate) async fn read(
     State(state): State<HttpState>,
     scope: Result<Scope, ApiError>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    let turn = state.reads.enter().await;
+    let scope = match scope {
+        Ok(Scope(scope)) => scope,
+        Err(error) => return error.into_plain(),
+    };
+    let turn = (state.reads.count(), state.reads.enter(scope.first()).await);
     match answer(&state, scope, &headers, body).await {
         Ok(response) => until_sent(response, turn),
         Err(rejection) => rejection.into_response(),
@@ -74,11 +90,10 @@ pub(crate) async fn read(
 
 async fn answer(
     HttpState { app, bodies, .. }: &HttpState,
-    scope: Result<Scope, ApiError>,
+    scope: ReadScope,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
-    let Scope(scope) = scope?;
     let external = app.external_labels();
     let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
     // The decoded matchers take about as much as the decompressed message, and stay until the queries have run.
@@ -116,7 +131,8 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
             limit: usize::MAX,
             memory,
         };
-        let (found, memory) = look_up(app, |memory| app.node.scoped(scope).series(asked(memory))).await?;
+        let (found, memory) =
+            look_up(app, scope.first(), |memory| app.node.scoped(scope).series(asked(memory))).await?;
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }

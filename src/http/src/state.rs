@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 use pharos_node::App;
+use pharos_query::engine::RequestGate;
 
 use super::body::{BodyMemory, BodyReader};
 use super::metrics::HttpMetrics;
-use super::read_gate::ReadGate;
 use super::refusals::Refusals;
 
 #[derive(Clone, Debug)]
 pub struct HttpState {
     pub app: Arc<App>,
     pub bodies: Arc<BodyReader>,
-    pub reads: Arc<ReadGate>,
+    pub reads: Arc<RequestGate>,
     pub metrics: Arc<HttpMetrics>,
     pub(super) refusals: Arc<Refusals>,
 }
@@ -28,7 +28,7 @@ impl HttpState {
         };
         Ok(Self {
             bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, memory, &app.registry)?),
-            reads: Arc::new(ReadGate::new(app.flags.remote_read, &app.registry)?),
+            reads: Arc::new(super::remote_read::gate(&app)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
             app,

@@ -22,7 +22,7 @@ pub(super) struct FairQueue {
     by_rank: BTreeMap<Rank, TenantId>,
     running: usize,
     last_ticket: Ticket,
-    queued: IntGauge,
+    queued: Option<IntGauge>,
 }
 
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Queries {
 }
 
 impl FairQueue {
-    pub(super) fn new(queued: IntGauge) -> Self {
+    pub(super) fn new(queued: Option<IntGauge>) -> Self {
         Self { tenants: HashMap::new(), by_rank: BTreeMap::new(), running: 0, last_ticket: Ticket(0), queued }
     }
 
@@ -72,14 +72,14 @@ impl FairQueue {
             }
             queries.waiting.insert(ticket, start);
         });
-        self.queued.inc();
+        self.count_queued(1);
         (ticket, started)
     }
 
     /// Removes a waiting query. Returns `false` if it has already started.
     pub(super) fn cancel(&mut self, tenant: &TenantId, ticket: Ticket) -> bool {
         let was_waiting = self.update(tenant, |queries| queries.waiting.remove(&ticket).is_some());
-        self.queued.sub(was_waiting.into());
+        self.count_queued(-i64::from(was_waiting));
         was_waiting
     }
 
@@ -93,10 +93,16 @@ impl FairQueue {
             queries.waiting.pop_first().expect("only a tenant with waiting queries has a rank")
         });
         self.running += 1;
-        self.queued.dec();
+        self.count_queued(-1);
         // If the query is just being canceled, it finds that it has started and releases the permit.
         let _ = start.send(());
         true
+    }
+
+    fn count_queued(&self, change: i64) {
+        if let Some(queued) = &self.queued {
+            queued.add(change);
+        }
     }
 
     fn next_ticket(&mut self) -> Ticket {

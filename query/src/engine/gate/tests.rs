@@ -6,7 +6,7 @@ use super::*;
 /// Lets queries arrive, and ends them in the order in which they start. Returns the running queries at each step. A
 /// letter is a query of that tenant, a capital letter is a rule, and a digit is a query of a busy tenant.
 fn steps(permits: usize, arrivals: &str) -> String {
-    let gate = Gate::new(permits, None, &Metrics::new(permits));
+    let gate = Gate::new(permits, None, None);
     let tenants: Vec<_> = arrivals.chars().map(|name| TenantId::new(&name.to_string()).unwrap()).collect();
     let enter = |(name, tenant): (char, _)| {
         let class = match name {
@@ -59,7 +59,7 @@ fn rules_do_not_lock_out_requests() {
 #[test]
 fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
     let (metrics, tenant) = (Metrics::new(1), TenantId::anonymous());
-    let gate = Gate::new(1, None, &metrics);
+    let gate = Gate::new(1, None, Some(&metrics));
     let queued = || metrics.queued.with_label_values(&["request"]).get();
     let running = gate.enter(&tenant, Class::Request).now_or_never().unwrap().unwrap();
     let mut waiting = [(); 3].map(|()| Box::pin(gate.enter(&tenant, Class::Request)));
@@ -76,12 +76,13 @@ fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
 
 #[test]
 fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
-    let (gate, [a, b]) = (Gate::new(1, Some(1), &Metrics::new(1)), ["a", "b"].map(|it| TenantId::new(it).unwrap()));
+    let (gate, [a, b]) =
+        (Gate::new(1, Some(1), Some(&Metrics::new(1))), ["a", "b"].map(|it| TenantId::new(it).unwrap()));
     let mut present = [Class::Request, Class::Request, Class::Rule, Class::Rule].map(|it| Box::pin(gate.enter(&a, it)));
     let _permits = present.each_mut().map(|query| query.now_or_never());
     assert!(matches!(gate.enter(&a, Class::Request).now_or_never(), Some(Err(QueryError::QueueFull { limit: 1 }))));
     assert!(gate.enter(&a, Class::Rule).now_or_never().is_none());
     assert!(!matches!(gate.enter(&a, Class::Demoted).now_or_never(), Some(Err(_))));
     assert!(gate.enter(&b, Class::Request).now_or_never().is_none());
-    assert_eq!(gate.refused.get(), 1);
+    assert_eq!(gate.refused.as_ref().unwrap().get(), 1);
 }

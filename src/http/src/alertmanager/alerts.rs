@@ -14,8 +14,8 @@ use pharos_alertmanager::alerts::store::LimitReached;
 use pharos_alertmanager::api::{AlertFilter, Snapshot};
 use pharos_alertmanager::matcher::Grammar;
 use pharos_memory::Account;
-use pharos_model::MatchOp;
 use pharos_model::labels::quote;
+use pharos_model::{MatchOp, TenantId};
 use pharos_node::{AlertmanagerInstance, App, look_up};
 use pharos_query::QueryError;
 use serde::Serialize;
@@ -44,23 +44,26 @@ const LOCKED_MATCHERS_MAX: usize = 8;
 pub(super) async fn alerts(
     State(app): State<Arc<App>>,
     Extension(instance): Extension<AlertmanagerInstance>,
+    tenant: AlertingTenant,
     UrlParams(params): UrlParams,
 ) -> Result<Response, Rejection> {
-    list(&app, &instance, &params, Snapshot::alerts).await
+    list(&app, tenant, &instance, &params, Snapshot::alerts).await
 }
 
 pub(super) async fn groups(
     State(app): State<Arc<App>>,
     Extension(instance): Extension<AlertmanagerInstance>,
+    tenant: AlertingTenant,
     UrlParams(params): UrlParams,
 ) -> Result<Response, Rejection> {
-    list(&app, &instance, &params, Snapshot::groups).await
+    list(&app, tenant, &instance, &params, Snapshot::groups).await
 }
 
 /// Responds with the result of `see` on a snapshot of the current alerts. It runs on a blocking thread, because it is
 /// slow with many alerts and silences.
 async fn list<T: Serialize + 'static>(
     app: &Arc<App>,
+    AlertingTenant(tenant): AlertingTenant,
     instance: &AlertmanagerInstance,
     params: &Params,
     see: fn(&Snapshot, &AlertFilter) -> T,
@@ -81,7 +84,8 @@ async fn list<T: Serialize + 'static>(
             Ok(json)
         }
     };
-    let (json, memory) = look_up(app, work).await.map_err(ApiError::from)?;
+    let (json, memory) =
+        look_up(app, &tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
     Ok(until_sent(json_response(json), memory))
 }
 

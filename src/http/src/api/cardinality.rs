@@ -57,7 +57,7 @@ pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Sco
     }
     let (matchers, _patterns) = selector(&app, &params).await?;
     let (index, range) = (app.node.scoped(&scope), active_range(&app));
-    let found = look_up(&app, |memory| index.series(request(&scope, &matchers, range, memory))).await;
+    let found = look_up(&app, scope.first(), |memory| index.series(request(&scope, &matchers, range, memory))).await;
     let (series, memory) = found.map_err(too_large)?;
     Ok(until_sent(json_response(list_answer(series, Vec::new(), Vec::new())), memory))
 }
@@ -73,7 +73,9 @@ async fn count(
         return Err(ApiError::new(ErrorType::Unavailable, "upgrade all nodes before you count series by label"));
     }
     let index = app.node.scoped(scope);
-    look_up(app, |memory| index.label_counts(names, request(scope, matchers, range, memory))).await.map_err(too_large)
+    look_up(app, scope.first(), |memory| index.label_counts(names, request(scope, matchers, range, memory)))
+        .await
+        .map_err(too_large)
 }
 
 fn request(scope: &ReadScope, matchers: &[Matcher], range: TimeRange, memory: Arc<Account>) -> IndexRequest {

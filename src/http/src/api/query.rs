@@ -180,7 +180,8 @@ pub(crate) async fn exemplars(
         let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
     };
-    let (found, memory) = look_up(&app, |memory| app.node.scoped(&scope).exemplars(asked(memory))).await?;
+    let (found, memory) =
+        look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(asked(memory))).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))

@@ -65,7 +65,7 @@ pub(crate) async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 /// Returns all rule groups, and the memory account that they are charged to.
 async fn groups(app: &App, scope: &ReadScope) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
     let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, &memory).await) };
-    let (gathered, memory) = look_up(app, look).await?;
+    let (gathered, memory) = look_up(app, scope.first(), look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 

@@ -30,7 +30,8 @@ pub(crate) async fn labels(
 ) -> Result<Response, ApiError> {
     let asked = SeriesRequest::of(&app, scope, &params).await?;
     let (mut names, memory) =
-        look_up(&app, |memory| app.node.scoped(&asked.scope).label_names(asked.paid_by(memory))).await?;
+        look_up(&app, asked.scope.first(), |memory| app.node.scoped(&asked.scope).label_names(asked.paid_by(memory)))
+            .await?;
     let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
     Ok(asked.answer(&app, names, warnings, memory))
@@ -47,8 +48,10 @@ pub(crate) async fn label_values(
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
     let asked = SeriesRequest::of(&app, scope, &params).await?;
-    let (mut values, memory) =
-        look_up(&app, |memory| app.node.scoped(&asked.scope).label_values(&name, asked.paid_by(memory))).await?;
+    let (mut values, memory) = look_up(&app, asked.scope.first(), |memory| {
+        app.node.scoped(&asked.scope).label_values(&name, asked.paid_by(memory))
+    })
+    .await?;
     let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
     Ok(asked.answer(&app, values, warnings, memory))
@@ -63,7 +66,8 @@ pub(crate) async fn series(
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
     let asked = SeriesRequest::of(&app, scope, &params).await?;
-    let ((mut found, elsewhere), memory) = look_up(&app, |memory| asked.series(&app, memory)).await?;
+    let ((mut found, elsewhere), memory) =
+        look_up(&app, asked.scope.first(), |memory| asked.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
     Ok(asked.answer(&app, found, warnings, memory))

@@ -35,7 +35,7 @@ pub(crate) async fn targets(
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.targets(&tenant, &choice).await) }).await?;
+    let (gathered, _) = look_up(&app, &tenant, |_| async { Ok(app.node.targets(&tenant, &choice).await) }).await?;
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
@@ -100,7 +100,8 @@ pub(crate) async fn target_metadata(
     .await?;
     let metric = params.get("metric");
     let (gathered, _) =
-        look_up(&app, |_| async { Ok(app.node.target_metadata(&tenant, &matchers, metric, limit).await) }).await?;
+        look_up(&app, &tenant, |_| async { Ok(app.node.target_metadata(&tenant, &matchers, metric, limit).await) })
+            .await?;
     Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 
@@ -130,7 +131,8 @@ pub(crate) async fn metadata(
     let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
     let mut warnings = BTreeSet::new();
     for part in scope.tenants() {
-        let (gathered, _) = look_up(&app, |_| async { Ok(app.node.families(&part.tenant, metric).await) }).await?;
+        let (gathered, _) =
+            look_up(&app, &part.tenant, |_| async { Ok(app.node.families(&part.tenant, metric).await) }).await?;
         for Family { name, metadata } in gathered.merged {
             families.entry(name).or_default().insert(metadata);
         }

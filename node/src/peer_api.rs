@@ -209,7 +209,7 @@ impl Service for PeerApi {
         match method {
             method::QUERY_QUESTION => {
                 let worker = serving.worker.clone();
-                let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.answer(&body).await }));
+                let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.respond(&body).await }));
                 answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
             method::FILE_SIZES => file_sizes::answer(&serving.local, decode(&body)?).await,
@@ -255,13 +255,13 @@ impl Service for PeerApi {
             method::FIND => {
                 let question: WireRequest = decode(&header)?;
                 let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
-                let answer = index_query::answer(&serving.local, question, Arc::clone(&memory)).await;
+                let answer = index_query::respond(&serving.local, question, Arc::clone(&memory)).await;
                 // Keep the response charged to `memory` until its last piece has been sent.
                 let paid = move |piece| (piece, &memory).0;
                 Ok(to_stream(encode(&answer)).map(paid).boxed())
             }
             method::COPY_HEAD => {
-                let copy = decode::<CopyRequest>(&header)?.answer(&serving.local).await?;
+                let copy = decode::<CopyRequest>(&header)?.respond(&serving.local).await?;
                 let memory = serving.memory.account(MemoryKind::Metadata);
                 memory.try_grow(copy.len()).map_err(|error| rejected(error.to_string()))?;
                 Ok(to_stream(copy).map(move |piece| (piece, &memory).0).boxed())

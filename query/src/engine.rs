@@ -227,7 +227,7 @@ impl Engine {
         let session = Session::new(scan_partitions, threads)
             .map_err(|e| QueryError::from_datafusion(&e, options.memory_limit))?;
         let metrics = Metrics::new(options.max_concurrency);
-        let kept = (options.results_cache_bytes > 0)
+        let cache = (options.results_cache_bytes > 0)
             .then(|| ResultsCache::new(options.results_cache_bytes, &options.memory, metrics.results_cache.clone()));
         Ok(Self {
             source,
@@ -246,7 +246,7 @@ impl Engine {
             usage: MetricUsage::default(),
             log: RwLock::default(),
             metrics,
-            results_cache: kept,
+            results_cache: cache,
             options,
         })
     }

@@ -12,11 +12,11 @@ pub use self::waits::{MEMORY_WAIT_MAX, MemoryWaits};
 
 /// The memory reserved for a query result. It is released when the last clone is dropped.
 #[derive(Clone, Debug, Default)]
-pub struct AnswerMemory {
+pub struct ResultMemory {
     _reservations: Arc<[MemoryReservation]>,
 }
 
-impl AnswerMemory {
+impl ResultMemory {
     pub(crate) fn of(reservations: Vec<MemoryReservation>) -> Self {
         Self { _reservations: reservations.into() }
     }

@@ -3,9 +3,9 @@
 mod across_eras;
 mod gathered;
 mod in_memory;
-mod kept_readers;
 mod local;
 mod overlay;
+mod reader_cache;
 mod remote_scope;
 mod remote_stores;
 mod scoped;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 
-use crate::memory::AnswerMemory;
+use crate::memory::ResultMemory;
 pub use crate::point::Point;
 
 /// The result of an expression.
@@ -54,7 +54,7 @@ pub struct QueryOutcome {
     pub infos: Vec<String>,
     pub stats: QueryStats,
     /// The memory reservation for `value`. Hold it for as long as the value.
-    pub memory: AnswerMemory,
+    pub memory: ResultMemory,
 }
 
 /// The statistics for the API's `stats` parameter.

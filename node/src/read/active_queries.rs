@@ -86,8 +86,8 @@ impl Node {
         let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
         let others = self.local.locator.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
         let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
-        for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
-            match answer {
+        for (node, response) in std::iter::once((self.id(), own)).chain(others) {
+            match response {
                 Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
                 Err(reason) => gathered.warnings.push(format!("no list of queries from node {node}: {reason}")),
             }
@@ -97,7 +97,8 @@ impl Node {
 
     /// Returns whether a query on a node is active and belongs to `tenant`.
     pub async fn is_query_of(&self, tenant: &TenantId, node: NodeId, number: u64) -> Result<bool, String> {
-        let ActiveQueriesResponse::Queries(queries) = self.ask_about_queries(node, ActiveQueriesRequest::List).await?
+        let ActiveQueriesResponse::Queries(queries) =
+            self.call_active_queries(node, ActiveQueriesRequest::List).await?
         else {
             return Ok(false);
         };
@@ -106,11 +107,11 @@ impl Node {
 
     /// Cancels a query on a node, and returns whether it was still active.
     pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
-        let response = self.ask_about_queries(node, ActiveQueriesRequest::Cancel(number)).await?;
+        let response = self.call_active_queries(node, ActiveQueriesRequest::Cancel(number)).await?;
         Ok(matches!(response, ActiveQueriesResponse::Canceled(true)))
     }
 
-    async fn ask_about_queries(
+    async fn call_active_queries(
         &self,
         node: NodeId,
         request: ActiveQueriesRequest,

@@ -133,7 +133,7 @@ impl CopyRequest {
     }
 
     /// Handles the request of a peer.
-    pub(crate) async fn answer(self, local: &LocalPartitions) -> Result<Bytes, CallError> {
+    pub(crate) async fn respond(self, local: &LocalPartitions) -> Result<Bytes, CallError> {
         let matchers: Result<Vec<Matcher>, _> = self.matchers.iter().map(MatcherText::compile).collect();
         let request = SelectRequest {
             tenant: TenantId::new(&self.tenant).map_err(|error| rejected(error.to_string()))?,

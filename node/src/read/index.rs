@@ -17,7 +17,9 @@ use pharos_replica::peers::client::{self, DownloadError, method};
 use crate::Node;
 pub(crate) use crate::read::head_stats::HeadStats;
 use crate::read::head_stats::HeadStatsTotals;
-use crate::read::index_query::{FindAnswer, IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query};
+use crate::read::index_query::{
+    FindResponse, IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query,
+};
 pub use crate::read::index_query::{IndexRequest, Newest, NewestValue};
 use crate::read::label_counts::LabelCounts;
 use crate::read::workers::{WorkerPlacement, node_of, worker_of};
@@ -34,17 +36,17 @@ struct Assignment {
 
 impl Node {
     /// Returns the sorted label names of the matching series.
-    pub async fn label_names(&self, asked: IndexRequest) -> Result<StringList, QueryError> {
-        self.texts(IndexQuery::LabelNames, &asked).await
+    pub async fn label_names(&self, request: IndexRequest) -> Result<StringList, QueryError> {
+        self.texts(IndexQuery::LabelNames, &request).await
     }
 
     /// Returns the sorted values of a label among the matching series.
-    pub async fn label_values(&self, name: &str, asked: IndexRequest) -> Result<StringList, QueryError> {
-        self.texts(IndexQuery::LabelValues(name.to_owned()), &asked).await
+    pub async fn label_values(&self, name: &str, request: IndexRequest) -> Result<StringList, QueryError> {
+        self.texts(IndexQuery::LabelValues(name.to_owned()), &request).await
     }
 
-    async fn texts(&self, what: IndexQuery, asked: &IndexRequest) -> Result<StringList, QueryError> {
-        let found = self.find(&what, asked).await?;
+    async fn texts(&self, what: IndexQuery, request: &IndexRequest) -> Result<StringList, QueryError> {
+        let found = self.find(&what, request).await?;
         let lists = found.into_iter().map(|found| match found {
             IndexResult::Texts(texts) => Ok(texts),
             other => Err(unexpected_response(&other)),
@@ -52,17 +54,17 @@ impl Node {
         let lists: Vec<StringList> = lists.collect::<Result<_, _>>()?;
         // The merged list exists alongside its inputs until they are dropped.
         let bytes: usize = lists.iter().map(StringList::memory_bytes).sum();
-        asked.memory.try_grow(bytes)?;
-        let merged = StringList::merge(&lists, asked.limit);
+        request.memory.try_grow(bytes)?;
+        let merged = StringList::merge(&lists, request.limit);
         drop(lists);
-        asked.memory.shrink(bytes);
+        request.memory.shrink(bytes);
         Ok(merged)
     }
 
     /// Returns the sorted label sets of the matching series.
-    pub async fn series(&self, asked: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
+    pub async fn series(&self, request: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
         let mut all = Vec::new();
-        for found in self.find(&IndexQuery::Series, &asked).await? {
+        for found in self.find(&IndexQuery::Series, &request).await? {
             match found {
                 IndexResult::Series(series) => all.extend(series),
                 other => return Err(unexpected_response(&other)),
@@ -71,14 +73,14 @@ impl Node {
         // The stable sort is fast here, because it merges the runs that are already sorted.
         all.sort();
         all.dedup();
-        all.truncate(asked.limit);
+        all.truncate(request.limit);
         Ok(all)
     }
 
     /// Returns the exemplars of the series that match any of the matcher sets, grouped by series.
-    pub async fn exemplars(&self, asked: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
+    pub async fn exemplars(&self, request: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
         let mut all = BTreeMap::<LabelSet, Vec<Exemplar>>::new();
-        for found in self.find(&IndexQuery::Exemplars, &asked).await? {
+        for found in self.find(&IndexQuery::Exemplars, &request).await? {
             match found {
                 IndexResult::Exemplars(found) => {
                     found.into_iter().for_each(|(series, exemplars)| all.entry(series).or_default().extend(exemplars));
@@ -92,11 +94,11 @@ impl Node {
     }
 
     /// Returns the statistics of the tenant's heads, with the `limit` largest entries of each list.
-    pub async fn head_stats(&self, mut asked: IndexRequest) -> Result<HeadStats, QueryError> {
-        let limit = asked.limit;
-        asked.limit = limit.max(PARTITION_COUNTS_MIN);
+    pub async fn head_stats(&self, mut request: IndexRequest) -> Result<HeadStats, QueryError> {
+        let limit = request.limit;
+        request.limit = limit.max(PARTITION_COUNTS_MIN);
         let mut merged = HeadStatsTotals::default();
-        for found in self.find(&IndexQuery::HeadStats, &asked).await? {
+        for found in self.find(&IndexQuery::HeadStats, &request).await? {
             match found {
                 IndexResult::HeadStats(stats) => merged.add(stats),
                 other => return Err(unexpected_response(&other)),
@@ -109,9 +111,9 @@ impl Node {
     pub(super) async fn label_counts(
         &self,
         names: Option<Vec<String>>,
-        asked: &IndexRequest,
+        request: &IndexRequest,
     ) -> Result<Vec<LabelCounts>, QueryError> {
-        let found = self.find(&IndexQuery::LabelCounts(names), asked).await?;
+        let found = self.find(&IndexQuery::LabelCounts(names), request).await?;
         let counts = found.into_iter().map(|found| match found {
             IndexResult::LabelCounts(counts) => Ok(counts),
             other => Err(unexpected_response(&other)),
@@ -120,9 +122,9 @@ impl Node {
     }
 
     /// Returns the newest sample of each matching series that is not stale.
-    pub async fn newest(&self, asked: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
+    pub async fn newest(&self, request: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
         let mut all = BTreeMap::new();
-        for found in self.find(&IndexQuery::Newest, &asked).await? {
+        for found in self.find(&IndexQuery::Newest, &request).await? {
             match found {
                 IndexResult::Newest(newest) => all.extend(newest),
                 other => return Err(unexpected_response(&other)),
@@ -130,34 +132,34 @@ impl Node {
         }
         // The lookup has brought the eras up to date. Across two of them, the sample or the staleness marker in one
         // partition can supersede the newest sample of another.
-        if self.local.schedule().eras_in(asked.range).nth(1).is_some() {
+        if self.local.schedule().eras_in(request.range).nth(1).is_some() {
             all.clear();
-            asked.memory.clear();
-            all.extend(newest_across_eras(&*self.source, &asked).await?);
+            request.memory.clear();
+            all.extend(newest_across_eras(&*self.source, &request).await?);
         }
         Ok(all)
     }
 
     /// Runs the query on one replica of each partition, with the retries of its read plan.
-    async fn find(&self, what: &IndexQuery, asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
+    async fn find(&self, what: &IndexQuery, request: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
         let placement = self.member.as_ref().map(|_| Arc::new(WorkerPlacement(self.local.locator.clone())) as _);
         let mut plan = ReadPlan::new(ReadKind::Lookup, placement).with_layouts(Arc::clone(&self.source));
-        let mut assignment = self.assign(&plan, asked)?;
+        let mut assignment = self.assign(&plan, request)?;
         loop {
-            match self.find_once(what, asked, &assignment).await {
-                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, asked)).await?,
+            match self.find_once(what, request, &assignment).await {
+                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, request)).await?,
                 found => return found,
             }
-            asked.memory.clear();
+            request.memory.clear();
         }
     }
 
     /// Chooses the partitions to request from each node, without those that cannot match.
-    fn assign(&self, plan: &ReadPlan, asked: &IndexRequest) -> Result<Assignment, NoReplica> {
+    fn assign(&self, plan: &ReadPlan, request: &IndexRequest) -> Result<Assignment, NoReplica> {
         let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
         let version = if plan.is_refreshed() { newest } else { self.local.layout_version() };
-        let partitions: Vec<PartitionId> = match self.local.layouts(&asked.tenant) {
-            Some(layouts) => asked.partitions(&layouts).into_iter().collect(),
+        let partitions: Vec<PartitionId> = match self.local.layouts(&request.tenant) {
+            Some(layouts) => request.partitions(&layouts).into_iter().collect(),
             None => self.local.partitions().collect(),
         };
         let shares = match plan.assign(&partitions)? {
@@ -171,10 +173,10 @@ impl Node {
     async fn find_once(
         &self,
         what: &IndexQuery,
-        asked: &IndexRequest,
+        request: &IndexRequest,
         assignment: &Assignment,
     ) -> Result<Vec<IndexResult>, QueryError> {
-        let calls = assignment.shares.iter().map(|share| self.find_at(share, what, asked, assignment.version));
+        let calls = assignment.shares.iter().map(|share| self.find_at(share, what, request, assignment.version));
         let (mut all, mut failed) = (Vec::new(), None);
         for result in join_all(calls).await {
             match result {
@@ -191,26 +193,26 @@ impl Node {
         &self,
         share: &WorkerPartitions,
         what: &IndexQuery,
-        asked: &IndexRequest,
+        request: &IndexRequest,
         version: LayoutVersion,
     ) -> Result<Vec<IndexResult>, QueryError> {
         let (node, partitions) = (node_of(&share.worker).expect("the placement names nodes"), &share.partitions);
         if node == self.id() {
-            let found = run_index_query(&self.local, what, asked, partitions).await?;
+            let found = run_index_query(&self.local, what, request, partitions).await?;
             self.local.check_layouts(version, partitions).map_err(|_| QueryError::OutdatedLayout { worker: None })?;
             return Ok(found);
         }
-        let question = WireRequest::new(what, asked, partitions).chosen_in(version);
+        let wire = WireRequest::new(what, request, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.local.locator.peers();
-        let answer = client::download(peers, node, method::FIND, &question, &asked.memory).await;
-        let answer: FindAnswer = answer.map_err(|error| match error {
+        let response = client::download(peers, node, method::FIND, &wire, &request.memory).await;
+        let response: FindResponse = response.map_err(|error| match error {
             DownloadError::Memory(error) => error.into(),
             DownloadError::Call(error) => broken(error.to_string()),
         })?;
-        let found = answer.map_err(|failure| failure.of(worker_of(node)))?;
+        let found = response.map_err(|failure| failure.of(worker_of(node)))?;
         let found: Vec<IndexResult> = found.into_iter().map(IndexResult::from).collect();
-        asked.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
+        request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
         Ok(found)
     }
 }

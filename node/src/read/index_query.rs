@@ -18,7 +18,7 @@ use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
 use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
-pub(crate) use self::wire::{FindAnswer, WireRequest, answer};
+pub(crate) use self::wire::{FindResponse, WireRequest, respond};
 use crate::read::head_stats::HeadStats;
 use crate::read::label_counts::LabelCounts;
 
@@ -112,11 +112,11 @@ impl IndexRequest {
 /// Returns the newest sample of each matching series, which `source` merges from all partitions that it has been in.
 pub(crate) async fn newest_across_eras(
     source: &dyn SeriesSource,
-    asked: &IndexRequest,
+    request: &IndexRequest,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let mut found = Vec::new();
-    for select in asked.selects(true) {
-        found.extend(newest::of_source(source, &select, &asked.memory).await?);
+    for select in request.selects(true) {
+        found.extend(newest::of_source(source, &select, &request.memory).await?);
     }
     Ok(found)
 }
@@ -125,34 +125,34 @@ pub(crate) async fn newest_across_eras(
 pub(crate) async fn run_index_query(
     local: &LocalPartitions,
     what: &IndexQuery,
-    asked: &IndexRequest,
+    request: &IndexRequest,
     partitions: &[PartitionId],
 ) -> Result<Vec<IndexResult>, QueryError> {
     let readers = match what {
         // These read no data files, so they also work while no manifest can be loaded.
         IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => local.readers(partitions).await?,
-        _ => local.readers_for(&asked.tenant, partitions).await?,
+        _ => local.readers_for(&request.tenant, partitions).await?,
     };
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {
         IndexQuery::LabelNames => {
             let read =
                 |readers, select: SelectRequest| async move { PartitionReader::label_names(readers, &select).await };
-            texts(of_groups(&readers, asked, read).await?.into_iter().flatten().collect())
+            texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
         }
         IndexQuery::LabelValues(name) => {
             let read = |readers, select: SelectRequest| async move {
                 PartitionReader::label_values(readers, name, &select).await
             };
-            texts(of_groups(&readers, asked, read).await?.into_iter().flatten().collect())
+            texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
         }
-        IndexQuery::LabelCounts(names) => return label_counts(&readers, asked, names.as_ref()).await,
-        IndexQuery::Series => return series(&readers, asked).await,
+        IndexQuery::LabelCounts(names) => return label_counts(&readers, request, names.as_ref()).await,
+        IndexQuery::Series => return series(&readers, request).await,
         IndexQuery::Exemplars => {
-            readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, asked))).collect()
+            readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, request))).collect()
         }
         IndexQuery::HeadStats => {
-            let stats = readers.iter().filter_map(|reader| reader.partition().stats(&asked.tenant, asked.limit));
+            let stats = readers.iter().filter_map(|reader| reader.partition().stats(&request.tenant, request.limit));
             let stats = stats.map(|stats| HeadStats {
                 index: stats.index,
                 chunks: stats.extent.chunks,
@@ -163,41 +163,41 @@ pub(crate) async fn run_index_query(
         }
         IndexQuery::Newest => {
             let mut found = Vec::new();
-            for select in asked.selects(true) {
-                found.extend(newest::of_all(&readers, &select, &asked.memory).await?);
+            for select in request.selects(true) {
+                found.extend(newest::of_all(&readers, &select, &request.memory).await?);
             }
             return Ok(vec![IndexResult::Newest(found)]);
         }
     };
-    asked.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
+    request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
     Ok(found)
 }
 
 /// Returns the label sets of the matching series. They may not fit in memory, so this starts with a small limit and
 /// repeats the read with a larger one while there are more.
-async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
-    let groups = readers.len().div_ceil(GROUP_PARTITIONS) * asked.matcher_sets.len().max(1);
+async fn series(readers: &[PartitionReader], request: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
+    let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
     // A larger reservation would be rejected even if there are only a few series.
-    let affordable = (asked.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
-    let mut limit = SERIES_FIRST.min(affordable).min(asked.limit);
+    let affordable = (request.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
+    let mut limit = SERIES_FIRST.min(affordable).min(request.limit);
     loop {
         let reckoned = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
-        asked.memory.try_grow(reckoned)?;
+        request.memory.try_grow(reckoned)?;
         let read =
             |readers, select: SelectRequest| async move { PartitionReader::series(readers, &select, limit).await };
-        let lists = of_groups(readers, asked, read).await?;
-        if limit == asked.limit || lists.iter().all(|list| list.len() < limit) {
+        let lists = of_groups(readers, request, read).await?;
+        if limit == request.limit || lists.iter().all(|list| list.len() < limit) {
             let found: Vec<_> = lists.into_iter().map(|list| IndexResult::Series(list.into_iter().collect())).collect();
             let bytes: usize = found.iter().map(IndexResult::memory_bytes).sum();
             match bytes.checked_sub(reckoned) {
-                Some(more) => asked.memory.try_grow(more)?,
-                None => asked.memory.shrink(reckoned - bytes),
+                Some(more) => request.memory.try_grow(more)?,
+                None => request.memory.shrink(reckoned - bytes),
             }
             return Ok(found);
         }
         drop(lists);
-        asked.memory.shrink(reckoned);
-        let more = limit.saturating_mul(SERIES_GROWTH).min(asked.limit);
+        request.memory.shrink(reckoned);
+        let more = limit.saturating_mul(SERIES_GROWTH).min(request.limit);
         limit = if limit < affordable { more.min(affordable) } else { more };
     }
 }
@@ -205,13 +205,13 @@ async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec
 /// Sums the counts of the partitions for the first matcher set. Only one partition's counts are held at a time.
 async fn label_counts(
     readers: &[PartitionReader],
-    asked: &IndexRequest,
+    request: &IndexRequest,
     names: Option<&Vec<String>>,
 ) -> Result<Vec<IndexResult>, QueryError> {
-    let (mut sum, select) = (LabelCounts::default(), asked.selects(false).remove(0));
+    let (mut sum, select) = (LabelCounts::default(), request.selects(false).remove(0));
     for reader in readers {
         let counts = reader.count_by_label(select.clone(), names.cloned()).await?;
-        let memory = Arc::clone(&asked.memory);
+        let memory = Arc::clone(&request.memory);
         sum = off_thread(move || sum.add(&counts, &memory).map(|()| sum)).await?;
     }
     Ok(vec![IndexResult::LabelCounts(sum)])
@@ -243,20 +243,20 @@ fn labels_bytes(labels: &LabelSet) -> usize {
 /// Runs `read` for each matcher set and each group of partitions, with bounded concurrency.
 async fn of_groups<T, F: Future<Output = Result<T, ReadError>>>(
     readers: &[PartitionReader],
-    asked: &IndexRequest,
+    request: &IndexRequest,
     read: impl Fn(Vec<PartitionReader>, SelectRequest) -> F,
 ) -> Result<Vec<T>, ReadError> {
     let groups = || readers.chunks(GROUP_PARTITIONS);
-    let selects = asked.selects(false);
+    let selects = request.selects(false);
     let reads: Vec<_> =
         selects.iter().flat_map(|select| groups().map(|group| read(group.to_vec(), select.clone()))).collect();
     stream::iter(reads).buffer_unordered(READS_MAX).try_collect().await
 }
 
-fn exemplars(reader: &PartitionReader, asked: &IndexRequest) -> Vec<OfSeries> {
-    if asked.matcher_sets.is_empty() {
+fn exemplars(reader: &PartitionReader, request: &IndexRequest) -> Vec<OfSeries> {
+    if request.matcher_sets.is_empty() {
         return Vec::new();
     }
-    let found = reader.partition().exemplars(&asked.tenant, &asked.matcher_sets, asked.range);
+    let found = reader.partition().exemplars(&request.tenant, &request.matcher_sets, request.range);
     found.into_iter().map(|of| (of.labels, of.exemplars)).collect()
 }

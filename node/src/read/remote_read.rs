@@ -34,7 +34,7 @@ pub struct RemoteReadClients {
 }
 
 /// For each selector, the series of each endpoint, plus warnings about the endpoints that did not respond.
-type Answers = (Vec<Vec<Vec<Series>>>, Vec<String>);
+type Responses = (Vec<Vec<Vec<Series>>>, Vec<String>);
 
 impl RemoteStores for RemoteReadClients {
     fn is_empty(&self) -> bool {
@@ -57,7 +57,7 @@ impl RemoteStores for RemoteReadClients {
             }
             let path = if read_path.is_empty() { own.to_owned() } else { format!("{read_path},{own}") };
             let with_path = |query: &StoreQuery| query.clone().through(&path);
-            let (series, warnings) = self.ask(tenant, selectors, with_path, &OfQuery(memory)).await?;
+            let (series, warnings) = self.read_stores(tenant, selectors, with_path, &OfQuery(memory)).await?;
             Ok(RemoteSeries { series, warnings })
         })
     }
@@ -72,9 +72,10 @@ impl RemoteReadClients {
         memory: &Account,
     ) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
         let Some(remote) = of_anonymous(scope) else { return Ok(Default::default()) };
-        let selectors: Vec<_> = selectors.iter().filter_map(|asked| remote.selector(asked)).collect();
+        let selectors: Vec<_> = selectors.iter().filter_map(|selector| remote.selector(selector)).collect();
         let only_labels = |query: &StoreQuery| query.clone().without_samples();
-        let (series, warnings) = self.ask(&remote.part.tenant, &selectors, only_labels, &OfLookup(memory)).await?;
+        let (series, warnings) =
+            self.read_stores(&remote.part.tenant, &selectors, only_labels, &OfLookup(memory)).await?;
         Ok((
             series.into_iter().flatten().flatten().filter_map(|series| remote.labels(series.labels)).collect(),
             warnings,
@@ -90,13 +91,13 @@ impl RemoteReadClients {
         Ok(stores.iter().any(Store::reads_recent) || range.start_ms <= self.stored_from(tenant).await?)
     }
 
-    async fn ask(
+    async fn read_stores(
         &self,
         tenant: &TenantId,
         selectors: &[RemoteSelector],
         adapt: impl Fn(&StoreQuery) -> StoreQuery,
         memory: &dyn Memory,
-    ) -> Result<Answers, QueryError> {
+    ) -> Result<Responses, QueryError> {
         let (mut series, mut warnings) = (vec![Vec::new(); selectors.len()], Vec::new());
         if *tenant != TenantId::anonymous() {
             return Ok((series, warnings));

@@ -29,41 +29,41 @@ impl Node {
 }
 
 impl ScopedIndex<'_> {
-    pub async fn label_names(self, asked: IndexRequest) -> Result<StringList, QueryError> {
+    pub async fn label_names(self, request: IndexRequest) -> Result<StringList, QueryError> {
         if self.scope.is_whole_tenant() {
-            return self.node.label_names(IndexRequest { tenant: self.scope.first().clone(), ..asked }).await;
+            return self.node.label_names(IndexRequest { tenant: self.scope.first().clone(), ..request }).await;
         }
         let mut names = BTreeSet::new();
-        for request in self.requests(&asked) {
+        for part in self.requests(&request) {
             // Renaming changes the order, so the list is cut afterwards.
-            let stored = self.node.label_names(IndexRequest { limit: usize::MAX, ..request }).await?;
+            let stored = self.node.label_names(IndexRequest { limit: usize::MAX, ..part }).await?;
             names.extend(stored.iter().map(|name| self.scope.shown_name(name).into_owned()));
         }
         if self.scope.is_cross_tenant() && !names.is_empty() {
             names.insert(TENANT_LABEL.to_owned());
         }
-        Ok(names.iter().map(String::as_str).take(asked.limit).collect())
+        Ok(names.iter().map(String::as_str).take(request.limit).collect())
     }
 
-    pub async fn label_values(self, name: &str, asked: IndexRequest) -> Result<StringList, QueryError> {
-        let Some(name) = self.scope.stored_name(name) else { return self.tenants_with_series(asked).await };
+    pub async fn label_values(self, name: &str, request: IndexRequest) -> Result<StringList, QueryError> {
+        let Some(name) = self.scope.stored_name(name) else { return self.tenants_with_series(request).await };
         let mut lists = Vec::new();
-        for request in self.requests(&asked) {
-            lists.push(self.node.label_values(name, request).await?);
+        for part in self.requests(&request) {
+            lists.push(self.node.label_values(name, part).await?);
         }
         if lists.len() <= 1 {
             return Ok(lists.pop().unwrap_or_default());
         }
-        asked.memory.try_grow(lists.iter().map(StringList::memory_bytes).sum())?;
-        Ok(StringList::merge(&lists, asked.limit))
+        request.memory.try_grow(lists.iter().map(StringList::memory_bytes).sum())?;
+        Ok(StringList::merge(&lists, request.limit))
     }
 
-    pub async fn series(self, asked: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
+    pub async fn series(self, request: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
         let mut all = Vec::new();
-        for request in self.requests(&asked) {
-            let (tenant, limit) = (request.tenant.clone(), asked.limit - all.len());
+        for part in self.requests(&request) {
+            let (tenant, limit) = (part.tenant.clone(), request.limit - all.len());
             if limit > 0 {
-                let found = self.node.series(IndexRequest { limit, ..request }).await?;
+                let found = self.node.series(IndexRequest { limit, ..part }).await?;
                 all.extend(found.into_iter().map(|labels| self.scope.labels(&tenant, labels)));
             }
         }
@@ -73,25 +73,25 @@ impl ScopedIndex<'_> {
         Ok(all)
     }
 
-    pub async fn exemplars(self, asked: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
+    pub async fn exemplars(self, request: IndexRequest) -> Result<Vec<(LabelSet, Vec<Exemplar>)>, QueryError> {
         // Unlike the other lookups, this one selects nothing without a selector.
-        if asked.matcher_sets.is_empty() {
+        if request.matcher_sets.is_empty() {
             return Ok(Vec::new());
         }
         let mut all = BTreeMap::new();
-        for request in self.requests(&asked) {
-            let tenant = request.tenant.clone();
-            let found = self.node.exemplars(request).await?;
+        for part in self.requests(&request) {
+            let tenant = part.tenant.clone();
+            let found = self.node.exemplars(part).await?;
             all.extend(found.into_iter().map(|(labels, list)| (self.scope.labels(&tenant, labels), list)));
         }
         Ok(all.into_iter().collect())
     }
 
-    pub async fn newest(self, asked: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
+    pub async fn newest(self, request: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
         let mut all = BTreeMap::new();
-        for request in self.requests(&asked) {
-            let tenant = request.tenant.clone();
-            let found = self.node.newest(request).await?;
+        for part in self.requests(&request) {
+            let tenant = part.tenant.clone();
+            let found = self.node.newest(part).await?;
             if !self.scope.is_cross_tenant() {
                 return Ok(found);
             }
@@ -101,15 +101,19 @@ impl ScopedIndex<'_> {
     }
 
     /// Counts the series of the heads that satisfy the only matcher set, for all labels or for those in `names`.
-    pub async fn label_counts(self, names: Option<&[String]>, asked: IndexRequest) -> Result<LabelCounts, QueryError> {
+    pub async fn label_counts(
+        self,
+        names: Option<&[String]>,
+        request: IndexRequest,
+    ) -> Result<LabelCounts, QueryError> {
         let stored: Option<Vec<String>> = names
             .map(|names| names.iter().filter_map(|name| self.scope.stored_name(name)).map(str::to_owned).collect());
         let mut sum = LabelCounts::default();
-        for request in self.requests(&asked) {
-            let of_nodes = self.node.label_counts(stored.clone(), &request).await?;
+        for part in self.requests(&request) {
+            let of_nodes = self.node.label_counts(stored.clone(), &part).await?;
             let scope = self.scope.clone();
             let merge = move || {
-                of_nodes.into_iter().for_each(|counts| sum.merge(counts, &scope, &request.tenant));
+                of_nodes.into_iter().for_each(|counts| sum.merge(counts, &scope, &part.tenant));
                 sum
             };
             sum = off_thread(merge).await;
@@ -118,11 +122,11 @@ impl ScopedIndex<'_> {
         Ok(sum)
     }
 
-    async fn tenants_with_series(self, asked: IndexRequest) -> Result<StringList, QueryError> {
+    async fn tenants_with_series(self, request: IndexRequest) -> Result<StringList, QueryError> {
         let mut tenants = StringList::default();
-        for request in self.requests(&asked) {
-            let tenant = request.tenant.clone();
-            if tenants.len() < asked.limit && !self.node.label_names(request).await?.is_empty() {
+        for part in self.requests(&request) {
+            let tenant = part.tenant.clone();
+            if tenants.len() < request.limit && !self.node.label_names(part).await?.is_empty() {
                 tenants.push(tenant.as_str());
             }
         }
@@ -130,14 +134,14 @@ impl ScopedIndex<'_> {
     }
 
     /// Returns a request for each tenant that the selectors do not exclude.
-    fn requests(self, asked: &IndexRequest) -> Vec<IndexRequest> {
+    fn requests(self, request: &IndexRequest) -> Vec<IndexRequest> {
         let everything = [Vec::new()];
-        let sets = if asked.matcher_sets.is_empty() { &everything[..] } else { &asked.matcher_sets[..] };
+        let sets = if request.matcher_sets.is_empty() { &everything[..] } else { &request.matcher_sets[..] };
         let requests = self.scope.tenants().iter().filter_map(|part| {
             let matcher_sets: Vec<_> = sets.iter().filter_map(|set| self.scope.matchers(part, set)).collect();
-            let range = self.scope.range(asked.range).filter(|_| !matcher_sets.is_empty())?;
-            let (tenant, memory) = (part.tenant.clone(), asked.memory.clone());
-            Some(IndexRequest { tenant, matcher_sets, range, limit: asked.limit, memory })
+            let range = self.scope.range(request.range).filter(|_| !matcher_sets.is_empty())?;
+            let (tenant, memory) = (part.tenant.clone(), request.memory.clone());
+            Some(IndexRequest { tenant, matcher_sets, range, limit: request.limit, memory })
         });
         requests.collect()
     }

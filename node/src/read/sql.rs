@@ -56,8 +56,8 @@ impl Catalog for SqlCaller {
     }
 
     fn labels(&self, metric: String, memory: Arc<Account>) -> BoxFuture<'_, Result<StringList, QueryError>> {
-        let asked = self.lookup(vec![vec![Matcher::equal(METRIC_NAME, metric)]], memory);
-        self.app.node.scoped(&self.scope).label_names(asked).boxed()
+        let request = self.lookup(vec![vec![Matcher::equal(METRIC_NAME, metric)]], memory);
+        self.app.node.scoped(&self.scope).label_names(request).boxed()
     }
 
     fn check_length(&self, length_ms: i64) -> Result<(), QueryError> {

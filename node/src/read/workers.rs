@@ -104,9 +104,9 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 
 #[async_trait]
 impl Transport for PeerTransport {
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
-        let answer = self.peers.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(question), ANSWER_MAX).await;
-        answer.map(Vec::from).map_err(|error| error.to_string())
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        let response = self.peers.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(request), ANSWER_MAX).await;
+        response.map(Vec::from).map_err(|error| error.to_string())
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {

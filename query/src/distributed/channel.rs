@@ -29,8 +29,8 @@ pub trait Channels: fmt::Debug + Send + Sync {
     /// Returns a channel to a worker. It is called once per request, so the implementation is responsible for reusing
     /// connections.
     async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>>;
-    /// Sends a request other than a plan fragment to the worker's [`super::Worker::answer`] and returns the response.
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>>;
+    /// Sends a request other than a plan fragment to the worker's [`super::Worker::respond`] and returns the response.
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>>;
 
     /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.
     fn transport(&self) -> Option<Arc<dyn Transport>> {
@@ -81,8 +81,8 @@ impl WorkerChannel for NamedChannel {
         metrics: ExecutionPlanMetricsSet,
         task: &Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
-        let answers = self.inner.coordinator_channel(headers, request, messages, metrics, task).await;
-        Ok(answers.map_err(lost(&self.worker))?.map_err(lost(&self.worker)).boxed())
+        let responses = self.inner.coordinator_channel(headers, request, messages, metrics, task).await;
+        Ok(responses.map_err(lost(&self.worker))?.map_err(lost(&self.worker)).boxed())
     }
 
     async fn execute_task(

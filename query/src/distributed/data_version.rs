@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use super::channel::Channels;
-use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, ask, unexpected_response};
+use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, call, unexpected_response};
 use crate::error::QueryError;
 use crate::placement::WorkerUnits;
 use crate::source::{Revision, TrackedRange};
@@ -64,12 +64,12 @@ pub(crate) async fn track_changes_on_workers(
     since: Option<&DataVersion>,
 ) -> Result<TrackedVersion, QueryError> {
     let earlier = since.map(|since| earlier_of(since, shares));
-    let asked = shares.iter().enumerate().map(|(at, share)| {
+    let calls = shares.iter().enumerate().map(|(at, share)| {
         let units = share.units.to_vec();
         let tracked = TrackedRange { tenant: tenant.clone(), units, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
         async move {
-            match ask(channels, &share.worker, &WorkerRequest::TrackChanges { tracked, since }).await? {
+            match call(channels, &share.worker, &WorkerRequest::TrackChanges { tracked, since }).await? {
                 WorkerResponse::Changes { worker_revision, changed } => {
                     Ok((WorkerVersion { share: share.clone(), worker_revision }, changed))
                 }
@@ -77,7 +77,7 @@ pub(crate) async fn track_changes_on_workers(
             }
         }
     });
-    let (of_workers, changed): (Vec<_>, Vec<_>) = try_join_all(asked).await?.into_iter().unzip();
+    let (of_workers, changed): (Vec<_>, Vec<_>) = try_join_all(calls).await?.into_iter().unzip();
     let mut changed = changed.concat();
     if earlier.is_some_and(|earlier| earlier.contains(&None)) {
         changed.push(TimeRange::ALL);

@@ -119,10 +119,10 @@ mod tests {
         };
         let changes_since = WorkerRequest::TrackChanges { tracked, since: Some(worker_revision.clone()) };
         let estimate = WorkerRequest::Estimate { request, units: vec![unit(3)] };
-        found.extend([changes_since, estimate].iter().map(|question| tagged(2, worker_request::encode(question))));
+        found.extend([changes_since, estimate].iter().map(|request| tagged(2, worker_request::encode(request))));
         let relied = WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL] };
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
-        found.extend([relied, estimated].iter().map(|answer| tagged(3, worker_request::encode(answer))));
+        found.extend([relied, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
 
         let histogram = FloatHistogram { counter_reset_hint: CounterResetHint::Gauge, ..FloatHistogram::default() };
         let series = Series {

@@ -46,8 +46,8 @@ impl Channels for InProcess {
         Ok(Box::new(InProcessChannel { worker: self.worker(worker)? }))
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
-        Ok(self.worker(worker)?.answer(&question).await)
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
+        Ok(self.worker(worker)?.respond(&request).await)
     }
 }
 
@@ -70,8 +70,8 @@ impl Channels for LocalAndRemote {
         self.to(worker).channel(worker).await
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
-        self.to(worker).ask(worker, question).await
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
+        self.to(worker).call(worker, request).await
     }
 
     fn transport(&self) -> Option<Arc<dyn Transport>> {

@@ -56,8 +56,8 @@ impl Channels for Remote {
         Ok(Box::new(RemoteChannel { worker: worker.clone(), transport: Arc::clone(&self.0) }))
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
-        self.0.ask(worker, question).await.map_err(to_text)
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
+        self.0.call(worker, request).await.map_err(to_text)
     }
 
     fn transport(&self) -> Option<Arc<dyn Transport>> {
@@ -141,11 +141,11 @@ impl Worker {
         let (held, ended) = oneshot::channel::<()>();
         let messages = ended.into_stream().filter_map(|_| future::ready(None)).boxed();
         let (headers, request) = request.into_parts()?;
-        let mut answers = self.inner.coordinator_channel(headers, request, messages).await?;
+        let mut responses = self.inner.coordinator_channel(headers, request, messages).await?;
         let taken = stream::once(future::ready(Ok(Bytes::from_static(ACCEPTED))));
         let lasts = stream::once(async move {
             let _held = held;
-            while answers.next().await.is_some() {}
+            while responses.next().await.is_some() {}
             future::pending().await
         });
         Ok(taken.chain(lasts).boxed())

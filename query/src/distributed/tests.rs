@@ -234,7 +234,7 @@ fn what_is_said_twice_is_reduced_twice_on_workers() {
 }
 
 #[test]
-fn a_leaf_that_one_worker_can_answer_asks_no_other() {
+fn a_leaf_of_one_worker_is_sent_to_no_other() {
     let (leaf, one) = ("x", "x{job=\"a\", instance=\"b\"}");
     let shares = |text: &str| {
         let Query::Rows(plan) =
@@ -251,10 +251,10 @@ fn a_leaf_that_one_worker_can_answer_asks_no_other() {
         boundary::shares_of(&context(Some(snapshot)), &plan.op, &Grid::instant(0))
     };
     assert_eq!(shares(leaf).len(), 2);
-    let [asked, idle] = &shares(one)[..] else { panic!("two tasks") };
-    assert_eq!((asked.units.len(), idle.units.len()), (1, 0));
+    let [working, idle] = &shares(one)[..] else { panic!("two tasks") };
+    assert_eq!((working.units.len(), idle.units.len()), (1, 0));
     // The second task reads nothing. It exists only so that the network boundary is not optimized away.
-    assert_eq!(asked.worker, idle.worker);
+    assert_eq!(working.worker, idle.worker);
 }
 
 /// Returns the series `m{i="0"}`, `m{i="1"}`, ..., each with its index as the value, sampled every 10 s for 100 s.
@@ -358,12 +358,12 @@ fn a_query_of_local_partitions_needs_no_worker() {
     let placement = FixedPlacement { replicas, local_worker: Some(worker("own")) };
     let engine = alone(source, EngineOptions::default());
     let engine = engine.with_workers(Arc::new(placement), Arc::new(InProcess::default())).unwrap();
-    let ask = |text: &str| block_on(engine.instant(&TenantId::anonymous(), text, 0, QueryOptions::default()));
-    let local = ask(r#"scalar(m{job="j",instance="0"}) + scalar(m{job="j",instance=~"0"})"#).unwrap();
+    let evaluate = |text: &str| block_on(engine.instant(&TenantId::anonymous(), text, 0, QueryOptions::default()));
+    let local = evaluate(r#"scalar(m{job="j",instance="0"}) + scalar(m{job="j",instance=~"0"})"#).unwrap();
     assert_eq!(local.value, Value::Scalar(Sample { ts: 0, value: 14.0 }));
     for text in [format!(r#"m{{job="j",instance="0"}} or m{{job="j",instance="{far}"}}"#), r#"m{instance="0"}"#.into()]
     {
-        assert!(matches!(ask(&text), Err(QueryError::Worker { .. })), "{text}");
+        assert!(matches!(evaluate(&text), Err(QueryError::Worker { .. })), "{text}");
     }
 }
 
@@ -373,7 +373,7 @@ fn an_expression_deeper_than_a_plan_may_be_is_cut_in_two() {
     let scalars = format!("m + ({})", vec!["time()"; 90].join(" + "));
     for text in [deep, scalars] {
         let (own, theirs) = (alone(series(3), EngineOptions::default()), spread(series(3), EngineOptions::default()));
-        let ask = |engine: Engine, text: String| {
+        let evaluate = |engine: Engine, text: String| {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(2)
                 .thread_stack_size(crate::THREAD_STACK_BYTES)
@@ -384,7 +384,7 @@ fn an_expression_deeper_than_a_plan_may_be_is_cut_in_two() {
                 async move { engine.instant(&TenantId::anonymous(), &text, 100_000, QueryOptions::default()).await };
             runtime.block_on(runtime.spawn(query)).unwrap().unwrap().value
         };
-        assert_eq!(ask(theirs, text.clone()), ask(own, text));
+        assert_eq!(evaluate(theirs, text.clone()), evaluate(own, text));
     }
 }
 
@@ -510,8 +510,8 @@ impl Channels for Watched {
         Ok(Box::new(WatchedChannel { inner, given_up: self.given_up.clone() }))
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {
-        self.inner.ask(worker, question).await
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {
+        self.inner.call(worker, request).await
     }
 }
 
@@ -612,9 +612,10 @@ fn over_broken(replicas: &[&str]) -> Engine {
 
 #[test]
 fn a_worker_that_cannot_read_is_named_or_stood_in_for() {
-    let ask = |engine: Engine| block_on(engine.instant(&TenantId::anonymous(), "sum(m)", 0, QueryOptions::default()));
-    let error = ask(over_broken(&["a"])).unwrap_err();
+    let evaluate =
+        |engine: Engine| block_on(engine.instant(&TenantId::anonymous(), "sum(m)", 0, QueryOptions::default()));
+    let error = evaluate(over_broken(&["a"])).unwrap_err();
     assert_eq!(error.to_string(), "worker a: data file f: checksum");
-    let Value::Vector(found) = ask(over_broken(&["a", "b"])).unwrap().value else { panic!("a vector") };
+    let Value::Vector(found) = evaluate(over_broken(&["a", "b"])).unwrap().value else { panic!("a vector") };
     assert_eq!(found[0].point, Point::Float(3.0));
 }

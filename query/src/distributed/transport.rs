@@ -14,8 +14,8 @@ pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
 /// A byte transport to workers, implemented by a node's connections to its peers. Errors are human-readable strings.
 #[async_trait]
 pub trait Transport: fmt::Debug + Send + Sync {
-    /// Sends a request to [`super::Worker::answer`] and returns the response.
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String>;
+    /// Sends a request to [`super::Worker::respond`] and returns the response.
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String>;
     /// Sends a request to [`super::Worker::serve`] and returns the response chunks in order. Dropping the stream also drops it
     /// on the worker.
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String>;

@@ -53,21 +53,21 @@ impl Worker {
         Self { inner: datafusion_distributed::Worker::from_session_builder(session), worker_context, incarnation }
     }
 
-    /// Handles a request that was sent with [`super::Channels::ask`]. Errors are encoded in the response. Dropping the
+    /// Handles a request that was sent with [`super::Channels::call`]. Errors are encoded in the response. Dropping the
     /// future cancels the request.
-    pub async fn answer(&self, question: &[u8]) -> Vec<u8> {
-        let answered = match decode(question) {
-            Ok(question) => self.answer_to(question).await,
+    pub async fn respond(&self, request: &[u8]) -> Vec<u8> {
+        let response = match decode(request) {
+            Ok(request) => self.execute(request).await,
             Err(error) => Err(QueryError::Internal(error.to_string())),
         };
-        encode(&answered.unwrap_or_else(|error| {
+        encode(&response.unwrap_or_else(|error| {
             WorkerResponse::Failed(Failure::from_error(error, (self.worker_context.protocol)()))
         }))
     }
 
-    async fn answer_to(&self, question: WorkerRequest) -> Result<WorkerResponse, QueryError> {
+    async fn execute(&self, request: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.worker_context.source;
-        match question {
+        match request {
             WorkerRequest::TrackChanges { tracked, since } => {
                 self.check(&tracked.units)?;
                 let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);

@@ -97,16 +97,16 @@ pub(super) fn decode<T: WireFormat>(mut bytes: &[u8]) -> Result<T, WireError> {
 }
 
 /// Sends a request to a worker. Transport and decoding errors are attributed to the worker.
-pub(super) async fn ask(
+pub(super) async fn call(
     channels: &dyn Channels,
     worker: &WorkerId,
-    question: &WorkerRequest,
+    message: &WorkerRequest,
 ) -> Result<WorkerResponse, QueryError> {
-    let asked = channels.ask(worker, encode(question)).await;
-    let bytes = asked.map_err(|error| error_of(worker, &error))?;
+    let response = channels.call(worker, encode(message)).await;
+    let bytes = response.map_err(|error| error_of(worker, &error))?;
     match decode(&bytes) {
         Ok(WorkerResponse::Failed(failure)) => Err(failure.of(worker)),
-        Ok(answer) => Ok(answer),
+        Ok(response) => Ok(response),
         Err(error) => Err(error_of(worker, &DataFusionError::External(Box::new(error)))),
     }
 }
@@ -117,8 +117,8 @@ pub(crate) async fn estimate_on_worker(
     share: &WorkerUnits,
     request: SelectRequest,
 ) -> Result<Estimate, QueryError> {
-    let question = WorkerRequest::Estimate { request, units: share.units.to_vec() };
-    match ask(channels, &share.worker, &question).await? {
+    let message = WorkerRequest::Estimate { request, units: share.units.to_vec() };
+    match call(channels, &share.worker, &message).await? {
         WorkerResponse::Estimated(estimate) => Ok(estimate),
         _ => Err(unexpected_response(&share.worker)),
     }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::read_unit::tests::unit;
 
-    fn questions() -> Vec<WorkerRequest> {
+    fn requests() -> Vec<WorkerRequest> {
         let tenant = TenantId::anonymous();
         let tracked = TrackedRange { tenant: tenant.clone(), units: vec![unit(0), unit(7)], until_ms: -3 };
         let relied = vec![
@@ -162,11 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn questions_come_as_they_were_asked() {
-        for question in questions() {
-            let bytes = encode(&question);
+    fn requests_round_trip() {
+        for message in requests() {
+            let bytes = encode(&message);
             let came: WorkerRequest = decode(&bytes).unwrap();
-            assert_eq!(format!("{came:?}"), format!("{question:?}"));
+            assert_eq!(format!("{came:?}"), format!("{message:?}"));
             for end in 0..bytes.len() {
                 assert!(decode::<WorkerRequest>(&bytes[..end]).is_err());
             }
@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_as_they_were_given() {
+    fn responses_round_trip() {
         let worker_revision = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
-        for answer in [
+        for response in [
             WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] },
             WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 }),
             WorkerResponse::Failed(Failure::Execution("no".into())),
         ] {
-            assert_eq!(decode::<WorkerResponse>(&encode(&answer)), Ok(answer));
+            assert_eq!(decode::<WorkerResponse>(&encode(&response)), Ok(response));
         }
     }
 }

@@ -50,21 +50,21 @@ impl Engine {
         tenant: &'a TenantId,
         options: &QueryOptions,
     ) -> Result<QueryPermit<'a>, QueryError> {
-        let asked = self.clock.monotonic();
+        let arrived = self.clock.monotonic();
         let class = Class::of(options.origin.as_deref());
         let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
-        let class = match (is_demoted, is_busy(asked)) {
+        let class = match (is_demoted, is_busy(arrived)) {
             (true, _) => Class::Demoted,
             (false, true) => Class::Background,
             (false, false) => class,
         };
         let entered = self.gate.enter(tenant, class);
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
-        let queued = self.clock.monotonic().saturating_sub(asked);
+        let queued = self.clock.monotonic().saturating_sub(arrived);
         self.metrics.took(QueryPhase::QueueTime, queued);
         begun.listed.set_runs(true);
-        let is_background = is_busy(asked + queued);
+        let is_background = is_busy(arrived + queued);
         begun.is_background.store(is_background, Ordering::Relaxed);
         self.metrics.background.inc_by(is_background.into());
         let load = loads.map(|loads| loads.count(tenant, &*self.clock));

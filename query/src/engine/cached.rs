@@ -34,7 +34,7 @@ const GAPS_MAX: usize = 2;
 /// The cached results by query key. The lock is held only to access the entries, never during evaluation.
 #[derive(Debug)]
 pub(super) struct ResultsCache {
-    kept: Mutex<ExtentStore>,
+    store: Mutex<ExtentStore>,
     memory: Account,
     metrics: Metrics,
 }
@@ -43,7 +43,7 @@ impl ResultsCache {
     /// Creates a cache that is charged to the query memory budget and evicts entries when queries need the memory.
     pub(super) fn new(bytes_max: usize, budget: &MemoryBudget, metrics: Metrics) -> Arc<Self> {
         let memory = budget.account(MemoryKind::ResultsCache);
-        let cache = Arc::new(Self { kept: Mutex::new(ExtentStore::new(bytes_max)), memory, metrics });
+        let cache = Arc::new(Self { store: Mutex::new(ExtentStore::new(bytes_max)), memory, metrics });
         let weak = Arc::downgrade(&cache);
         budget.set_cache(weak);
         cache
@@ -52,27 +52,27 @@ impl ResultsCache {
     /// Inserts an entry, replacing the previous one for the key. Evicts entries if the memory budget cannot cover the
     /// growth.
     fn insert(&self, key: Key, entry: Entry) {
-        let mut kept = self.kept.lock();
-        let before = kept.bytes();
-        let mut evicted = kept.insert(key, entry);
-        if let Some(more) = kept.bytes().checked_sub(before)
+        let mut store = self.store.lock();
+        let before = store.bytes();
+        let mut evicted = store.insert(key, entry);
+        if let Some(more) = store.bytes().checked_sub(before)
             && self.memory.try_grow(more).is_err()
         {
-            evicted += kept.evict(more);
+            evicted += store.evict(more);
         }
-        self.memory.shrink(before.saturating_sub(kept.bytes()));
-        self.metrics.holds(kept.bytes(), evicted);
+        self.memory.shrink(before.saturating_sub(store.bytes()));
+        self.metrics.holds(store.bytes(), evicted);
     }
 }
 
 impl Reclaimable for ResultsCache {
     fn reclaim(&self, bytes: usize) -> usize {
         let given = {
-            let mut kept = self.kept.lock();
-            let before = kept.bytes();
-            let evicted = kept.evict(bytes);
-            self.metrics.holds(kept.bytes(), evicted);
-            before - kept.bytes()
+            let mut store = self.store.lock();
+            let before = store.bytes();
+            let evicted = store.evict(bytes);
+            self.metrics.holds(store.bytes(), evicted);
+            before - store.bytes()
         };
         self.memory.shrink(given);
         given
@@ -94,7 +94,7 @@ struct CacheableQuery {
 
 impl QueryRun<'_> {
     /// Returns the query result and the time spent sorting it.
-    pub(super) async fn answer(
+    pub(super) async fn evaluate_with_cache(
         &self,
         tree: &Expr,
         query: Query,
@@ -104,9 +104,9 @@ impl QueryRun<'_> {
             && self.times.step_ms.is_some()
         {
             if let Some(keepable) = self.keepable(tree, &query) {
-                return self.answer_with(cache, keepable, context).await;
+                return self.evaluate_cached(cache, keepable, context).await;
             }
-            self.engine.metrics.results_cache.asked(Outcome::Bypass);
+            self.engine.metrics.results_cache.count_request(Outcome::Bypass);
         }
         self.value(&self.prepare(query, context).await?, context).await
     }
@@ -152,14 +152,14 @@ impl QueryRun<'_> {
         (only.tenant == *self.tenant && !is_cut).then(|| matchers.join(","))
     }
 
-    async fn answer_with(
+    async fn evaluate_cached(
         &self,
         cache: &ResultsCache,
         keepable: CacheableQuery,
         context: &Arc<QueryContext>,
     ) -> Result<(Value, Duration), QueryError> {
         let CacheableQuery { key, plan, reach, steps, until_ms, settled } = keepable;
-        let before = cache.kept.lock().get(&key);
+        let before = cache.store.lock().get(&key);
         let since = before.as_ref().map(|entry| &entry.basis);
         let relied = self.changes_since(context, &plan, until_ms, since).await?;
         let known = before.map_or_else(Vec::new, |entry| entry.extents.clone());
@@ -193,21 +193,21 @@ impl QueryRun<'_> {
         // The computed series are already charged to the query. Those from the cache are copied, so charge them here.
         let copied = used.iter().map(extent_bytes).sum();
         context
-            .hold_for_answer(copied)
+            .hold_for_result(copied)
             .map_err(|error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max))?;
-        let series = extents::answer(used.into_iter().chain(computed).collect());
+        let series = extents::into_series(used.into_iter().chain(computed).collect());
         Ok((Value::Matrix(series), sorting + (self.now() - begun)))
     }
 
     fn count(&self, used: &[Extent], gaps: &[Steps]) {
         let metrics = &self.engine.metrics.results_cache;
-        metrics.asked(match (used, gaps) {
+        metrics.count_request(match (used, gaps) {
             (_, []) => Outcome::Hit,
             ([], _) => Outcome::Miss,
             _ => Outcome::Partial,
         });
-        let kept_steps = used.iter().map(|extent| extent.steps.grid().n).sum();
-        metrics.answered(kept_steps, gaps.iter().map(|gap| gap.grid().n).sum());
+        let cached_steps = used.iter().map(|extent| extent.steps.grid().n).sum();
+        metrics.count_steps(cached_steps, gaps.iter().map(|gap| gap.grid().n).sum());
     }
 }
 

@@ -187,9 +187,8 @@ impl QueryRun<'_> {
 }
 
 /// Returns the explanation of a query that has no operators.
-fn leaf(prepared: &PlannedQuery, estimated: PlanEstimate, answered: Option<(&Value, Duration)>) -> Explained {
-    let measured =
-        answered.map(|(value, took)| OperatorTotals { figures: figures(value), seconds: took.as_secs_f64() });
+fn leaf(prepared: &PlannedQuery, estimated: PlanEstimate, result: Option<(&Value, Duration)>) -> Explained {
+    let measured = result.map(|(value, took)| OperatorTotals { figures: figures(value), seconds: took.as_secs_f64() });
     let (operator, detail) = match prepared {
         PlannedQuery::Raw { selector, range, .. } => {
             ("Samples", format!("[{}]{}", format_ms(range.range_ms), selector.shift))

@@ -13,7 +13,7 @@ use super::{QueryOptions, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::lower::Lowered;
-use crate::memory::AnswerMemory;
+use crate::memory::ResultMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
 use crate::source::{
     GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, hide_replaced, merged,
@@ -86,7 +86,7 @@ impl QueryRun<'_> {
         tree: &Expr,
         selector: &RemoteSelector,
         outer: &QueryContext,
-    ) -> Result<(Vec<Series>, AnswerMemory), QueryError> {
+    ) -> Result<(Vec<Series>, ResultMemory), QueryError> {
         let TimeRange { start_ms, end_ms } = selector.range;
         let range = RawRange {
             // Add 1 ms, because the window of a range selector is left-open.
@@ -111,7 +111,7 @@ impl QueryRun<'_> {
         let (context, evaluated) = Box::pin(run.run_with_retries(tree, &lowered)).await?;
         let (Value::Matrix(series), _) = evaluated? else { unreachable!("samples are a matrix") };
         context.annotations.list().into_iter().for_each(|annotation| outer.annotations.add(annotation));
-        Ok((series, context.take_answer_memory()))
+        Ok((series, context.take_result_memory()))
     }
 }
 

@@ -61,7 +61,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
     let mut elements: Vec<VectorElement> = Vec::new();
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;
-        memory.try_grow(answer_bytes(&batch))?;
+        memory.try_grow(result_bytes(&batch))?;
         let made = |row: Row<'_>| VectorElement { labels: final_labels(row), ts: at, point: row.point(0) };
         elements.extend(batch.rows().map(made));
     }
@@ -69,7 +69,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
     if !is_ordered {
         sort_by(&mut elements, |a, b| a.labels.cmp(&b.labels), || query.check_deadline())?;
     }
-    query.keep_for_answer(memory);
+    query.keep_for_result(memory);
     Ok(Value::Vector(elements))
 }
 
@@ -92,7 +92,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
     let mut joined: HashSet<usize> = HashSet::new();
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;
-        memory.try_grow(answer_bytes(&batch))?;
+        memory.try_grow(result_bytes(&batch))?;
         for row in batch.rows() {
             let samples = float_samples(row, grid);
             let histograms = row
@@ -116,7 +116,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
         query.check_deadline()?;
         put_in_order(&mut series[place])?;
     }
-    query.keep_for_answer(memory);
+    query.keep_for_result(memory);
     sorted(series, query)
 }
 
@@ -150,7 +150,7 @@ pub(super) fn sorted(mut series: Vec<Series>, query: &QueryContext) -> Result<Va
 }
 
 /// Returns the number of bytes that the rows of a batch occupy in a result.
-fn answer_bytes(batch: &RowBatch) -> usize {
+fn result_bytes(batch: &RowBatch) -> usize {
     let of_histogram = |histogram: &FloatHistogram| size_of::<HistogramSample>() + histogram.size_bytes();
     let of_row = |row: Row<'_>| {
         let histograms: usize = row.histogram_steps().map(|(_, histogram)| of_histogram(histogram)).sum();

@@ -92,7 +92,7 @@ impl QueryRun<'_> {
             result_sort_secs: sorting.as_secs_f64(),
             ..QueryStats::default()
         };
-        Ok(QueryOutcome { value, warnings, infos, stats, memory: query.take_answer_memory() })
+        Ok(QueryOutcome { value, warnings, infos, stats, memory: query.take_result_memory() })
     }
 
     /// Records which metrics an HTTP query names. Rule queries are skipped, because the rule expressions already show
@@ -215,17 +215,18 @@ impl QueryRun<'_> {
                 let op = Op::Raw { selector: selector.clone(), range: *range };
                 let plan = Plan::vector(op, Vec::new(), *span);
                 let physical = self.physical(&plan, Grid::instant(at), u64::MAX, context).await?;
-                self.answered(&physical, context, |rows, query| result::sorted(unpack_raw(rows, query)?, query)).await
+                self.run_to_result(&physical, context, |rows, query| result::sorted(unpack_raw(rows, query)?, query))
+                    .await
             }
             PlannedQuery::Rows(Rows { physical, grid, form }) => {
                 let (grid, form) = (*grid, *form);
-                self.answered(physical, context, move |rows, query| result::of(form, rows, &grid, query)).await
+                self.run_to_result(physical, context, move |rows, query| result::of(form, rows, &grid, query)).await
             }
         }
     }
 
     /// Runs a plan to completion and converts its rows into a result.
-    async fn answered(
+    async fn run_to_result(
         &self,
         physical: &Arc<dyn ExecutionPlan>,
         context: &Arc<QueryContext>,

@@ -97,7 +97,7 @@ fn call_of(function: &pharos_promql::Function) -> String {
 }
 
 #[test]
-fn every_function_has_an_answer() {
+fn every_function_has_a_result() {
     let engine = engine(series(2), EngineOptions { parser: ParserOptions::ALL, ..EngineOptions::default() });
     for function in pharos_promql::Function::all() {
         let text = call_of(function);
@@ -108,7 +108,7 @@ fn every_function_has_an_answer() {
 }
 
 #[test]
-fn start_timestamps_are_those_of_selectors_and_only_when_asked_for() {
+fn start_timestamps_come_from_selectors_and_only_on_request() {
     let found = |use_start_timestamps, text: &str| {
         let engine = engine(series(1), EngineOptions { use_start_timestamps, ..EngineOptions::default() });
         let Value::Vector(found) = instant(&engine, text).unwrap().value else { panic!("a vector") };
@@ -120,16 +120,16 @@ fn start_timestamps_are_those_of_selectors_and_only_when_asked_for() {
 }
 
 #[test]
-fn the_answer_does_not_depend_on_how_many_partitions_are_read_at_once() {
+fn the_result_does_not_depend_on_how_many_partitions_are_read_at_once() {
     for text in ["sum(m)", "avg by (i) (rate(m[1m]))", "topk(3, m)", "m and m > 4", "quantile(0.3, m)", "m * 2"] {
-        let answers: Vec<Value> = [1, 2, 4]
+        let results: Vec<Value> = [1, 2, 4]
             .map(|parallelism| {
                 range(&engine(series(20), EngineOptions { parallelism, ..EngineOptions::default() }), text)
             })
             .into_iter()
             .map(|outcome| outcome.unwrap().value)
             .collect();
-        assert!(answers.windows(2).all(|pair| pair[0] == pair[1]), "{text}");
+        assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "{text}");
     }
 }
 
@@ -161,7 +161,7 @@ fn a_query_beyond_its_memory_names_the_limit() {
 }
 
 #[test]
-fn an_answer_counts_with_times_and_values() {
+fn a_result_is_charged_for_its_times_and_values() {
     // The result is one row of 100,000 values, at 16 bytes per sample.
     let steps = 100_000;
     let range = QueryRange { start_ms: 0, end_ms: steps - 1, step: Duration::from_millis(1) };
@@ -197,7 +197,7 @@ fn the_heaps_of_a_pick_are_paid_for_and_cover_some_steps_at_a_time() {
 
 #[test]
 fn a_pick_keeps_no_more_than_what_may_still_be_picked() {
-    let ask = |memory_limit, text: &str| {
+    let evaluate = |memory_limit, text: &str| {
         let (parser, parallelism) = (ParserOptions::ALL, 1);
         let engine =
             engine(series(600), EngineOptions { memory_limit, parser, parallelism, ..EngineOptions::default() });
@@ -206,9 +206,9 @@ fn a_pick_keeps_no_more_than_what_may_still_be_picked() {
     };
     // Buffering all rows exceeds this limit.
     let small = 40 << 20;
-    assert!(matches!(ask(small, "quantile(0.5, m)"), Err(QueryError::MemoryLimit { .. })));
+    assert!(matches!(evaluate(small, "quantile(0.5, m)"), Err(QueryError::MemoryLimit { .. })));
     for text in ["topk(2, m)", "bottomk by (i) (1, m < 2)", "limitk(3, m)", "limit_ratio(0.01, m)"] {
-        assert_eq!(ask(small, text).unwrap().value, ask(1 << 30, text).unwrap().value, "{text}");
+        assert_eq!(evaluate(small, text).unwrap().value, evaluate(1 << 30, text).unwrap().value, "{text}");
     }
 }
 
@@ -432,7 +432,7 @@ fn a_query_that_does_not_get_its_turn_says_where_it_waited() {
 }
 
 #[test]
-fn reads_are_counted_step_by_step_when_asked_for() {
+fn reads_are_counted_per_step_on_request() {
     let engine = engine(series(2), EngineOptions::default());
     let options = QueryOptions { per_step_stats: true, ..QueryOptions::default() };
     let range = QueryRange { start_ms: 0, end_ms: 20_000, step: Duration::from_secs(10) };
@@ -511,7 +511,7 @@ fn windows_at_the_ends_of_time_are_empty() {
 }
 
 #[test]
-fn an_empty_range_has_an_empty_answer() {
+fn an_empty_range_has_an_empty_result() {
     let engine = engine(series(1), EngineOptions::default());
     let range = QueryRange { start_ms: 10, end_ms: 9, step: Duration::from_secs(1) };
     let outcome = block_on(engine.range(&TenantId::anonymous(), "m", range, QueryOptions::default())).unwrap();

@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    fn ask(usage: &MetricUsage, client: &str, text: &str, now: TimestampMs) -> usize {
+    fn evaluate(usage: &MetricUsage, client: &str, text: &str, now: TimestampMs) -> usize {
         let tree = parse_expr(text, &ParserOptions::default()).unwrap();
         usage.record(&TenantId::anonymous(), client, text, &tree, now)
     }
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn a_query_counts_once_for_each_metric_that_it_names() {
         let usage = MetricUsage::default();
-        ask(&usage, "x", "a / rate(a[5m]) + {'a.b'}", 1);
-        ask(&usage, "x", "max_over_time(a[1h:])", 2);
-        ask(&usage, "y", "a + {__name__=~'c'}", 3);
+        evaluate(&usage, "x", "a / rate(a[5m]) + {'a.b'}", 1);
+        evaluate(&usage, "x", "max_over_time(a[1h:])", 2);
+        evaluate(&usage, "y", "a + {__name__=~'c'}", 3);
         let of = |metric| shown(usage.of(&TenantId::anonymous(), metric));
         assert_eq!(of("a"), ["x 2 2 max_over_time(a[1h:])", "y 1 3 a + {__name__=~'c'}"]);
         assert_eq!((of("a.b").len(), of("c").len()), (1, 0));
@@ -121,16 +121,16 @@ mod tests {
         let usage = MetricUsage::default();
         let sum = |from: usize| (from..from + 40).map(|at| format!("m{at}")).collect::<Vec<_>>().join("+");
         let sums: Vec<_> = (0..30).map(|at| format!("({})", sum(at * 40))).collect();
-        ask(&usage, "x", &sums.join("+"), 1);
+        evaluate(&usage, "x", &sums.join("+"), 1);
         assert_eq!(usage.0.lock().len(), NAMES_MAX);
         let text = usage.of(&TenantId::anonymous(), "m0").remove(0).last_query;
         assert_eq!(text.strip_suffix('…').map(str::len), Some(TEXT_BYTES_MAX));
     }
 
     #[test]
-    fn what_was_not_asked_for_longest_is_evicted() {
+    fn the_least_recently_queried_metric_is_evicted() {
         let usage = MetricUsage::default();
-        let evicted: usize = (0..=USES_MAX).map(|at| ask(&usage, "x", &format!("m{at}"), at as i64)).sum();
+        let evicted: usize = (0..=USES_MAX).map(|at| evaluate(&usage, "x", &format!("m{at}"), at as i64)).sum();
         assert_eq!(evicted, USES_MAX / 2 + 1);
         let is_kept = |at: usize| !usage.of(&TenantId::anonymous(), &format!("m{at}")).is_empty();
         assert_eq!([0, USES_MAX / 2, USES_MAX / 2 + 1, USES_MAX].map(is_kept), [false, false, true, true]);

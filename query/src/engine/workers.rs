@@ -49,7 +49,7 @@ impl QueryRun<'_> {
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
         let evaluated = match self.catch_up(&query, &partitions).await {
-            Ok(()) => self.answer(tree, lowered.query.clone(), &query).await,
+            Ok(()) => self.evaluate_with_cache(tree, lowered.query.clone(), &query).await,
             Err(error) => Err(error),
         };
         (query, evaluated)

@@ -20,7 +20,7 @@ use crate::annotation::Annotations;
 use crate::error::{QueryError, fail};
 use crate::fetch_limits::{FetchCounter, Fetched};
 use crate::functions::Grid;
-use crate::memory::{AnswerMemory, QueryPool};
+use crate::memory::{QueryPool, ResultMemory};
 use crate::placement::PlacementSnapshot;
 use crate::resolution::Resolution;
 use crate::source::{ScopedSource, Selection, SeriesSource};
@@ -73,7 +73,7 @@ pub struct QueryContext {
     /// The account that all of the query's memory is charged to.
     memory: Arc<Account>,
     /// The memory reservations for the query's result.
-    answer: Mutex<Vec<MemoryReservation>>,
+    result: Mutex<Vec<MemoryReservation>>,
     clock: Arc<dyn Clock>,
     canceled: AtomicBool,
     held: AtomicU64,
@@ -111,7 +111,7 @@ impl QueryContext {
             measures: false,
             shared_scans: None,
             memory,
-            answer: Mutex::default(),
+            result: Mutex::default(),
             clock,
             canceled: AtomicBool::new(false),
             held: AtomicU64::new(0),
@@ -179,21 +179,21 @@ impl QueryContext {
     }
 
     /// Keeps a reservation for the result alive after the query has finished.
-    pub fn keep_for_answer(&self, memory: MemoryReservation) {
-        self.answer.lock().push(memory);
+    pub fn keep_for_result(&self, memory: MemoryReservation) {
+        self.result.lock().push(memory);
     }
 
     /// Reserves memory for a part of the result that already exists.
-    pub fn hold_for_answer(&self, bytes: usize) -> Result<()> {
+    pub fn hold_for_result(&self, bytes: usize) -> Result<()> {
         let memory = self.reserve_result();
         memory.try_grow(bytes)?;
-        self.keep_for_answer(memory);
+        self.keep_for_result(memory);
         Ok(())
     }
 
     /// Takes the result's reservations, which the caller holds for as long as the result exists.
-    pub fn take_answer_memory(&self) -> AnswerMemory {
-        AnswerMemory::of(std::mem::take(&mut *self.answer.lock()))
+    pub fn take_result_memory(&self) -> ResultMemory {
+        ResultMemory::of(std::mem::take(&mut *self.result.lock()))
     }
 
     /// Returns a reservation for an operator, which counts against the query's memory limit.

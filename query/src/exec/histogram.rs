@@ -160,36 +160,36 @@ impl Evaluation<'_> {
                     texts.sort();
                     texts.dedup();
                     for text in texts {
-                        let answer = self.answer(key, group, |evaluation, step, found, annotations| {
+                        let result = self.result_row(key, group, |evaluation, step, found, annotations| {
                             let phi = evaluation.params[i].at(step);
                             (format_openmetrics(phi) == text)
                                 .then(|| evaluation.quantile(phi, step, found, annotations))
                         })?;
                         let mut labels = LabelSet::from_canonical_trusted(key).to_builder();
                         labels.set(label, &text);
-                        self.send(labels.build().as_bytes(), group.drop_name, &answer)?;
+                        self.send(labels.build().as_bytes(), group.drop_name, &result)?;
                     }
                 }
                 Ok(())
             }
             HistogramCall::Quantile => {
-                let answer = self.answer(key, group, |evaluation, step, found, annotations| {
+                let result = self.result_row(key, group, |evaluation, step, found, annotations| {
                     Some(evaluation.quantile(evaluation.params[0].at(step), step, found, annotations))
                 })?;
-                self.send(key, group.drop_name, &answer)
+                self.send(key, group.drop_name, &result)
             }
             HistogramCall::Fraction => {
-                let answer = self.answer(key, group, |evaluation, step, found, annotations| {
+                let result = self.result_row(key, group, |evaluation, step, found, annotations| {
                     let (lower, upper) = (evaluation.params[0].at(step), evaluation.params[1].at(step));
                     Some(evaluation.fraction(lower, upper, found, annotations))
                 })?;
-                self.send(key, group.drop_name, &answer)
+                self.send(key, group.drop_name, &result)
             }
         }
     }
 
     /// Evaluates a histogram at each step where it has a bucket.
-    fn answer(
+    fn result_row(
         &mut self,
         key: &[u8],
         group: &Group,
@@ -197,7 +197,7 @@ impl Evaluation<'_> {
     ) -> Result<ResultRow> {
         let mut annotations = HistogramAnnotations { key, list: std::mem::take(&mut self.annotations) };
         let steps = self.call.grid.n;
-        let mut answer = ResultRow { present: vec![0; steps.div_ceil(64)], values: vec![0.0; steps] };
+        let mut result = ResultRow { present: vec![0; steps.div_ceil(64)], values: vec![0.0; steps] };
         let mut found = Vec::with_capacity(group.buckets.len());
         for step in 0..steps {
             self.call.query.check_deadline()?;
@@ -215,12 +215,12 @@ impl Evaluation<'_> {
                 }
             };
             if let Some(value) = eval(self, step, at_step, &mut annotations) {
-                answer.present[step / 64] |= 1 << (step % 64);
-                answer.values[step] = value;
+                result.present[step / 64] |= 1 << (step % 64);
+                result.values[step] = value;
             }
         }
         self.annotations = annotations.list;
-        Ok(answer)
+        Ok(result)
     }
 
     fn buckets_at(&self, step: usize, group: &Group, found: &mut Vec<Bucket>) {
@@ -283,13 +283,13 @@ impl Evaluation<'_> {
         quantile.value
     }
 
-    fn send(&mut self, labels: &[u8], drop_name: bool, answer: &ResultRow) -> Result<()> {
-        if answer.present.iter().all(|word| *word == 0) {
+    fn send(&mut self, labels: &[u8], drop_name: bool, result: &ResultRow) -> Result<()> {
+        if result.present.iter().all(|word| *word == 0) {
             return Ok(());
         }
         let mut buffer = Vec::new();
         let (labels, drop_name) = self.names.apply(labels, drop_name, &mut buffer);
-        let (present, values) = (&answer.present, &answer.values);
+        let (present, values) = (&result.present, &result.values);
         self.output.add(Row { labels, drop_name, present, values, histograms: None })
     }
 }

@@ -78,7 +78,7 @@ pub fn unpack(mut rows: RowBuffer, query: &QueryContext) -> Result<Vec<Series>> 
             list.push(series);
         }
     }
-    query.keep_for_answer(memory);
+    query.keep_for_result(memory);
     Ok(list)
 }
 

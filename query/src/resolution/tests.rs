@@ -135,8 +135,8 @@ fn fill(partition: &Partition) {
         }
     }
     push_bounded(&mut record);
-    let answer = AppendResponse::decode(&partition.apply(&record.finish())).unwrap();
-    assert_eq!(answer.rejected, []);
+    let result = AppendResponse::decode(&partition.apply(&record.finish())).unwrap();
+    assert_eq!(result.rejected, []);
 }
 
 impl Store {
@@ -186,12 +186,12 @@ impl Store {
         Self { engine, source, catalog, _dir: dir }
     }
 
-    async fn ask(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {
-        self.try_ask(query, steps.0, steps.1, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
+    async fn evaluate(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {
+        self.try_evaluate(query, steps.0, steps.1, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
     /// Runs a range query that starts `off_ms` after the third hour.
-    async fn try_ask(
+    async fn try_evaluate(
         &self,
         query: &str,
         step_ms: i64,
@@ -212,10 +212,10 @@ impl Store {
     /// an evaluation time, `per_minute` returns how much one minute can change each of the [`numbers`].
     async fn assert_near(&self, query: &str, per_minute: impl Fn(TimestampMs) -> Vec<f64>) {
         for steps in [(HOUR_MS, 0), (HOUR_MS, 17 * 60_000)] {
-            let all = numbers(&self.ask(query, steps, Resolution::Raw).await.value);
+            let all = numbers(&self.evaluate(query, steps, Resolution::Raw).await.value);
             assert_eq!(all.len(), 27, "{query}");
             for resolution_ms in RESOLUTIONS_MS {
-                let found = self.ask(query, steps, Resolution::UpTo(resolution_ms)).await;
+                let found = self.evaluate(query, steps, Resolution::UpTo(resolution_ms)).await;
                 assert_eq!(found.stats.resolution_ms, resolution_ms, "{query}");
                 let (found, minutes) = (numbers(&found.value), (2 * resolution_ms / 60_000) as f64);
                 assert_eq!(found.len(), all.len(), "{query}");
@@ -279,8 +279,10 @@ async fn what_is_exact_is_so_to_the_last_bit_and_reads_copies() {
             [(HOUR_MS, 0, HOUR_MS), (300_000, 0, 300_000), (HOUR_MS, 900_000, 300_000), (HOUR_MS, 1, 0), (90_000, 0, 0)]
         {
             let steps = (step_ms, off_ms);
-            let (all, found) =
-                (store.ask(&query, steps, Resolution::Raw).await, store.ask(&query, steps, Resolution::Auto).await);
+            let (all, found) = (
+                store.evaluate(&query, steps, Resolution::Raw).await,
+                store.evaluate(&query, steps, Resolution::Auto).await,
+            );
             assert_eq!(bits(&found.value), bits(&all.value), "{query} at {steps:?}");
             assert_eq!((&found.warnings, &found.infos), (&all.warnings, &all.infos), "{query} at {steps:?}");
             assert_eq!(all.stats.resolution_ms, 0);
@@ -318,8 +320,8 @@ async fn the_rate_of_a_counter_is_exact_from_copies_where_its_range_is_a_scrape_
         ("rate(frequent_total[1h15s])", 0),
     ] {
         let (all, found) = (
-            store.ask(query, (HOUR_MS, 0), Resolution::Raw).await,
-            store.ask(query, (HOUR_MS, 0), Resolution::Auto).await,
+            store.evaluate(query, (HOUR_MS, 0), Resolution::Raw).await,
+            store.evaluate(query, (HOUR_MS, 0), Resolution::Auto).await,
         );
         assert_eq!((bits(&found.value), found.stats.resolution_ms), (bits(&all.value), resolution_ms), "{query}");
         assert_eq!(bits(&all.value).len(), usize::from(query != "rate(requests_total[1m])"), "{query}");
@@ -332,8 +334,8 @@ async fn what_needs_all_samples_reads_them() {
     let (_, functions) = table().into_iter().find(|(accuracy, _)| accuracy.is_none()).unwrap();
     let queries = functions.iter().map(|function| call(function, "2h"));
     for query in queries.chain(["increase(requests_total[2h] anchored)".into()]) {
-        let all = store.ask(&query, (HOUR_MS, 0), Resolution::Raw).await;
-        let found = store.ask(&query, (HOUR_MS, 0), Resolution::UpTo(HOUR_MS)).await;
+        let all = store.evaluate(&query, (HOUR_MS, 0), Resolution::Raw).await;
+        let found = store.evaluate(&query, (HOUR_MS, 0), Resolution::UpTo(HOUR_MS)).await;
         assert_eq!((bits(&found.value), found.stats.resolution_ms), (bits(&all.value), 0), "{query}");
     }
 }
@@ -349,9 +351,9 @@ async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_
         ("increase(requests_total[10h])", 0.02),
         ("rate(requests_total[10h])", 0.02),
     ] {
-        let all = store.ask(query, (HOUR_MS, 0), Resolution::Auto).await;
+        let all = store.evaluate(query, (HOUR_MS, 0), Resolution::Auto).await;
         assert_eq!(all.stats.resolution_ms, if query.contains("_over_time") { 0 } else { HOUR_MS }, "{query}");
-        let found = store.ask(query, (HOUR_MS, 0), Resolution::UpTo(300_000)).await;
+        let found = store.evaluate(query, (HOUR_MS, 0), Resolution::UpTo(300_000)).await;
         assert_eq!(found.stats.resolution_ms, 300_000, "{query}");
         let (Value::Matrix(all), Value::Matrix(found)) = (all.value, found.value) else { panic!("{query}") };
         assert_eq!((all.len(), found.len()), (1, 1), "{query}");
@@ -388,9 +390,9 @@ async fn delta_differs_by_the_windows_at_the_ends() {
 }
 
 #[tokio::test]
-async fn a_query_that_fetches_too_much_ends_and_says_what_to_ask_for() {
+async fn a_query_that_fetches_too_much_fails_with_advice() {
     let store = Store::filled(fill, 1).await;
-    let error = store.try_ask("requests_total", HOUR_MS, 0, Resolution::Raw).await.unwrap_err();
+    let error = store.try_evaluate("requests_total", HOUR_MS, 0, Resolution::Raw).await.unwrap_err();
     let QueryError::Execution(text) = error else { panic!("{error}") };
     assert!(text.starts_with("the query reads more than 1 bytes from the object store"), "{text}");
     assert!(text.contains("requests_total") && text.ends_with("a longer step with resolution=step"), "{text}");
@@ -428,13 +430,17 @@ async fn by_step_a_step_has_two_samples_and_a_range_five_and_the_rest_is_exact()
         ("rate(requests_total[5h])", (300_000, 1), 0),
         ("rate(requests_total[20m])", (2 * HOUR_MS, 0), 300_000),
     ] {
-        assert_eq!(store.ask(query, steps, Resolution::Step).await.stats.resolution_ms, resolution_ms, "{query}");
+        assert_eq!(store.evaluate(query, steps, Resolution::Step).await.stats.resolution_ms, resolution_ms, "{query}");
     }
     // The counter has a gap of several hours, in which a longer lookback would still find it.
     for query in ["requests_total", "max_over_time(requests_total[5h])"] {
         let query = format!("{query} unless on (job) rate(requests_total[5h]) < 0");
-        let ask = async |resolution| store.ask(&query, (2 * HOUR_MS, 600_000), resolution).await;
-        assert_eq!(bits(&ask(Resolution::Step).await.value), bits(&ask(Resolution::Raw).await.value), "{query}");
+        let evaluate = async |resolution| store.evaluate(&query, (2 * HOUR_MS, 600_000), resolution).await;
+        assert_eq!(
+            bits(&evaluate(Resolution::Step).await.value),
+            bits(&evaluate(Resolution::Raw).await.value),
+            "{query}"
+        );
     }
 }
 
@@ -448,19 +454,19 @@ fn by_step_is_to_other_releases_a_resolution_that_no_copy_has() {
 }
 
 #[tokio::test]
-async fn where_all_samples_are_out_of_retention_copies_are_read_and_the_answer_says_so() {
+async fn past_raw_retention_downsampled_files_are_read_and_the_result_says_so() {
     let store = Store::new().await;
     let tenant = TenantId::anonymous();
-    let before = store.ask("requests_total", (HOUR_MS, 0), Resolution::Raw).await;
-    let rate_before = store.ask("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Raw).await;
+    let before = store.evaluate("requests_total", (HOUR_MS, 0), Resolution::Raw).await;
+    let rate_before = store.evaluate("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Raw).await;
     let keys = vec![store.catalog.current(&tenant).await.unwrap().files[0].key.clone()];
     store.catalog.begin_change(&tenant).await.commit(&Edit::RemoveRaw(keys), OWNER, 0).await.unwrap();
-    let after = store.ask("requests_total", (HOUR_MS, 0), Resolution::Auto).await;
+    let after = store.evaluate("requests_total", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!(bits(&after.value), bits(&before.value));
     assert!(after.warnings[0].contains("read at a resolution of 5m"), "{:?}", after.warnings);
-    let after = store.ask("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Auto).await;
+    let after = store.evaluate("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!((bits(&after.value), after.warnings.len()), (bits(&rate_before.value), 1));
-    let lacks = store.ask("deriv(requests_total[1h])", (HOUR_MS, 0), Resolution::Auto).await;
+    let lacks = store.evaluate("deriv(requests_total[1h])", (HOUR_MS, 0), Resolution::Auto).await;
     assert!(lacks.warnings[0].contains("cannot serve this query"), "{:?}", lacks.warnings);
 }
 

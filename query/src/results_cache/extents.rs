@@ -69,9 +69,9 @@ impl Steps {
 
 /// Returns the requested steps that none of the cached ranges in `extents` covers. These must be disjoint and
 /// ascending.
-pub fn missing(extents: &[Extent], asked: Steps) -> Vec<Steps> {
+pub fn missing(extents: &[Extent], requested: Steps) -> Vec<Steps> {
     let mut missing = Vec::new();
-    let mut rest = Some(asked);
+    let mut rest = Some(requested);
     for extent in extents {
         let Some(left) = rest else { break };
         if extent.steps.within(left).is_none() {
@@ -113,7 +113,7 @@ pub fn within_range(extents: Vec<Extent>, range: TimeRange) -> Vec<Extent> {
 
 /// Joins the results of several step ranges into one query result. The ranges must be contiguous, and there may be
 /// none.
-pub fn answer(extents: Vec<Extent>) -> Vec<Series> {
+pub fn into_series(extents: Vec<Extent>) -> Vec<Series> {
     let mut joined = joined(extents, Vec::new());
     debug_assert!(joined.len() <= 1, "an answer has no holes");
     joined.pop().map_or_else(Vec::new, |extent| Arc::unwrap_or_clone(extent.series))
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn what_no_extent_has_is_missing() {
-        let asked = steps(100, 200);
+        let requested = steps(100, 200);
         for (have, want) in [
             (&[][..], &[(100, 200)][..]),
             (&[(0, 90)], &[(100, 200)]),
@@ -234,7 +234,8 @@ mod tests {
             (&[(150, 300)], &[(100, 140)]),
             (&[(120, 130), (160, 170)], &[(100, 110), (140, 150), (180, 200)]),
         ] {
-            let got: Vec<_> = missing(&full(have), asked).iter().map(|steps| (steps.first_ms, steps.last_ms)).collect();
+            let got: Vec<_> =
+                missing(&full(have), requested).iter().map(|steps| (steps.first_ms, steps.last_ms)).collect();
             assert_eq!(got, want, "{have:?}");
         }
     }

@@ -97,10 +97,10 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
     match &plan.op {
         Op::Scan(scan) => {
             // Evaluating the selector at time zero gives its range relative to the step.
-            let asked = request_of(scan, &Grid::instant(0), &TenantId::anonymous()).range;
+            let requested = request_of(scan, &Grid::instant(0), &TenantId::anonymous()).range;
             let own = match scan.selector.shift.is_pinned() {
-                true => InputRange { pinned: Some(asked), around: None },
-                false => InputRange { around: Some(asked), pinned: None },
+                true => InputRange { pinned: Some(requested), around: None },
+                false => InputRange { around: Some(requested), pinned: None },
             };
             Some(own.and(inputs()?))
         }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_depends_on_more_than_its_step_is_not_kept() {
+    fn a_result_that_depends_on_more_than_its_step_is_not_cached() {
         for text in [
             "x @ start()",
             "sum(rate(x[5m] @ end()))",

@@ -62,12 +62,12 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    pub fn asked(&self, outcome: Outcome) {
+    pub fn count_request(&self, outcome: Outcome) {
         self.requests.with_label_values(&[outcome.as_str()]).inc();
     }
 
-    pub fn answered(&self, kept_steps: usize, computed_steps: usize) {
-        self.steps.with_label_values(&["cache"]).inc_by(kept_steps as u64);
+    pub fn count_steps(&self, cached_steps: usize, computed_steps: usize) {
+        self.steps.with_label_values(&["cache"]).inc_by(cached_steps as u64);
         self.steps.with_label_values(&["engine"]).inc_by(computed_steps as u64);
     }
 

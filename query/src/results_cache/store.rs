@@ -103,9 +103,9 @@ fn series_bytes(series: &Series) -> usize {
 /// Returns the time range of the steps that stay cached after a query: the query's own range, extended by its length on
 /// both sides. A dashboard that moves back to a nearby range thus still finds it cached, and no entry grows without
 /// bound.
-pub fn retained_range(asked: Steps) -> TimeRange {
-    let width_ms = asked.last_ms.saturating_sub(asked.first_ms);
-    TimeRange::new(asked.first_ms.saturating_sub(width_ms), asked.last_ms.saturating_add(width_ms))
+pub fn retained_range(requested: Steps) -> TimeRange {
+    let width_ms = requested.last_ms.saturating_sub(requested.first_ms);
+    TimeRange::new(requested.first_ms.saturating_sub(width_ms), requested.last_ms.saturating_add(width_ms))
 }
 
 #[cfg(test)]
@@ -140,34 +140,34 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_goes_when_there_is_no_room() {
+    fn a_full_cache_evicts_the_least_recently_used_entry() {
         let one = entry_bytes(&key("a"), &entry(100));
-        let mut kept = ExtentStore::new(3 * one);
-        assert_eq!(["a", "b", "c"].map(|expr| kept.insert(key(expr), entry(100))), [0, 0, 0]);
-        assert!(kept.get(&key("a")).is_some());
-        assert_eq!(kept.insert(key("d"), entry(100)), 1);
-        assert_eq!(["a", "b", "c", "d"].map(|expr| kept.get(&key(expr)).is_some()), [true, false, true, true]);
-        assert_eq!(kept.bytes(), 3 * one);
+        let mut cache = ExtentStore::new(3 * one);
+        assert_eq!(["a", "b", "c"].map(|expr| cache.insert(key(expr), entry(100))), [0, 0, 0]);
+        assert!(cache.get(&key("a")).is_some());
+        assert_eq!(cache.insert(key("d"), entry(100)), 1);
+        assert_eq!(["a", "b", "c", "d"].map(|expr| cache.get(&key(expr)).is_some()), [true, false, true, true]);
+        assert_eq!(cache.bytes(), 3 * one);
         // Replacing an entry with one of the same size evicts nothing.
-        assert_eq!(kept.insert(key("c"), entry(100)), 0);
-        assert_eq!((kept.bytes(), kept.entries.keys().count()), (3 * one, 3));
+        assert_eq!(cache.insert(key("c"), entry(100)), 0);
+        assert_eq!((cache.bytes(), cache.entries.keys().count()), (3 * one, 3));
     }
 
     #[test]
-    fn what_is_too_large_or_empty_is_not_kept_and_its_old_self_goes() {
-        let mut kept = ExtentStore::new(4 * entry_bytes(&key("a"), &entry(100)));
-        kept.insert(key("a"), entry(100));
-        assert_eq!(kept.insert(key("a"), entry(1000)), 0);
-        assert!(kept.get(&key("a")).is_none() && kept.bytes() == 0);
-        kept.insert(key("a"), entry(100));
-        kept.insert(key("a"), Entry { extents: Vec::new(), ..entry(0) });
-        assert!(kept.get(&key("a")).is_none() && kept.bytes() == 0);
+    fn a_large_or_empty_entry_is_not_cached_and_removes_the_previous_one() {
+        let mut cache = ExtentStore::new(4 * entry_bytes(&key("a"), &entry(100)));
+        cache.insert(key("a"), entry(100));
+        assert_eq!(cache.insert(key("a"), entry(1000)), 0);
+        assert!(cache.get(&key("a")).is_none() && cache.bytes() == 0);
+        cache.insert(key("a"), entry(100));
+        cache.insert(key("a"), Entry { extents: Vec::new(), ..entry(0) });
+        assert!(cache.get(&key("a")).is_none() && cache.bytes() == 0);
     }
 
     #[test]
-    fn as_much_is_kept_around_a_query_as_it_asks_for() {
-        let asked = |first_ms, last_ms| Steps { first_ms, last_ms, step_ms: 10 };
-        assert_eq!(retained_range(asked(1000, 1600)), TimeRange::new(400, 2200));
-        assert_eq!(retained_range(asked(i64::MIN, i64::MAX)), TimeRange::ALL);
+    fn the_retained_range_extends_a_query_by_its_length_on_both_sides() {
+        let requested = |first_ms, last_ms| Steps { first_ms, last_ms, step_ms: 10 };
+        assert_eq!(retained_range(requested(1000, 1600)), TimeRange::new(400, 2200));
+        assert_eq!(retained_range(requested(i64::MIN, i64::MAX)), TimeRange::ALL);
     }
 }

@@ -25,8 +25,8 @@ impl GatheredSource {
 
     fn find(&self, request: &SelectRequest) -> Option<&InMemorySeries> {
         let has = |of: &RemoteSelector| {
-            let (own, asked) = (of.range, request.range);
-            of.matchers == request.matchers && (asked.is_empty() || own.union(asked) == own)
+            let (own, requested) = (of.range, request.range);
+            of.matchers == request.matchers && (requested.is_empty() || own.union(requested) == own)
         };
         self.0.get()?.iter().find_map(|(selector, series)| has(selector).then_some(series))
     }

@@ -8,7 +8,7 @@ use pharos_model::{Layout, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, SampleSlices};
 
 use super::across_eras::{AllPartitions, select_merged};
-use super::kept_readers::KeptReaders;
+use super::reader_cache::ReaderCache;
 use super::{
     ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ReadUnit, ResolutionRead, Revision,
     SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
@@ -22,12 +22,12 @@ pub struct Local {
     all: Option<Arc<dyn AllPartitions>>,
     fetched_bytes_max: u64,
     /// Set if this source is the view of a query.
-    kept: Option<Arc<KeptReaders>>,
+    cache: Option<Arc<ReaderCache>>,
 }
 
 impl Local {
     pub fn new(readers: Arc<dyn Readers>) -> Self {
-        Self { readers, all: None, fetched_bytes_max: u64::MAX, kept: None }
+        Self { readers, all: None, fetched_bytes_max: u64::MAX, cache: None }
     }
 
     /// Enables reads across eras, and of partitions without a local replica.
@@ -41,8 +41,8 @@ impl Local {
     }
 
     async fn readers(&self, tenant: &TenantId, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
-        match &self.kept {
-            Some(kept) => kept.get(&*self.readers, tenant, partitions).await,
+        match &self.cache {
+            Some(cache) => cache.get(&*self.readers, tenant, partitions).await,
             None => self.readers.readers_for(tenant, partitions).await,
         }
     }
@@ -100,8 +100,8 @@ impl SeriesSource for Local {
     }
 
     fn era_at(&self, ts: TimestampMs) -> usize {
-        match &self.kept {
-            Some(kept) => kept.schedule.get_or_init(|| self.readers.schedule()).era_at(ts),
+        match &self.cache {
+            Some(cache) => cache.schedule.get_or_init(|| self.readers.schedule()).era_at(ts),
             None => self.readers.schedule().era_at(ts),
         }
     }
@@ -124,7 +124,7 @@ impl SeriesSource for Local {
     }
 
     fn view(&self) -> Option<Arc<dyn SeriesSource>> {
-        Some(Arc::new(Self { kept: Some(Arc::default()), ..self.clone() }))
+        Some(Arc::new(Self { cache: Some(Arc::default()), ..self.clone() }))
     }
 
     async fn catch_up(&self, tenant: &TenantId, partitions: &[PartitionId]) -> Result<(), ReadError> {
@@ -139,7 +139,7 @@ impl SeriesSource for Local {
         if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
             return None;
         }
-        let readers = self.kept.as_ref()?.kept(partitions_of(self, request).map(ReadUnit::partition))?;
+        let readers = self.cache.as_ref()?.cached(partitions_of(self, request).map(ReadUnit::partition))?;
         readers.iter().map(|reader| reader.head_series_bound(request)).sum()
     }
 

@@ -16,9 +16,9 @@ pub struct RemoteScope<'a> {
 
 impl RemoteScope<'_> {
     /// Returns the selector to send to the tenant's stores, or `None` if it can match nothing.
-    pub fn selector(self, asked: &RemoteSelector) -> Option<RemoteSelector> {
-        let matchers = self.scope.matchers(self.part, &asked.matchers)?;
-        Some(RemoteSelector { matchers, range: self.scope.range(asked.range)? })
+    pub fn selector(self, requested: &RemoteSelector) -> Option<RemoteSelector> {
+        let matchers = self.scope.matchers(self.part, &requested.matchers)?;
+        Some(RemoteSelector { matchers, range: self.scope.range(requested.range)? })
     }
 
     /// Returns the labels that the caller sees, or `None` if the store has ignored an enforced matcher.
@@ -47,7 +47,7 @@ pub(crate) async fn read_in_scope(
     for part in scope.tenants() {
         let remote = RemoteScope { scope, part };
         let (positions, own): (Vec<usize>, Vec<RemoteSelector>) =
-            selectors.iter().enumerate().filter_map(|(at, asked)| Some((at, remote.selector(asked)?))).unzip();
+            selectors.iter().enumerate().filter_map(|(at, requested)| Some((at, remote.selector(requested)?))).unzip();
         let read = stores.read(&part.tenant, read_path, &own, memory).await?;
         all.warnings.extend(read.warnings);
         for (at, of_stores) in positions.into_iter().zip(read.series) {

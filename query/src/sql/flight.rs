@@ -91,7 +91,7 @@ impl FlightService for FlightSql {
                 (rows.schema.clone(), stream::try_unfold(rows, next_batch).boxed())
             }
             None => {
-                let batch = metadata::answer(command, &self.start).await?;
+                let batch = metadata::respond(command, &self.start).await?;
                 (batch.schema(), stream::iter([Ok(batch)]).boxed())
             }
         };
@@ -104,8 +104,10 @@ impl FlightService for FlightSql {
         let Action { r#type: kind, body } = request.into_inner();
         let result = match kind.as_str() {
             PREPARE => {
-                let asked = Any::decode(body).map_err(invalid)?.unpack::<ActionCreatePreparedStatementRequest>();
-                let text = asked.map_err(invalid)?.ok_or_else(|| invalid("the action has no statement"))?.query;
+                let action_request =
+                    Any::decode(body).map_err(invalid)?.unpack::<ActionCreatePreparedStatementRequest>();
+                let text =
+                    action_request.map_err(invalid)?.ok_or_else(|| invalid("the action has no statement"))?.query;
                 let prepared = ActionCreatePreparedStatementResult {
                     dataset_schema: self.schema(text.clone()).await?.schema,
                     prepared_statement_handle: text.into(),

@@ -112,7 +112,7 @@ impl Table for HistoryTable {
             let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
             let batches = self.batches(range_of(&self.context, self.kind.table(), filters)?).await?;
             let batches = batches.iter().map(|batch| batch.project(&kept)).collect::<Result<Vec<_>, _>>()?;
-            self.context.query.hold_for_answer(batches.iter().map(RecordBatch::get_array_memory_size).sum())?;
+            self.context.query.hold_for_result(batches.iter().map(RecordBatch::get_array_memory_size).sum())?;
             let schema = Arc::new(self.schema().project(&kept)?);
             Ok(stream_plan(self.kind.table().to_owned(), schema, 1, move |_, _| {
                 stream::iter(batches.clone()).map(Ok).boxed()

@@ -52,7 +52,7 @@ impl ListingTable {
         names.retain(|name| matchers.iter().all(|matcher| matcher.matches(name)));
         names.sort();
         names.dedup();
-        self.context.query.hold_for_answer(names.iter().map(|name| name.len() + size_of::<String>()).sum())?;
+        self.context.query.hold_for_result(names.iter().map(|name| name.len() + size_of::<String>()).sum())?;
         Ok(names.chunks(per_batch).map(|part| part.iter().map(|name| (*name).to_owned()).collect()).collect())
     }
 

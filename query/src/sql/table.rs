@@ -41,7 +41,7 @@ pub(super) fn matchers_of(filters: &[Expr], columns: &Columns, query: &QueryCont
     let matchers = filters.iter().filter_map(Condition::of).filter_map(|it| it.matcher(columns.label(it.column)?));
     let (matchers, bytes) = regex::with_budget(REQUEST_BYTES_MAX, || matchers.collect::<Vec<_>>())
         .map_err(|error| plan_datafusion_err!("{error}"))?;
-    query.hold_for_answer(bytes)?;
+    query.hold_for_result(bytes)?;
     Ok(matchers)
 }
 

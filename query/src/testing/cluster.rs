@@ -142,9 +142,9 @@ impl Channels for Cluster {
         Ok(Box::new(MortalChannel { cluster: self.clone(), worker: worker.clone(), inner }))
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
         self.check(worker)?;
-        self.transport_to(worker).ask(worker, question).await
+        self.transport_to(worker).call(worker, request).await
     }
 }
 
@@ -154,8 +154,8 @@ struct Wires(BTreeMap<WorkerId, Worker>);
 
 #[async_trait]
 impl Transport for Wires {
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
-        Ok(self.0[worker].answer(&question).await)
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        Ok(self.0[worker].respond(&request).await)
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {

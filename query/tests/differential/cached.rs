@@ -48,7 +48,7 @@ pub(crate) struct Compared {
     /// The number of queries whose uncached result varies, because the order of additions is unspecified.
     pub open: usize,
     /// The number of steps that were served from the cache.
-    pub kept_steps: u64,
+    pub cached_steps: u64,
     pub failures: Vec<String>,
 }
 
@@ -74,8 +74,8 @@ impl Pair {
     }
 
     async fn compare(&self, text: &str, range: QueryRange, out: &mut Compared) {
-        let got = ask(&self.cached, text, range).await;
-        let expected = ask(&self.plain, text, range).await;
+        let got = evaluate(&self.cached, text, range).await;
+        let expected = evaluate(&self.plain, text, range).await;
         if got != expected && self.hangs_on_order(text, range, &expected).await {
             out.open += 1;
             return;
@@ -90,8 +90,8 @@ impl Pair {
     /// Returns whether the uncached result varies between runs, because some operators emit rows in any order. Each
     /// cached extent then holds one of the possible results.
     async fn hangs_on_order(&self, text: &str, range: QueryRange, first: &str) -> bool {
-        for _ in 0..ASKED_AGAIN {
-            if ask(&self.plain, text, range).await != first {
+        for _ in 0..REPETITIONS {
+            if evaluate(&self.plain, text, range).await != first {
                 return true;
             }
         }
@@ -100,12 +100,12 @@ impl Pair {
 }
 
 /// The number of times that a query is repeated to detect a varying result.
-const ASKED_AGAIN: usize = 40;
+const REPETITIONS: usize = 40;
 
 /// Runs a range query and returns the whole result as text, with floats shown by their bits.
-async fn ask(engine: &Engine, text: &str, range: QueryRange) -> String {
-    let answer = engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()).await;
-    let outcome = match answer {
+async fn evaluate(engine: &Engine, text: &str, range: QueryRange) -> String {
+    let result = engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()).await;
+    let outcome = match result {
         Ok(outcome) => outcome,
         Err(error) => return error.to_string(),
     };
@@ -212,11 +212,11 @@ pub(crate) async fn run(seed: u64) -> Compared {
             }
         }
     }
-    out.kept_steps = kept_steps(&pair.cached);
+    out.cached_steps = cached_steps(&pair.cached);
     out
 }
 
-fn kept_steps(engine: &Engine) -> u64 {
+fn cached_steps(engine: &Engine) -> u64 {
     let families = engine.metrics().collect();
     let steps = families.iter().find(|family| family.name() == "pharos_query_results_cache_steps_total");
     let of_cache = steps.into_iter().flat_map(|family| family.get_metric());

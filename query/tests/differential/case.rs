@@ -77,9 +77,9 @@ impl Case {
     pub(crate) async fn verdict(&self, data: &Data) -> Verdict {
         let expr = self.expr();
         let comparable = |reply: Reply| if self.native { reply.without_remarks() } else { reply };
-        let alone = comparable(Reply::of_engine(self.ask_engine(data).await, &expr));
-        let spread = comparable(Reply::of_engine(self.ask_workers(data).await, &expr));
-        let (expected, is_open) = self.ask_plain(&expr, data);
+        let alone = comparable(Reply::of_engine(self.run_engine(data).await, &expr));
+        let spread = comparable(Reply::of_engine(self.run_workers(data).await, &expr));
+        let (expected, is_open) = self.run_plain(&expr, data);
         // If several errors are possible, each execution may find a different one, so both are compared with the list
         // of all.
         let found = difference(&expected, &alone, self.tolerance()).or_else(|| {
@@ -98,7 +98,7 @@ impl Case {
     /// Prometheus, and some matches that a filter drops fail only in current Prometheus.
     pub(crate) async fn verdict_of(&self, data: &Data, expected: Outcome) -> Verdict {
         let expr = self.expr();
-        let got = Reply::of_engine(self.ask_engine(data).await, &expr).outcome;
+        let got = Reply::of_engine(self.run_engine(data).await, &expr).outcome;
         let shown = match (&expected, &got) {
             (Outcome::Error(_), Outcome::Error(_)) => None,
             (Outcome::Error(texts), _) if texts[0].contains(SAME_LABELSET) => None,
@@ -116,11 +116,11 @@ impl Case {
     pub(crate) async fn verdict_between(&self, data: &Data, reference: &Engine, tested: &Engine) -> Verdict {
         let expr = self.expr();
         let comparable = |reply: Reply| if self.native { reply.without_remarks() } else { reply };
-        let expected = comparable(Reply::of_engine(self.ask(reference).await, &expr));
-        let got = comparable(Reply::of_engine(self.ask(tested).await, &expr));
+        let expected = comparable(Reply::of_engine(self.evaluate(reference).await, &expr));
+        let got = comparable(Reply::of_engine(self.evaluate(tested).await, &expr));
         let Some((shown, shown_got)) = difference(&expected, &got, self.tolerance()) else { return Verdict::Same };
         // The reference evaluator lists all errors that an execution may find first.
-        let (plain, is_open) = self.ask_plain(&expr, data);
+        let (plain, is_open) = self.run_plain(&expr, data);
         if difference(&plain, &got, self.tolerance()).is_none() {
             return Verdict::Same;
         }
@@ -140,10 +140,10 @@ impl Case {
     }
 
     /// Returns the result of the reference evaluator, and whether a different result would be equally valid.
-    fn ask_plain(&self, expr: &Expr, data: &Data) -> (Reply, bool) {
-        let answer = plain::evaluate(expr, &data.series, self.settings());
-        let is_open = answer.is_open;
-        let reply = Reply::of_plain(answer, &self.text);
+    fn run_plain(&self, expr: &Expr, data: &Data) -> (Reply, bool) {
+        let result = plain::evaluate(expr, &data.series, self.settings());
+        let is_open = result.is_open;
+        let reply = Reply::of_plain(result, &self.text);
         (if self.native { reply.without_remarks() } else { reply }, is_open)
     }
 
@@ -155,18 +155,18 @@ impl Case {
                 0 => other.series.reverse(),
                 seed => Rng::with_seed(seed).shuffle(&mut other.series),
             }
-            difference(expected, &self.ask_plain(expr, &other).0, self.tolerance()).is_some()
+            difference(expected, &self.run_plain(expr, &other).0, self.tolerance()).is_some()
         })
     }
 
     /// Returns whether perturbing the last digits of the values changes the result, for example by flipping a
     /// comparison.
     fn hangs_on_digits(&self, expr: &Expr, data: &Data) -> bool {
-        let expected = self.ask_plain(expr, data).0.outcome;
+        let expected = self.run_plain(expr, data).0.outcome;
         [1.0 + 1e-12, 1.0 - 1e-12].into_iter().any(|factor| {
             let mut other = data.clone();
             other.scale(factor);
-            outcomes(&expected, &self.ask_plain(expr, &other).0.outcome, LOOSE).is_some()
+            outcomes(&expected, &self.run_plain(expr, &other).0.outcome, LOOSE).is_some()
         })
     }
 
@@ -179,23 +179,23 @@ impl Case {
         }
     }
 
-    async fn ask_engine(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
+    async fn run_engine(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
         let source = Arc::new(data.source(self.partitions));
-        self.ask(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?).await
+        self.evaluate(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?).await
     }
 
     /// Runs the query distributed over three workers, one of which fails in half of the cases.
-    async fn ask_workers(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
+    async fn run_workers(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let source = data.source(self.partitions);
         let cluster = match self.seed % 2 {
             0 => Cluster::new(source, &clock, self.seed),
             _ => Cluster::with_deaths(source, &clock, self.seed),
         };
-        self.ask(&cluster.engine(self.options(), clock)?).await
+        self.evaluate(&cluster.engine(self.options(), clock)?).await
     }
 
-    pub(crate) async fn ask(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {
+    pub(crate) async fn evaluate(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {
         let (tenant, options) = (TenantId::anonymous(), QueryOptions::default());
         match self.step_ms {
             None => engine.instant(&tenant, &self.text, self.start_ms, options).await,

@@ -5,7 +5,7 @@ use pharos_promql::{Expr, ExprKind, FunctionId};
 use pharos_query::{HistogramSample, Point, QueryError, QueryOutcome, Series, Value, VectorElement};
 
 use crate::plain::native::{Histogram, spread};
-use crate::plain::{Answer, Matrix};
+use crate::plain::{Matrix, QueryResult};
 
 /// The maximum difference at which two values count as equal.
 #[derive(Clone, Copy, Debug)]
@@ -40,12 +40,12 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    pub(crate) fn of_plain(answer: Answer, text: &str) -> Self {
-        let outcome = match answer.value {
+    pub(crate) fn of_plain(result: QueryResult, text: &str) -> Self {
+        let outcome = match result.value {
             Err(refusal) => Outcome::Error(refusal.0),
             Ok(matrix) => series(matrix),
         };
-        Self { outcome, remarks: answer.remarks.render(text), is_sorted: true }
+        Self { outcome, remarks: result.remarks.render(text), is_sorted: true }
     }
 
     pub(crate) fn of_engine(result: Result<QueryOutcome, QueryError>, expr: &Expr) -> Self {
@@ -116,8 +116,8 @@ pub(crate) fn difference(expected: &Reply, got: &Reply, tolerance: Tolerance) ->
     if !got.is_sorted {
         return Some(("sorted values".into(), show(&got.outcome)));
     }
-    let is_answer = matches!(expected.outcome, Outcome::Series(_));
-    let differ = is_answer && expected.remarks != got.remarks;
+    let is_result = matches!(expected.outcome, Outcome::Series(_));
+    let differ = is_result && expected.remarks != got.remarks;
     differ.then(|| (format!("{:#?}", expected.remarks), format!("{:#?}", got.remarks)))
 }
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(seed: u64) -> (Data, Vec<(Case, Verdict)>) {
         if let (Reader::Cached, Some(step_ms)) = (reader, case.step_ms) {
             let start_ms = case.start_ms + (case.end_ms - case.start_ms) / step_ms / 2 * step_ms;
             // The whole query reports the same errors.
-            drop(Case { start_ms, ..case.clone() }.ask(&tested).await);
+            drop(Case { start_ms, ..case.clone() }.evaluate(&tested).await);
         }
         let mut verdict =
             case.verdict_between(&data, &engine(&unchanged, 1, Reader::Alone, case.options()), &tested).await;

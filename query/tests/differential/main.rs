@@ -112,7 +112,7 @@ impl Tally {
         for _ in 0..EXPRESSIONS_PER_SEED {
             let text = Generator::new(&mut rng, Dialect::Old).expression();
             let case = Case { delayed_names: false, ..Case::random(&mut rng, text, ValuePattern::Mild) };
-            let expected = prometheus.ask(&case).expect("prometheus answers");
+            let expected = prometheus.evaluate(&case).expect("prometheus answers");
             let verdict = case.verdict_of(&data, expected).await;
             self.count(&verdict);
             if matches!(verdict, Verdict::Differs { .. }) {
@@ -205,7 +205,7 @@ fn engine_and_results_cache_agree() {
         println!("new seed {new}");
         for seed in seeds(parse_seeds(KEPT).into_iter().chain([new])) {
             let compared = cached::run(seed).await;
-            assert!(compared.kept_steps > 0, "seed {seed} asks for nothing twice");
+            assert!(compared.cached_steps > 0, "seed {seed} asks for nothing twice");
             tally.same += compared.same;
             tally.open += compared.open;
             tally.failures.extend(compared.failures.iter().map(|failure| format!("seed {seed}: {failure}")));

@@ -65,7 +65,7 @@ pub(crate) type Matrix = Vec<(LabelSet, Vec<(TimestampMs, f64)>)>;
 
 /// The result of an evaluation.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct QueryResult {
     pub value: Result<Matrix>,
     pub remarks: Remarks,
     /// Whether the result depends on something that PromQL leaves unspecified, such as the year of a date far out of
@@ -74,7 +74,7 @@ pub(crate) struct Answer {
 }
 
 /// Evaluates an expression over series in the order given.
-pub(crate) fn evaluate(expr: &Expr, series: &[Series], settings: Settings) -> Answer {
+pub(crate) fn evaluate(expr: &Expr, series: &[Series], settings: Settings) -> QueryResult {
     let plain = Plain {
         series,
         settings,
@@ -84,12 +84,12 @@ pub(crate) fn evaluate(expr: &Expr, series: &[Series], settings: Settings) -> An
     };
     let grid = settings.grid();
     let value = match expr.value_type() {
-        ValueType::Vector if settings.native => plain.native_answer(expr, &grid),
+        ValueType::Vector if settings.native => plain.native_result(expr, &grid),
         ValueType::Scalar => plain.scalar(expr, &grid).map(|values| rows::samples(vec![Row::of_scalar(values)], &grid)),
         ValueType::Matrix => plain.range_vector(expr, &grid).and_then(|vector| vector.samples_at(settings.start_ms)),
         _ => plain.vector(expr, &grid).and_then(rows::finish).map(|rows| rows::samples(rows, &grid)),
     };
-    Answer { value, remarks: plain.remarks.into_inner(), is_open: plain.is_open.get() }
+    QueryResult { value, remarks: plain.remarks.into_inner(), is_open: plain.is_open.get() }
 }
 
 impl Settings {

@@ -61,7 +61,7 @@ impl Prometheus {
         Ok(())
     }
 
-    pub(crate) fn ask(&self, case: &Case) -> Result<Outcome> {
+    pub(crate) fn evaluate(&self, case: &Case) -> Result<Outcome> {
         let secs = |ms: i64| format!("{:.3}", ms as f64 / 1000.0);
         let query = percent_encoded(&case.text);
         let (path, body) = match case.step_ms {
@@ -81,9 +81,9 @@ impl Prometheus {
         let mut stream = TcpStream::connect(&self.address)?;
         write!(stream, "POST {path} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len())?;
         stream.write_all(body)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let (head, text) = answer.split_once("\r\n\r\n").context("no header")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let (head, text) = response.split_once("\r\n\r\n").context("no header")?;
         let status = head.split(' ').nth(1).context("no status")?.parse()?;
         Ok((status, text.to_owned()))
     }
@@ -98,12 +98,12 @@ impl Drop for Prometheus {
 }
 
 /// Converts a response of the query API to an outcome.
-fn outcome(answer: &Value) -> Result<Outcome> {
-    if let Some(error) = answer["error"].as_str() {
+fn outcome(response: &Value) -> Result<Outcome> {
+    if let Some(error) = response["error"].as_str() {
         return Ok(Outcome::Error(vec![error.to_owned()]));
     }
-    let result = &answer["data"]["result"];
-    if answer["data"]["resultType"] == "scalar" {
+    let result = &response["data"]["result"];
+    if response["data"]["resultType"] == "scalar" {
         return Ok(series(vec![(LabelSet::empty(), vec![point(result)?])]));
     }
     let list = result.as_array().context("no result")?.iter().map(|one| {

@@ -33,7 +33,7 @@ fn cached(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn after_a_restart_the_bucket_is_not_asked_for_what_was_read_before() {
+async fn after_a_restart_cached_data_needs_no_bucket_request() {
     let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
     let disk = restart(&mut node, dir.path(), 1 << 20);
     assert_eq!(node.dump().await, expected);
@@ -44,7 +44,7 @@ async fn after_a_restart_the_bucket_is_not_asked_for_what_was_read_before() {
 }
 
 #[tokio::test]
-async fn indexes_are_fetched_before_anybody_asks_and_go_with_their_files() {
+async fn indexes_are_prefetched_and_evicted_with_their_files() {
     let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
     restart(&mut node, dir.path(), 1 << 20);
     node.cache.follow_manifests(&node.bucket, &[node.manifest().await]).await.unwrap();

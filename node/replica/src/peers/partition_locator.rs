@@ -112,7 +112,7 @@ mod tests {
         partitions.iter().copied().map(PartitionId).collect()
     }
 
-    fn asked(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {
+    fn assigned(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {
         let all = (0..replicas.len() as u16).map(PartitionId);
         let shares = shares(&topology(replicas), all, NodeId(1), lost, |node| !dead.contains(&node), |_| false);
         let plain = |shares: Vec<(NodeId, Vec<PartitionId>)>| {
@@ -126,17 +126,17 @@ mod tests {
         let placed: &[&[NodeId]] =
             &[&[2, 1].map(NodeId), &[2, 3].map(NodeId), &[3, 2].map(NodeId), &[3, 1].map(NodeId)];
         assert_eq!(
-            asked(placed, &[], &[]),
+            assigned(placed, &[], &[]),
             Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])
         );
-        assert_eq!(asked(placed, &[], &[NodeId(2)]), Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(3), vec![1, 2])]));
-        assert_eq!(asked(placed, &[NodeId(1)], &[]), Ok(vec![(NodeId(2), vec![0, 1]), (NodeId(3), vec![2, 3])]));
+        assert_eq!(assigned(placed, &[], &[NodeId(2)]), Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(3), vec![1, 2])]));
+        assert_eq!(assigned(placed, &[NodeId(1)], &[]), Ok(vec![(NodeId(2), vec![0, 1]), (NodeId(3), vec![2, 3])]));
         // A silent node is not necessarily dead, so it is chosen if no other replica is left.
         assert_eq!(
-            asked(placed, &[], &[2, 3].map(NodeId)),
+            assigned(placed, &[], &[2, 3].map(NodeId)),
             Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])
         );
-        assert_eq!(asked(placed, &[2, 3].map(NodeId), &[]), Err(1));
+        assert_eq!(assigned(placed, &[2, 3].map(NodeId), &[]), Err(1));
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub(crate) struct WireRequest {
 }
 
 /// The response to an index query, which can also be an error.
-pub(crate) type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
+pub(crate) type FindResponse = Result<Vec<WireIndexResult>, FindFailure>;
 
 /// The reason why an index query failed.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,15 +116,15 @@ pub(crate) struct WireStats {
 }
 
 impl WireRequest {
-    pub(crate) fn new(what: &IndexQuery, asked: &IndexRequest, partitions: &[PartitionId]) -> Self {
+    pub(crate) fn new(what: &IndexQuery, request: &IndexRequest, partitions: &[PartitionId]) -> Self {
         let texts = |matchers: &Vec<Matcher>| matchers.iter().map(MatcherText::from).collect();
         Self {
             what: what.clone(),
-            tenant: asked.tenant.as_str().to_owned(),
-            matcher_sets: asked.matcher_sets.iter().map(texts).collect(),
-            start_ms: asked.range.start_ms,
-            end_ms: asked.range.end_ms,
-            limit: asked.limit,
+            tenant: request.tenant.as_str().to_owned(),
+            matcher_sets: request.matcher_sets.iter().map(texts).collect(),
+            start_ms: request.range.start_ms,
+            end_ms: request.range.end_ms,
+            limit: request.limit,
             partitions: partitions.iter().map(|partition| partition.0).collect(),
             layout_epoch: None,
             era: None,
@@ -150,15 +150,15 @@ impl WireRequest {
 }
 
 /// Handles an index query from a peer. The results are charged to `memory`.
-pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
-    let epoch = question.layout_epoch.map_or(0, NonZeroU64::get);
-    let version = LayoutVersion { epoch, era: question.era.map_or(0, NonZeroUsize::get) };
-    let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
+pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: Arc<Account>) -> FindResponse {
+    let epoch = wire.layout_epoch.map_or(0, NonZeroU64::get);
+    let version = LayoutVersion { epoch, era: wire.era.map_or(0, NonZeroUsize::get) };
+    let (what, request, partitions) = wire.read(memory).map_err(FindFailure::Words)?;
     let count = local.cluster.meta().topology().borrow().placement.len();
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
-    let found = run_index_query(local, &what, &asked, &partitions).await;
+    let found = run_index_query(local, &what, &request, &partitions).await;
     let found = found.and_then(|found| {
         local
             .check_layouts(version, &partitions)
@@ -356,7 +356,7 @@ mod tests {
     #[test]
     fn a_failure_is_words_as_ever_but_for_memory() {
         let failed_for = |protocol, error: QueryError| {
-            serde_json::to_string(&FindAnswer::Err(FindFailure::for_protocol(error, protocol))).unwrap()
+            serde_json::to_string(&FindResponse::Err(FindFailure::for_protocol(error, protocol))).unwrap()
         };
         let failed = |error| failed_for(Feature::MemoryErrors.since(), error);
         assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);
@@ -367,7 +367,7 @@ mod tests {
                 .starts_with(r#"{"Err":"the query memory budget"#)
         );
         for error in [busy, MemoryError::TooMuch { limit_bytes: 8 }] {
-            let Err(failure) = serde_json::from_str::<FindAnswer>(&failed(error.into())).unwrap() else {
+            let Err(failure) = serde_json::from_str::<FindResponse>(&failed(error.into())).unwrap() else {
                 panic!("{error}")
             };
             assert!(matches!(failure.of(worker_of(NodeId(1))), QueryError::Memory(same) if same == error));
@@ -380,9 +380,9 @@ mod tests {
     }
 
     #[test]
-    fn a_question_comes_as_it_was_asked() {
+    fn a_request_round_trips() {
         let matchers = vec![Matcher::new(pharos_model::MatchOp::NotRegex, "a", "b.*").unwrap()];
-        let asked = IndexRequest {
+        let request = IndexRequest {
             tenant: TenantId::new("t").unwrap(),
             matcher_sets: vec![matchers, Vec::new()],
             range: TimeRange::new(-5, i64::MAX),
@@ -390,15 +390,15 @@ mod tests {
             memory: memory(),
         };
         let what = IndexQuery::LabelValues("x".into());
-        let sent = serde_json::to_string(&WireRequest::new(&what, &asked, &[PartitionId(7)])).unwrap();
+        let sent = serde_json::to_string(&WireRequest::new(&what, &request, &[PartitionId(7)])).unwrap();
         let (came, read, partitions) = serde_json::from_str::<WireRequest>(&sent).unwrap().read(memory()).unwrap();
         assert_eq!((came, partitions), (what, vec![PartitionId(7)]));
-        assert_eq!((read.tenant, read.range, read.limit), (asked.tenant, asked.range, asked.limit));
-        assert_eq!(format!("{:?}", read.matcher_sets), format!("{:?}", asked.matcher_sets));
+        assert_eq!((read.tenant, read.range, read.limit), (request.tenant, request.range, request.limit));
+        assert_eq!(format!("{:?}", read.matcher_sets), format!("{:?}", request.matcher_sets));
     }
 
     #[test]
-    fn answers_come_as_they_were_given() {
+    fn responses_round_trip() {
         let labels = LabelSet::from_pairs([("__name__", "a\"b"), ("x", "ä")]);
         let histogram = FloatHistogram {
             counter_reset_hint: CounterResetHint::Gauge,

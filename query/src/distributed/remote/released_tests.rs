@@ -76,10 +76,10 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap().block_on(future)
 }
 
-fn ask(engine: &Engine, text: &str) -> Value {
+fn evaluate(engine: &Engine, text: &str) -> Value {
     let tenant = TenantId::anonymous();
     let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(20) };
-    let asked = async {
+    let requested = async {
         match text == SAMPLES {
             true => {
                 // Explaining the query also sends estimate requests.
@@ -90,11 +90,11 @@ fn ask(engine: &Engine, text: &str) -> Value {
             false => engine.range(&tenant, text, range, QueryOptions::default()).await,
         }
     };
-    block_on(asked).unwrap_or_else(|error| panic!("{text}: {error}")).value
+    block_on(requested).unwrap_or_else(|error| panic!("{text}: {error}")).value
 }
 
 fn alone(text: &str) -> Value {
-    ask(&Engine::new(Arc::new(source()), options(), clock()).unwrap(), text)
+    evaluate(&Engine::new(Arc::new(source()), options(), clock()).unwrap(), text)
 }
 
 /// Returns the stage, task and partition of a request. They are the same in every run of a query, regardless of the
@@ -131,17 +131,17 @@ impl Recording {
 
 #[async_trait]
 impl Transport for Recording {
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
-        let answer = self.workers[worker].answer(&question).await;
-        self.exchanges.lock().push((question, answer.clone()));
-        Ok(answer)
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        let response = self.workers[worker].respond(&request).await;
+        self.exchanges.lock().push((request, response.clone()));
+        Ok(response)
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
         let streams = self.instead.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
-        let kept = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
-        let request = kept.cloned().unwrap_or(request);
+        let recorded = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
+        let request = recorded.cloned().unwrap_or(request);
         let mut pieces = self.workers[worker].serve(&request).await?;
         if at.2.is_none() {
             // A plan stream stays open as long as the query runs.
@@ -161,20 +161,20 @@ struct Replaying(Vec<Exchange>);
 
 #[async_trait]
 impl Transport for Replaying {
-    async fn ask(&self, _: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
-        let kept = self.0.iter().find(|(kept, _)| *kept == question);
-        Ok(kept.unwrap_or_else(|| panic!("a question that was not asked before: {question:?}")).1.clone())
+    async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        let recorded = self.0.iter().find(|(recorded, _)| *recorded == request);
+        Ok(recorded.unwrap_or_else(|| panic!("a question that was not asked before: {request:?}")).1.clone())
     }
 
     async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
         let mut streams = self.0.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
-        let (kept, answer) =
+        let (recorded, response) =
             streams.find(|(request, _)| purpose(request) == at).expect("a part that was asked for before");
-        assert_eq!(plan_of(&request), plan_of(kept), "the plan is written as it was");
+        assert_eq!(plan_of(&request), plan_of(recorded), "the plan is written as it was");
         let lasts = at.2.is_none().then(stream::pending);
-        let answer = stream::once(future::ready(Ok(answer.clone().into())));
-        Ok(answer.chain(stream::iter(lasts).flatten()).boxed())
+        let response = stream::once(future::ready(Ok(response.clone().into())));
+        Ok(response.chain(stream::iter(lasts).flatten()).boxed())
     }
 }
 
@@ -183,15 +183,15 @@ fn plan_of(request: &[u8]) -> Option<Vec<u8>> {
     Some(plan.into_parts().unwrap().1.plan.encode(&Arc::default()).unwrap())
 }
 
-fn kept() -> impl Iterator<Item = (&'static str, ReleasedExchanges)> {
+fn recorded() -> impl Iterator<Item = (&'static str, ReleasedExchanges)> {
     let read =
         |bytes| ReleasedExchanges::from_bytes(&snap::raw::Decoder::new().decompress_vec(bytes).unwrap()).unwrap();
     RECORDINGS.iter().map(move |(version, bytes)| (*version, read(*bytes)))
 }
 
 /// Decodes a response and clears its revision, which is meaningless to another process.
-fn lasting(answer: &[u8]) -> WorkerResponse {
-    match decode(answer).unwrap() {
+fn lasting(response: &[u8]) -> WorkerResponse {
+    match decode(response).unwrap() {
         WorkerResponse::Changes { worker_revision, changed } => WorkerResponse::Changes {
             worker_revision: WorkerRevision { revision: Revision::Whole(0), ..worker_revision },
             changed,
@@ -201,25 +201,25 @@ fn lasting(answer: &[u8]) -> WorkerResponse {
 }
 
 #[test]
-fn workers_answer_released_coordinators() {
-    for (version, kept) in kept() {
-        for (text, exchanges) in kept {
-            for (question, answer) in exchanges.iter().filter(|(request, _)| Request::from_bytes(request).is_err()) {
+fn workers_respond_to_released_coordinators() {
+    for (version, recorded) in recorded() {
+        for (text, exchanges) in recorded {
+            for (request, response) in exchanges.iter().filter(|(request, _)| Request::from_bytes(request).is_err()) {
                 let worker = Worker::new(Arc::new(source()), clock(), 7);
-                assert_eq!(lasting(&block_on(worker.answer(question))), lasting(answer), "version {version}, {text}");
+                assert_eq!(lasting(&block_on(worker.respond(request))), lasting(response), "version {version}, {text}");
             }
             let workers = Arc::new(Recording::new(exchanges));
-            assert_eq!(ask(&engine(workers), &text), alone(&text), "version {version}, {text}");
+            assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
 }
 
 #[test]
-fn released_workers_are_asked_in_their_words_and_understood() {
-    for (version, kept) in kept() {
-        for (text, exchanges) in kept {
+fn released_workers_get_their_own_request_format_and_are_understood() {
+    for (version, recorded) in recorded() {
+        for (text, exchanges) in recorded {
             let workers = Arc::new(Replaying(exchanges));
-            assert_eq!(ask(&engine(workers), &text), alone(&text), "version {version}, {text}");
+            assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
 }
@@ -228,13 +228,13 @@ fn released_workers_are_asked_in_their_words_and_understood() {
 fn what_is_recorded_can_be_replayed() {
     let record = |text: &str| {
         let workers = Arc::new(Recording::new(Vec::new()));
-        assert_eq!(ask(&engine(Arc::clone(&workers) as _), text), alone(text), "{text}");
+        assert_eq!(evaluate(&engine(Arc::clone(&workers) as _), text), alone(text), "{text}");
         let exchanges = std::mem::take(&mut *workers.exchanges.lock());
-        assert_eq!(ask(&engine(Arc::new(Replaying(exchanges.clone()))), text), alone(text), "{text}");
+        assert_eq!(evaluate(&engine(Arc::new(Replaying(exchanges.clone()))), text), alone(text), "{text}");
         (text.to_owned(), exchanges)
     };
-    let kept: ReleasedExchanges = EXPRESSIONS.iter().chain([&SAMPLES]).map(|text| record(text)).collect();
+    let recorded: ReleasedExchanges = EXPRESSIONS.iter().chain([&SAMPLES]).map(|text| record(text)).collect();
     if let Some(path) = std::env::var_os(KEEP) {
-        std::fs::write(path, snap::raw::Encoder::new().compress_vec(&kept.to_bytes()).unwrap()).unwrap();
+        std::fs::write(path, snap::raw::Encoder::new().compress_vec(&recorded.to_bytes()).unwrap()).unwrap();
     }
 }

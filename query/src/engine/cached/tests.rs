@@ -31,24 +31,24 @@ impl Fixture {
         Self::new(EngineOptions { results_cache_bytes: 1 << 20, parallelism: 1, ..EngineOptions::default() })
     }
 
-    fn ask_with(&self, text: &str, start_ms: i64, end_ms: i64, options: QueryOptions) -> QueryOutcome {
+    fn evaluate_with(&self, text: &str, start_ms: i64, end_ms: i64, options: QueryOptions) -> QueryOutcome {
         let range = QueryRange { start_ms, end_ms, step: Duration::from_millis(STEP as u64) };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(self.engine.range(&TenantId::anonymous(), text, range, options)).unwrap()
     }
 
     /// Runs a query and returns the number of samples read. Asserts that the result equals the uncached result.
-    fn ask(&self, text: &str, start_ms: i64, end_ms: i64) -> u64 {
-        let got = self.ask_with(text, start_ms, end_ms, QueryOptions::default());
+    fn evaluate(&self, text: &str, start_ms: i64, end_ms: i64) -> u64 {
+        let got = self.evaluate_with(text, start_ms, end_ms, QueryOptions::default());
         let bypass = QueryOptions { bypass_cache: true, ..QueryOptions::default() };
-        assert_eq!(got.value, self.ask_with(text, start_ms, end_ms, bypass).value, "{text}");
+        assert_eq!(got.value, self.evaluate_with(text, start_ms, end_ms, bypass).value, "{text}");
         got.stats.total_queryable_samples
     }
 
     /// Queries the last hour.
     fn refresh(&self, text: &str) -> u64 {
         let now = self.clock.now_ms();
-        self.ask(text, now - 60 * MINUTE, now)
+        self.evaluate(text, now - 60 * MINUTE, now)
     }
 
     fn pass(&self, ms: i64) {
@@ -103,13 +103,13 @@ fn a_dashboard_that_is_refreshed_reads_its_newest_minutes_alone() {
 fn each_way_of_using_the_cache_is_counted() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
-    fixture.ask(QUERY, start, end);
-    assert_eq!(fixture.ask(QUERY, start, end), 0);
-    assert_eq!(fixture.ask("sum  by(job)(rate(m_total{}[60s]))", start + STEP, end - STEP), 0);
-    fixture.ask(QUERY, start, end + 10 * MINUTE);
+    fixture.evaluate(QUERY, start, end);
+    assert_eq!(fixture.evaluate(QUERY, start, end), 0);
+    assert_eq!(fixture.evaluate("sum  by(job)(rate(m_total{}[60s]))", start + STEP, end - STEP), 0);
+    fixture.evaluate(QUERY, start, end + 10 * MINUTE);
     // These steps fall between the cached steps.
-    fixture.ask(QUERY, start + 5000, end);
-    fixture.ask("m_total @ end()", start, end);
+    fixture.evaluate(QUERY, start + 5000, end);
+    fixture.evaluate("m_total @ end()", start, end);
     let count =
         |outcome: &str| fixture.outcomes().into_iter().find(|(name, _)| name == outcome).map(|(_, count)| count);
     assert_eq!((count("hit"), count("partial"), count("miss")), (Some(2), Some(1), Some(2)));
@@ -121,33 +121,33 @@ fn each_way_of_using_the_cache_is_counted() {
 fn a_window_that_moves_back_computes_what_is_before_it() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 180 * MINUTE, NOW - 120 * MINUTE);
-    let whole = fixture.ask(QUERY, start, end);
-    assert_eq!(fixture.ask(QUERY, start - 30 * MINUTE, end - 30 * MINUTE), 120 * 4 * 2);
-    assert_eq!(fixture.ask(QUERY, start - 30 * MINUTE, end), 0);
+    let whole = fixture.evaluate(QUERY, start, end);
+    assert_eq!(fixture.evaluate(QUERY, start - 30 * MINUTE, end - 30 * MINUTE), 120 * 4 * 2);
+    assert_eq!(fixture.evaluate(QUERY, start - 30 * MINUTE, end), 0);
     // A query for a distant range evicts all cached steps.
-    fixture.ask(QUERY, NOW - 340 * MINUTE, NOW - 330 * MINUTE);
-    assert_eq!(fixture.ask(QUERY, start, end), whole);
+    fixture.evaluate(QUERY, NOW - 340 * MINUTE, NOW - 330 * MINUTE);
+    assert_eq!(fixture.evaluate(QUERY, start, end), whole);
 }
 
 #[test]
 fn late_samples_and_deletions_take_the_steps_that_see_them() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
-    fixture.ask(QUERY, start, end);
+    fixture.evaluate(QUERY, start, end);
     fixture.source.append(&labels("a"), [Sample { ts: NOW - 90 * MINUTE + 1, value: 5.0 }]);
-    let after_out_of_order = fixture.ask(QUERY, start, end);
+    let after_out_of_order = fixture.evaluate(QUERY, start, end);
     assert!(0 < after_out_of_order && after_out_of_order <= 4 * 5 * 2, "{after_out_of_order}");
-    assert_eq!(fixture.ask(QUERY, start, end), 0);
+    assert_eq!(fixture.evaluate(QUERY, start, end), 0);
     let range = TimeRange::new(NOW - 100 * MINUTE, NOW - 95 * MINUTE);
     fixture.source.delete(&[Matcher::equal("job", "b")], range);
-    let after_deletion = fixture.ask(QUERY, start, end);
+    let after_deletion = fixture.evaluate(QUERY, start, end);
     assert!(0 < after_deletion && after_deletion < 30 * 5 * 2, "{after_deletion}");
     fixture.source.clear();
-    assert_eq!(fixture.ask(QUERY, start, end), 0);
+    assert_eq!(fixture.evaluate(QUERY, start, end), 0);
 }
 
 #[test]
-fn a_source_that_catches_up_is_not_answered_from_when_it_was_silent() {
+fn a_source_that_catches_up_invalidates_the_results_of_its_gap() {
     let fixture = Fixture::cached();
     let fresh = labels("c");
     assert!(fixture.refresh("m_total{job=\"c\"}") == 0 && fixture.refresh("m_total{job=\"c\"}") == 0);
@@ -157,30 +157,30 @@ fn a_source_that_catches_up_is_not_answered_from_when_it_was_silent() {
 }
 
 #[test]
-fn answers_with_remarks_are_not_kept() {
+fn results_with_annotations_are_not_cached() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
     let text = "quantile(2, m_total)";
-    let first = fixture.ask_with(text, start, end, QueryOptions::default());
+    let first = fixture.evaluate_with(text, start, end, QueryOptions::default());
     assert_eq!(first.warnings.len(), 1);
-    let second = fixture.ask_with(text, start, end, QueryOptions::default());
+    let second = fixture.evaluate_with(text, start, end, QueryOptions::default());
     assert_eq!((first.warnings, first.value), (second.warnings, second.value));
     assert!(fixture.outcomes().contains(&("miss".into(), 2)));
 }
 
 #[test]
-fn what_is_asked_for_differently_is_kept_apart() {
+fn queries_with_different_parameters_are_cached_separately() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
     let text = "max_over_time(m_total[5m:])";
-    let whole = fixture.ask(text, start, end);
+    let whole = fixture.evaluate(text, start, end);
     let lookback = QueryOptions { lookback: Some(Duration::from_secs(10)), ..QueryOptions::default() };
-    assert!(fixture.ask_with(text, start, end, lookback).stats.total_queryable_samples > 0);
+    assert!(fixture.evaluate_with(text, start, end, lookback).stats.total_queryable_samples > 0);
     fixture.engine.set_subquery_step(Duration::from_secs(30));
-    assert!(fixture.ask(text, start, end) > whole);
-    assert_eq!(fixture.ask(text, start, end), 0);
+    assert!(fixture.evaluate(text, start, end) > whole);
+    assert_eq!(fixture.evaluate(text, start, end), 0);
     let stats = QueryOptions { per_step_stats: true, ..QueryOptions::default() };
-    assert!(fixture.ask_with(text, start, end, stats).stats.total_queryable_samples > whole);
+    assert!(fixture.evaluate_with(text, start, end, stats).stats.total_queryable_samples > whole);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn the_ends_of_time_are_no_trouble() {
     let fixture = Fixture::cached();
     for (start, end) in [(i64::MAX - 10 * STEP, i64::MAX - 1), (i64::MIN, i64::MIN + 10 * STEP)] {
         for _ in 0..2 {
-            fixture.ask("time()", start, end);
+            fixture.evaluate("time()", start, end);
         }
     }
 }
@@ -198,8 +198,8 @@ fn what_has_no_room_is_computed_each_time() {
     let options = EngineOptions { results_cache_bytes: 4000, parallelism: 1, ..EngineOptions::default() };
     let fixture = Fixture::new(options);
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
-    let whole = fixture.ask(QUERY, start, end);
-    assert_eq!(fixture.ask(QUERY, start, end), whole);
-    fixture.ask(QUERY, start, start + 5 * MINUTE);
-    assert_eq!(fixture.ask(QUERY, start, start + 5 * MINUTE), 0);
+    let whole = fixture.evaluate(QUERY, start, end);
+    assert_eq!(fixture.evaluate(QUERY, start, end), whole);
+    fixture.evaluate(QUERY, start, start + 5 * MINUTE);
+    assert_eq!(fixture.evaluate(QUERY, start, start + 5 * MINUTE), 0);
 }

@@ -18,19 +18,19 @@ fn many() -> MemorySource {
 }
 
 #[test]
-fn however_many_threads_there_are_the_answer_is_the_same_to_the_last_bit() {
+fn the_result_is_bit_identical_for_any_number_of_threads() {
     let source = many();
-    let ask = |parallelism: usize, text: &str| {
+    let evaluate = |parallelism: usize, text: &str| {
         let engine = engine(source.clone(), EngineOptions { parallelism, ..EngineOptions::default() });
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_time().build().unwrap();
         let outcome = range(&engine.with_runtime(threads.handle().clone()), text).unwrap();
         (outcome.value, outcome.infos, outcome.stats.total_queryable_samples)
     };
     for text in ["sum(m)", "avg by (g) (rate(m[20s]))", "stddev(m)", "m > 5", "topk by (g) (2, m)", "rate(m[1m])"] {
-        let one = ask(1, text);
+        let one = evaluate(1, text);
         assert!(matches!(&one.0, Value::Matrix(series) if !series.is_empty()), "{text}");
         for threads in [2, 5] {
-            assert_eq!(ask(threads, text), one, "{text} on {threads} threads");
+            assert_eq!(evaluate(threads, text), one, "{text} on {threads} threads");
         }
     }
 }
@@ -40,8 +40,8 @@ fn memory_is_paid_for_on_several_threads_as_on_one() {
     let source = many();
     for parallelism in [1, 4] {
         let options = EngineOptions { parallelism, memory_limit: 60_000, ..EngineOptions::default() };
-        let asked = range(&engine(source.clone(), options), "sum by (i) (m)");
-        assert!(matches!(asked, Err(QueryError::MemoryLimit { .. })), "{parallelism}: {asked:?}");
+        let requested = range(&engine(source.clone(), options), "sum by (i) (m)");
+        assert!(matches!(requested, Err(QueryError::MemoryLimit { .. })), "{parallelism}: {requested:?}");
     }
 }
 

@@ -107,7 +107,7 @@ fn work_that_does_not_wait_ends_with_the_querys_timeout() {
 }
 
 #[test]
-fn no_answer_is_made_for_nobody() {
+fn no_result_is_built_for_an_abandoned_query() {
     let limits = Limits { samples_max: 1, memory_bytes_max: 1 << 20, deadline: Duration::from_secs(1) };
     let clock = Arc::new(ManualClock::default());
     let query = Arc::new(QueryContext::new(Arc::new(series(1)), TenantId::anonymous(), limits, clock, account()));

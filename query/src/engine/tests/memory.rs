@@ -47,17 +47,17 @@ fn a_query_waits_for_memory_that_others_give_back() {
     let engine = within(&budget, Duration::from_secs(60));
     let others = others(&budget);
     let times = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
-    let answer = block_on(async {
+    let result = block_on(async {
         let tenant = TenantId::anonymous();
-        let mut asked = Box::pin(engine.range(&tenant, "m", times, QueryOptions::default()));
+        let mut requested = Box::pin(engine.range(&tenant, "m", times, QueryOptions::default()));
         while waiting(&budget) < 1.0 {
-            assert!((&mut asked).now_or_never().is_none(), "it has no memory yet");
+            assert!((&mut requested).now_or_never().is_none(), "it has no memory yet");
             tokio::task::yield_now().await;
         }
         drop(others);
-        asked.await
+        requested.await
     });
-    let Value::Matrix(series) = answer.unwrap().value else { panic!("a matrix") };
+    let Value::Matrix(series) = result.unwrap().value else { panic!("a matrix") };
     assert_eq!(series.len(), 1000);
 }
 
@@ -70,15 +70,15 @@ fn a_query_that_never_fits_is_refused_at_once() {
 }
 
 #[test]
-fn an_answer_is_paid_for_until_it_is_dropped_and_what_is_kept_until_others_need_it() {
+fn a_result_is_charged_until_it_is_dropped_and_the_cache_until_it_is_reclaimed() {
     let budget = MemoryBudget::new(LIMIT);
     let options = EngineOptions { memory: budget.clone(), results_cache_bytes: 1 << 20, ..EngineOptions::default() };
     // The samples are old enough for the result to be cached.
     let clock = Arc::new(ManualClock::at(10_000_000));
     let engine = Engine::new(Arc::new(series(100)), options, clock).unwrap();
-    let answer = range(&engine, "m").unwrap();
+    let result = range(&engine, "m").unwrap();
     let both = budget.used();
-    drop(answer);
+    drop(result);
     let kept = budget.used();
     assert!(0 < kept && kept < both, "{kept} of {both}");
     let _others = others(&budget);

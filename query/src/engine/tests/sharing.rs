@@ -100,9 +100,9 @@ fn a_part_that_fails_fails_at_all_its_places() {
 }
 
 #[test]
-fn queries_that_are_asked_together_read_what_they_have_in_common_once() {
+fn queries_of_one_batch_read_common_scans_once() {
     let (engine, batches) = counting(300, AMPLE);
-    let ask = |shared: &Arc<SharedScans>, text: &str, at_ms| {
+    let evaluate = |shared: &Arc<SharedScans>, text: &str, at_ms| {
         batches.store(0, Ordering::SeqCst);
         let options = QueryOptions { shared_scans: Some(Arc::clone(shared)), ..QueryOptions::default() };
         let outcome = block_on(engine.instant(&TenantId::anonymous(), text, at_ms, options)).unwrap();
@@ -112,7 +112,7 @@ fn queries_that_are_asked_together_read_what_they_have_in_common_once() {
         batches.load(Ordering::SeqCst)
     };
     let shared = engine.shared_scans();
-    let alone = ask(&engine.shared_scans(), "count(m)", 100_000) / 2;
+    let alone = evaluate(&engine.shared_scans(), "count(m)", 100_000) / 2;
     for (text, at_ms, reads) in [
         ("sum by (i) (rate(m[1m]))", 100_000, true),
         ("rate(m[1m]) > 1", 100_000, false),
@@ -125,12 +125,12 @@ fn queries_that_are_asked_together_read_what_they_have_in_common_once() {
         ("quantile_over_time(time() / 1e9, m[1m])", 100_000, true),
         ("quantile_over_time(time() / 1e9, m[1m])", 100_000, true),
     ] {
-        assert_eq!(ask(&shared, text, at_ms), if reads { 2 * alone } else { alone }, "{text} at {at_ms}");
+        assert_eq!(evaluate(&shared, text, at_ms), if reads { 2 * alone } else { alone }, "{text} at {at_ms}");
     }
 }
 
 #[test]
-fn queries_that_are_asked_later_see_what_was_written_since() {
+fn later_queries_see_later_writes() {
     let source = series(1);
     let engine = engine(source.clone(), EngineOptions::default());
     let sum = |shared: Arc<SharedScans>| {
@@ -146,7 +146,7 @@ fn queries_that_are_asked_later_see_what_was_written_since() {
 }
 
 #[test]
-fn what_is_kept_for_queries_asked_together_is_bounded_and_given_up_for_them() {
+fn shared_scans_are_bounded_and_released_when_their_queries_need_the_memory() {
     let limit = 4 << 20;
     let budget = MemoryBudget::new(limit);
     let engine = engine(
@@ -160,9 +160,10 @@ fn what_is_kept_for_queries_asked_together_is_bounded_and_given_up_for_them() {
     );
     let shared = engine.shared_scans();
     let options = QueryOptions { shared_scans: Some(Arc::clone(&shared)), ..QueryOptions::default() };
-    let ask = |text: &str| block_on(engine.instant(&TenantId::anonymous(), text, 100_000, options.clone())).map(drop);
+    let evaluate =
+        |text: &str| block_on(engine.instant(&TenantId::anonymous(), text, 100_000, options.clone())).map(drop);
     for second in 1..40 {
-        ask(&format!("count(rate(m[{second}s]))")).unwrap();
+        evaluate(&format!("count(rate(m[{second}s]))")).unwrap();
     }
     let kept = budget.used();
     assert!(0 < kept && kept <= (1 << 20) / 8, "{kept}");
@@ -173,7 +174,7 @@ fn what_is_kept_for_queries_asked_together_is_bounded_and_given_up_for_them() {
         account.try_grow((limit / 64).min(limit - budget.used())).unwrap();
         others.push(account);
     }
-    _ = ask("m");
+    _ = evaluate("m");
     assert!(budget.used() <= limit - kept, "{} of {limit}, {kept} were kept", budget.used());
     drop((others, shared));
 }

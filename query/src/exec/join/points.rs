@@ -40,10 +40,10 @@ impl Points {
             for bit in set_bits(*bits) {
                 let step = word * 64 + bit;
                 match self.element(left.point(step), &right.point(step)) {
-                    Answer::Point(Point::Float(value)) => values[step] = value,
-                    Answer::Point(Point::Histogram(histogram)) => self.histograms.set(step, histogram),
-                    Answer::Dropped => self.dropped[word] |= 1 << bit,
-                    Answer::None => *bits &= !(1 << bit),
+                    StepResult::Point(Point::Float(value)) => values[step] = value,
+                    StepResult::Point(Point::Histogram(histogram)) => self.histograms.set(step, histogram),
+                    StepResult::Dropped => self.dropped[word] |= 1 << bit,
+                    StepResult::None => *bits &= !(1 << bit),
                 }
             }
         }
@@ -54,7 +54,7 @@ impl Points {
         bits.iter_mut().zip(&self.dropped).for_each(|(bits, dropped)| *bits &= !dropped);
     }
 
-    fn element(&mut self, left: Point, right: &Point) -> Answer {
+    fn element(&mut self, left: Point, right: &Point) -> StepResult {
         let outcome = match (&left, right) {
             (Point::Float(left), Point::Float(right)) if self.op.is_comparison() => {
                 Outcome::Holds(compare(self.op, *left, *right))
@@ -65,17 +65,17 @@ impl Points {
             _ => binary::apply(self.op, &left, right, &mut self.annotations),
         };
         match outcome {
-            Outcome::Value(point) => Answer::Point(point),
-            Outcome::Holds(holds) if self.return_bool => Answer::Point(Point::Float(f64::from(holds))),
-            Outcome::Holds(true) => Answer::Point(left),
-            Outcome::Holds(false) => Answer::Dropped,
-            Outcome::Nothing => Answer::None,
+            Outcome::Value(point) => StepResult::Point(point),
+            Outcome::Holds(holds) if self.return_bool => StepResult::Point(Point::Float(f64::from(holds))),
+            Outcome::Holds(true) => StepResult::Point(left),
+            Outcome::Holds(false) => StepResult::Dropped,
+            Outcome::Nothing => StepResult::None,
         }
     }
 }
 
 /// The outcome of one step.
-enum Answer {
+enum StepResult {
     Point(Point),
     /// The comparison does not hold.
     Dropped,

@@ -261,16 +261,16 @@ mod tests {
             left_out: &[],
             histograms: HistogramSamples { ts: &[0], list: &list, start_ts: &[] },
         };
-        let asked = Cell::new(0);
+        let calls = Cell::new(0);
         let go_on = || {
-            asked.set(asked.get() + 1);
-            if asked.get() > 3 { Err(FunctionError::SmoothingFactor(0.0)) } else { Ok(()) }
+            calls.set(calls.get() + 1);
+            if calls.get() > 3 { Err(FunctionError::SmoothingFactor(0.0)) } else { Ok(()) }
         };
         let (mut present, mut values, mut histograms) = ([0], [0.0; 5], HistogramSteps::default());
         let out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
         let around = SeriesContext { metric_name: "m", go_on: &go_on };
         assert!(kernel.eval_series(series, around, out, &mut FunctionAnnotations::default()).is_err());
-        assert_eq!((asked.get(), present[0]), (4, 0b111));
+        assert_eq!((calls.get(), present[0]), (4, 0b111));
     }
 
     #[test]

@@ -44,7 +44,7 @@ async fn problem(runner: &Runner, file: &str, eval: &Eval, adjusted: &mut Adjust
     }
     match (upstream, runner.eval(&other).await) {
         (Ok(()), _) => Some("listed, but upstream's answer came".into()),
-        (Err(_), answer) => answer.err().map(|failure| format!("not the listed answer: {failure:#?}")),
+        (Err(_), result) => result.err().map(|failure| format!("not the listed answer: {failure:#?}")),
     }
 }
 
@@ -84,7 +84,7 @@ fn upstream_scripts_pass_with_names_removed_at_once_where_that_makes_no_differen
 }
 
 #[test]
-fn a_listed_answer_must_differ_from_upstreams_and_be_what_comes() {
+fn a_listed_result_must_differ_from_upstream_and_match_the_actual_one() {
     let script = "load 1m\n  m{a=\"1\"} 1\n  n{a=\"1\"} 1\n\neval instant at 0 -m\n  {a=\"1\"} -1\n\n\
         eval instant at 0 sum(-{a=\"1\"})\n  {} -2\n";
     let check = |list: &str, expected: &[&str]| {

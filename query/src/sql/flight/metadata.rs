@@ -14,49 +14,49 @@ use crate::sql::information_schema::{BASE_TABLE, CATALOG, SCHEMA, VIEW};
 /// Maximum number of tables or columns in a response, which is built in memory.
 const LISTED_MAX: usize = 200_000;
 
-pub(super) async fn answer(command: Command, start: &StartSql) -> Result<RecordBatch, Status> {
+pub(super) async fn respond(command: Command, start: &StartSql) -> Result<RecordBatch, Status> {
     Ok(match command {
-        Command::CommandGetTables(asked) => tables(asked, start).await?,
-        Command::CommandGetCatalogs(asked) => {
-            let mut list = asked.into_builder();
+        Command::CommandGetTables(request) => tables(request, start).await?,
+        Command::CommandGetCatalogs(request) => {
+            let mut list = request.into_builder();
             list.append(CATALOG);
             list.build()?
         }
-        Command::CommandGetDbSchemas(asked) => {
-            let mut list = asked.into_builder();
+        Command::CommandGetDbSchemas(request) => {
+            let mut list = request.into_builder();
             list.append(CATALOG, SCHEMA);
             list.build()?
         }
-        Command::CommandGetTableTypes(asked) => {
-            let mut list = asked.into_builder();
+        Command::CommandGetTableTypes(request) => {
+            let mut list = request.into_builder();
             list.append(BASE_TABLE);
             list.append(VIEW);
             list.build()?
         }
-        Command::CommandGetSqlInfo(asked) => {
+        Command::CommandGetSqlInfo(request) => {
             let mut info = SqlInfoDataBuilder::new();
             info.append(SqlInfo::FlightSqlServerName, "Pharos");
             info.append(SqlInfo::FlightSqlServerVersion, env!("CARGO_PKG_VERSION"));
             info.append(SqlInfo::FlightSqlServerReadOnly, true);
             info.append(SqlInfo::FlightSqlServerSql, true);
             info.append(SqlInfo::SqlIdentifierQuoteChar, "\"");
-            asked.into_builder(&info.build()?).build()?
+            request.into_builder(&info.build()?).build()?
         }
         other => return Err(unsupported(other.type_url())),
     })
 }
 
-async fn tables(asked: CommandGetTables, start: &StartSql) -> Result<RecordBatch, Status> {
-    let pattern = asked.table_name_filter_pattern.as_deref().unwrap_or("%").replace('\'', "''");
+async fn tables(request: CommandGetTables, start: &StartSql) -> Result<RecordBatch, Status> {
+    let pattern = request.table_name_filter_pattern.as_deref().unwrap_or("%").replace('\'', "''");
     let mut fields: HashMap<String, Vec<Field>> = HashMap::new();
-    if asked.include_schema {
+    if request.include_schema {
         let columns = ["table_name", "column_name", "data_type"];
         for [table, column, data_type] in list(start, "columns", columns, &pattern).await? {
             fields.entry(table).or_default().push(Field::new(column, data_type.parse().map_err(invalid)?, true));
         }
     }
     let names = list(start, "tables", ["table_name", "table_type"], &pattern).await?;
-    let mut tables = asked.into_builder();
+    let mut tables = request.into_builder();
     for [name, kind] in names {
         tables.append(CATALOG, SCHEMA, &name, kind, &Schema::new(fields.remove(&name).unwrap_or_default()))?;
     }

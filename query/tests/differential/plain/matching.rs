@@ -55,7 +55,7 @@ impl Plain<'_> {
         let (many, one) = if one_is_left { (right, left) } else { (left, right) };
         let keeps_name = binary.op.is_comparison();
         // A pair for which the operator has no result does not count as a match.
-        let answer = |(signature, many, one): Match<V>| {
+        let result = |(signature, many, one): Match<V>| {
             let mut labels = matcher.result(&many.labels, &one.labels, keeps_name);
             if binary.return_bool && !self.settings.delayed_names {
                 labels = without_metadata(&labels);
@@ -64,9 +64,9 @@ impl Plain<'_> {
             let outcome = apply(&values.0, &values.1)?;
             Some(Pair { signature, labels, drop_name: many.drop_name, left: values.0, outcome })
         };
-        let mut pairs: Vec<Pair<V>> = matches(&many, &one, matcher).into_iter().filter_map(answer).collect();
+        let mut pairs: Vec<Pair<V>> = matches(&many, &one, matcher).into_iter().filter_map(result).collect();
         let unmatched = unmatched(&one, &pairs, matcher);
-        pairs.extend(unmatched.into_iter().filter_map(answer));
+        pairs.extend(unmatched.into_iter().filter_map(result));
         if let Err(Rejection(mut reasons)) =
             both(refuse_duplicates(&one, matcher), refuse_second_matches(&pairs, matching))
         {

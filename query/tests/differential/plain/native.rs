@@ -85,21 +85,21 @@ pub(crate) fn spread(labels: &LabelSet, histograms: &[(TimestampMs, Histogram)])
 
 impl Plain<'_> {
     /// Returns the result of an instant vector expression.
-    pub(super) fn native_answer(&self, expr: &Expr, grid: &Grid) -> Result<Matrix> {
+    pub(super) fn native_result(&self, expr: &Expr, grid: &Grid) -> Result<Matrix> {
         let rows = rows::finish(self.native(expr, grid)?)?;
-        let mut answer = Matrix::new();
+        let mut result = Matrix::new();
         for row in rows {
             let floats = row.values.iter().map(|value| value.as_ref().and_then(Native::float)).collect();
             let floats = Row { labels: row.labels.clone(), drop_name: false, values: floats };
             if floats.is_live() {
-                answer.extend(samples(vec![floats], grid));
+                result.extend(samples(vec![floats], grid));
             }
             let steps = row.values.iter().enumerate();
             let histograms =
                 steps.filter_map(|(step, value)| Some((grid.at(step), value.as_ref()?.histogram()?.clone())));
-            answer.extend(spread(&row.labels, &histograms.collect::<Vec<_>>()));
+            result.extend(spread(&row.labels, &histograms.collect::<Vec<_>>()));
         }
-        Ok(answer)
+        Ok(result)
     }
 
     fn native(&self, expr: &Expr, grid: &Grid) -> Result<Rows<Native>> {

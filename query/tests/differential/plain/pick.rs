@@ -17,8 +17,8 @@ use super::{Plain, Rejection, Result};
 impl Plain<'_> {
     pub(super) fn pick(&self, aggregate: &Aggregate, rows: Rows, params: &[f64], grid: &Grid) -> Result<Rows> {
         let is_ratio = aggregate.op == AggregateOp::LimitRatio;
-        let asks = if is_ratio { self.check_ratio(aggregate, params)? } else { check_count(params)? };
-        if !asks {
+        let requests = if is_ratio { self.check_ratio(aggregate, params)? } else { check_count(params)? };
+        if !requests {
             return Ok(Rows::new());
         }
         assemble(self, grid, |step| {

@@ -67,9 +67,9 @@ impl Channels for Movable {
         workers.channel(worker).await
     }
 
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {
+    async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {
         let workers = self.workers.lock().clone();
-        workers.ask(worker, question).await
+        workers.call(worker, request).await
     }
 }
 
@@ -93,7 +93,7 @@ const START: i64 = NOW - 120 * MINUTE;
 const END: i64 = NOW - 60 * MINUTE;
 
 #[test]
-fn what_workers_have_read_is_kept_until_they_note_a_change() {
+fn results_from_workers_are_cached_until_a_worker_reports_a_change() {
     let (source, clock) = (filled(), Arc::new(ManualClock::at(NOW)));
     let cluster = Cluster::new(source.clone(), &(Arc::clone(&clock) as _), 3);
     let engine = cluster.engine(options(), Arc::clone(&clock) as _).unwrap();
@@ -103,50 +103,50 @@ fn what_workers_have_read_is_kept_until_they_note_a_change() {
         fixture.pass(STEP);
         assert_eq!(fixture.refresh(QUERY), 21 * 4 * 2);
     }
-    fixture.ask(QUERY, START, END);
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    fixture.evaluate(QUERY, START, END);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
     fixture.source.append(&labels("a"), [Sample { ts: NOW - 90 * MINUTE + 1, value: 5.0 }]);
-    let after_out_of_order = fixture.ask(QUERY, START, END);
+    let after_out_of_order = fixture.evaluate(QUERY, START, END);
     assert!(0 < after_out_of_order && after_out_of_order <= 4 * 5 * 2, "{after_out_of_order}");
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
 }
 
 #[test]
 fn what_another_worker_reads_now_is_read_anew() {
     let (fixture, movable) = movable();
-    let whole = fixture.ask(QUERY, START, END);
+    let whole = fixture.evaluate(QUERY, START, END);
     assert!(whole > 0);
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
     for owners in [["b", "b"], ["b", "a"], ["a", "b"], ["a", "a"]] {
         movable.place(owners);
-        assert_eq!(fixture.ask(QUERY, START, END), whole, "{owners:?}");
-        assert_eq!(fixture.ask(QUERY, START, END), 0, "{owners:?}");
+        assert_eq!(fixture.evaluate(QUERY, START, END), whole, "{owners:?}");
+        assert_eq!(fixture.evaluate(QUERY, START, END), 0, "{owners:?}");
     }
 }
 
 #[test]
 fn a_worker_that_has_started_again_has_noted_nothing() {
     let (fixture, movable) = movable();
-    let whole = fixture.ask(QUERY, START, END);
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    let whole = fixture.evaluate(QUERY, START, END);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
     movable.start(&[1, 3]);
-    assert_eq!(fixture.ask(QUERY, START, END), whole);
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    assert_eq!(fixture.evaluate(QUERY, START, END), whole);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
 }
 
 #[test]
 fn a_worker_that_does_not_say_what_it_has_noted_is_stood_in_for() {
     let (fixture, movable) = movable();
-    let whole = fixture.ask(QUERY, START, END);
+    let whole = fixture.evaluate(QUERY, START, END);
     // Restart without `b`.
     movable.start(&[1]);
-    assert_eq!(fixture.ask(QUERY, START, END), whole);
+    assert_eq!(fixture.evaluate(QUERY, START, END), whole);
     movable.start(&[]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let range = QueryRange { start_ms: START, end_ms: END, step: Duration::from_millis(STEP as u64) };
     let tenant = TenantId::anonymous();
-    let asked = runtime.block_on(fixture.engine.range(&tenant, QUERY, range, QueryOptions::default()));
-    assert!(matches!(asked, Err(QueryError::Worker { .. })));
+    let requested = runtime.block_on(fixture.engine.range(&tenant, QUERY, range, QueryOptions::default()));
+    assert!(matches!(requested, Err(QueryError::Worker { .. })));
 }
 
 #[test]
@@ -161,12 +161,12 @@ fn a_node_that_comes_to_have_all_itself_starts_anew() {
     let here = Arc::new(AtHome { movable: Arc::clone(&movable) });
     let engine = engine.with_workers(here, movable.clone()).unwrap();
     let fixture = Fixture { engine, source, clock };
-    let whole = fixture.ask(QUERY, START, END);
-    assert_eq!(fixture.ask(QUERY, START, END), 0);
+    let whole = fixture.evaluate(QUERY, START, END);
+    assert_eq!(fixture.evaluate(QUERY, START, END), 0);
     for owners in [["a", "a"], ["a", "b"]] {
         movable.place(owners);
-        assert_eq!(fixture.ask(QUERY, START, END), whole, "{owners:?}");
-        assert_eq!(fixture.ask(QUERY, START, END), 0, "{owners:?}");
+        assert_eq!(fixture.evaluate(QUERY, START, END), whole, "{owners:?}");
+        assert_eq!(fixture.evaluate(QUERY, START, END), 0, "{owners:?}");
     }
 }
 
@@ -215,7 +215,7 @@ impl SeriesSource for Lacking {
 }
 
 #[test]
-fn what_this_node_cannot_tell_others_are_asked_for() {
+fn a_failed_local_read_is_retried_on_other_replicas() {
     let behind = ReadError::Elsewhere { partition: PartitionId(0), reason: "it catches up".into() };
     let (series, file) = ("a".into(), "b".into());
     let damaged = ReadError::DamagedChunk { series, file, offset: 0, reason: "the disk cannot read it" };
@@ -230,7 +230,7 @@ fn what_this_node_cannot_tell_others_are_asked_for() {
         let engine = Engine::new(lacking, options(), Arc::clone(&clock) as _).unwrap();
         let here = Arc::new(AtHome { movable: Arc::clone(&movable) });
         let engine = engine.with_workers(here, movable.clone()).unwrap();
-        let whole = Fixture { engine, source, clock }.ask(QUERY, START, END);
+        let whole = Fixture { engine, source, clock }.evaluate(QUERY, START, END);
         assert!(whole > 0);
     }
 }

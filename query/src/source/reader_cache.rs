@@ -11,14 +11,14 @@ use super::{ReadError, Readers};
 
 /// What a query has obtained so far.
 #[derive(Debug, Default)]
-pub(super) struct KeptReaders {
+pub(super) struct ReaderCache {
     by_partition: Mutex<BTreeMap<PartitionId, PartitionReader>>,
     /// The threads that share a selector must choose their units from the same eras.
     pub schedule: OnceLock<Schedule>,
 }
 
-impl KeptReaders {
-    /// Returns a reader for each partition, and gets those that are not kept yet from `all`.
+impl ReaderCache {
+    /// Returns a reader for each partition, and gets those that are not cached yet from `all`.
     pub(super) async fn get(
         &self,
         all: &dyn Readers,
@@ -26,19 +26,19 @@ impl KeptReaders {
         partitions: &[PartitionId],
     ) -> Result<Vec<PartitionReader>, ReadError> {
         let missing: Vec<PartitionId> = {
-            let kept = self.by_partition.lock();
-            partitions.iter().copied().filter(|partition| !kept.contains_key(partition)).collect()
+            let cached = self.by_partition.lock();
+            partitions.iter().copied().filter(|partition| !cached.contains_key(partition)).collect()
         };
         if !missing.is_empty() {
             let readers = all.readers_for(tenant, &missing).await?;
             self.by_partition.lock().extend(missing.into_iter().zip(readers));
         }
-        Ok(self.kept(partitions.iter().copied()).expect("all readers were just kept"))
+        Ok(self.cached(partitions.iter().copied()).expect("all readers were just kept"))
     }
 
-    /// Returns a reader for each partition, if all of them are kept.
-    pub(super) fn kept(&self, partitions: impl Iterator<Item = PartitionId>) -> Option<Vec<PartitionReader>> {
-        let kept = self.by_partition.lock();
-        partitions.map(|partition| kept.get(&partition).cloned()).collect()
+    /// Returns a reader for each partition, if all of them are cached.
+    pub(super) fn cached(&self, partitions: impl Iterator<Item = PartitionId>) -> Option<Vec<PartitionReader>> {
+        let cached = self.by_partition.lock();
+        partitions.map(|partition| cached.get(&partition).cloned()).collect()
     }
 }

@@ -22,7 +22,7 @@ use crate::Node;
 use crate::peers::membership;
 
 /// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
-const CONFIG_ANSWER_MAX: Duration = Duration::from_secs(2);
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of peers that are queried concurrently for their reports.
 const ASKED_AT_ONCE: usize = 64;
 
@@ -113,8 +113,8 @@ impl Node {
         let asked: Vec<_> = alive
             .into_iter()
             .map(|node| async move {
-                let answer = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_ANSWER_MAX).await.ok()?;
-                Some((node, client::decode(&answer).ok()?))
+                let response = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_TIMEOUT).await.ok()?;
+                Some((node, client::decode(&response).ok()?))
             })
             .collect();
         stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await

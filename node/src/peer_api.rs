@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::RwLock;
 use pharos_alertmanager::alertmanager::Alertmanager;
-use pharos_maintenance::deletion::{self, DeleteQuestion};
+use pharos_maintenance::deletion::{self, DeleteRequest};
 use pharos_maintenance::{import, repair, shipping, tenant_deletion};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::NodeId;
@@ -36,7 +36,7 @@ use crate::alerting::transport::{self, AlertingRequest, RejectionCounts};
 use crate::read::active_queries::{self, ActiveQueriesRequest, ActiveQueriesResponse};
 use crate::read::all_partitions::CopyRequest;
 use crate::read::index_query::{self, WireRequest};
-use crate::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
+use crate::write::targets::{LocalScrapes, TargetRequest, TargetResponse};
 
 /// Number of response pieces that are produced ahead of the reader.
 const PIECES_AHEAD: usize = 2;
@@ -173,10 +173,10 @@ impl PeerApi {
     }
 
     /// Handles a request about the targets that this node scrapes.
-    pub(crate) fn targets(&self, question: TargetQuestion) -> TargetAnswer {
+    pub(crate) fn targets(&self, request: TargetRequest) -> TargetResponse {
         match self.scrapes.get() {
-            Some(scrapes) => scrapes.answer(question),
-            None => TargetAnswer::Failed("it does not scrape yet".to_owned()),
+            Some(scrapes) => scrapes.respond(request),
+            None => TargetResponse::Failed("it does not scrape yet".to_owned()),
         }
     }
 
@@ -207,12 +207,13 @@ impl Service for PeerApi {
         }
         let serving = self.serving()?;
         match method {
-            method::QUERY_QUESTION => {
+            method::WORKER_REQUEST => {
                 let worker = serving.worker.clone();
-                let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.respond(&body).await }));
-                answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
+                let response =
+                    AbortOnDropHandle::new(serving.threads.spawn(async move { worker.respond(&body).await }));
+                response.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
-            method::FILE_SIZES => file_sizes::answer(&serving.local, decode(&body)?).await,
+            method::FILE_SIZES => file_sizes::respond(&serving.local, decode(&body)?).await,
             method::MEMORY => Arc::clone(&serving.guard).respond_with_report().await,
             method::RATES => {
                 serving.limits.receive(decode(&body)?);
@@ -222,12 +223,12 @@ impl Service for PeerApi {
             method::SENT_BEFORE => Ok(encode(&decode::<SentRequest>(&body)?.respond(&serving.local).await)),
             method::HAS_SERIES => existing::respond(&serving.local, body).await,
             method::DELETE => {
-                let question: DeleteQuestion = decode(&body)?;
-                let answer = deletion::answer(&serving.local, &question).await;
-                Ok(encode(&answer))
+                let request: DeleteRequest = decode(&body)?;
+                let response = deletion::respond(&serving.local, &request).await;
+                Ok(encode(&response))
             }
-            method::DROP_TENANT => Ok(encode(&tenant_deletion::worker::answer(&serving.local, &decode(&body)?).await)),
-            method::REPAIR => Ok(encode(&repair::answer(&serving.local, &decode(&body)?).await)),
+            method::DROP_TENANT => Ok(encode(&tenant_deletion::worker::respond(&serving.local, &decode(&body)?).await)),
+            method::REPAIR => Ok(encode(&repair::respond(&serving.local, &decode(&body)?).await)),
             _ => Err(unknown(method)),
         }
     }
@@ -242,7 +243,7 @@ impl Service for PeerApi {
         match method {
             method::ALERTS => self.receive(from, &transport::whole(pieces).await?),
             method::TENANT_ALERTS => self.tenants()?.receive(from, transport::whole(pieces).await?.into()).await,
-            method::IMPORT => import::answer(&self.serving()?.local, &header, pieces).await,
+            method::IMPORT => import::respond(&self.serving()?.local, &header, pieces).await,
             _ => Err(unknown(method)),
         }
     }
@@ -253,12 +254,12 @@ impl Service for PeerApi {
             method::QUERY_PART => Ok(serving.part(header, &serving.threads)),
             method::BACKGROUND_QUERY_PART => Ok(serving.part(header, &serving.background_threads)),
             method::FIND => {
-                let question: WireRequest = decode(&header)?;
+                let request: WireRequest = decode(&header)?;
                 let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
-                let answer = index_query::respond(&serving.local, question, Arc::clone(&memory)).await;
+                let response = index_query::respond(&serving.local, request, Arc::clone(&memory)).await;
                 // Keep the response charged to `memory` until its last piece has been sent.
                 let paid = move |piece| (piece, &memory).0;
-                Ok(to_stream(encode(&answer)).map(paid).boxed())
+                Ok(to_stream(encode(&response)).map(paid).boxed())
             }
             method::COPY_HEAD => {
                 let copy = decode::<CopyRequest>(&header)?.respond(&serving.local).await?;
@@ -270,7 +271,7 @@ impl Service for PeerApi {
                 let request: ManifestRequest = decode(&header)?;
                 let partition = serving.local.partitions().find(|known| known.0 == request.partition);
                 let partition = partition.ok_or_else(|| rejected("this node does not know the partition"))?;
-                Ok(to_stream(request.answer(serving.local.catalogs.get(partition)).await?))
+                Ok(to_stream(request.respond(serving.local.catalogs.get(partition)).await?))
             }
             method::TARGETS => Ok(to_stream(encode(&self.targets(decode(&header)?)))),
             method::PUSHED => {

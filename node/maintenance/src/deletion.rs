@@ -25,7 +25,7 @@ const SHIP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request to a partition's leader to delete series.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct DeleteQuestion {
+pub struct DeleteRequest {
     partition: u16,
     tenant: String,
     matchers: Vec<MatcherText>,
@@ -38,7 +38,7 @@ pub struct DeleteQuestion {
 /// The response to a deletion request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DeleteAnswer {
+pub enum DeleteResponse {
     Done,
     /// The node is not the partition's leader.
     Elsewhere,
@@ -70,7 +70,7 @@ impl Admin {
 
     /// Runs the deletion on the partition's leader, which may be another node.
     async fn delete_in(&self, partition: PartitionId, deletion: Deletion<'_>) -> Result<(), DeleteError> {
-        let question = DeleteQuestion {
+        let request = DeleteRequest {
             partition: partition.0,
             tenant: deletion.tenant.as_str().to_owned(),
             matchers: deletion.matchers.iter().map(MatcherText::from).collect(),
@@ -78,15 +78,15 @@ impl Admin {
             end_ms: deletion.range.end_ms,
             now_ms: self.clock.now_ms(),
         };
-        let (local, question) = (&*self.local, &question);
+        let (local, request) = (&*self.local, &request);
         let ask = |node: NodeId| async move {
             if node == self.local.cluster.node_id() {
-                return run(local, partition, deletion, question.now_ms).await;
+                return run(local, partition, deletion, request.now_ms).await;
             }
-            match client::call(&**self.local.locator.peers(), node, method::DELETE, question).await {
-                Ok(DeleteAnswer::Done) => Some(Ok(())),
-                Ok(DeleteAnswer::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
-                Ok(DeleteAnswer::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
+            match client::call(&**self.local.locator.peers(), node, method::DELETE, request).await {
+                Ok(DeleteResponse::Done) => Some(Ok(())),
+                Ok(DeleteResponse::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
+                Ok(DeleteResponse::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
                 Err(error @ CallError::NoAnswer { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
             }
         };
@@ -125,18 +125,18 @@ async fn run(
 }
 
 /// Handles a deletion request from a peer.
-pub async fn answer(local: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
-    let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
-    let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {
+pub async fn respond(local: &LocalPartitions, request: &DeleteRequest) -> DeleteResponse {
+    let matchers: Result<Vec<Matcher>, _> = request.matchers.iter().map(MatcherText::compile).collect();
+    let (tenant, matchers) = match (TenantId::new(&request.tenant), matchers) {
         (Ok(tenant), Ok(matchers)) => (tenant, matchers),
-        (Err(error), _) => return DeleteAnswer::Failed(error.to_string()),
-        (_, Err(error)) => return DeleteAnswer::Failed(error.to_string()),
+        (Err(error), _) => return DeleteResponse::Failed(error.to_string()),
+        (_, Err(error)) => return DeleteResponse::Failed(error.to_string()),
     };
-    let range = TimeRange::new(question.start_ms, question.end_ms);
+    let range = TimeRange::new(request.start_ms, request.end_ms);
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
-    match run(local, PartitionId(question.partition), deletion, question.now_ms).await {
-        None => DeleteAnswer::Elsewhere,
-        Some(Ok(())) => DeleteAnswer::Done,
-        Some(Err(error)) => DeleteAnswer::Failed(error.to_string()),
+    match run(local, PartitionId(request.partition), deletion, request.now_ms).await {
+        None => DeleteResponse::Elsewhere,
+        Some(Ok(())) => DeleteResponse::Done,
+        Some(Err(error)) => DeleteResponse::Failed(error.to_string()),
     }
 }

@@ -65,14 +65,14 @@ pub struct ImportRefused {
 
 /// The request header that accompanies a part to the leader.
 #[derive(Debug, Serialize, Deserialize)]
-struct ImportQuestion {
+struct ImportRequest {
     tenant: String,
     now_ms: TimestampMs,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum ImportAnswer {
+enum ImportResponse {
     Done {
         samples: u64,
     },
@@ -156,18 +156,18 @@ impl Admin {
         tenant_ids::check(tenant, self.local.cluster.protocol())
             .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
         let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
-        let question = ImportQuestion { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
-        let (question, part) = (&question, &part);
+        let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
+        let (request, part) = (&request, &part);
         let ask = |node: NodeId| async move {
-            let answer = if node == self.local.cluster.node_id() {
-                run(&self.local, question, part.clone()).await
+            let response = if node == self.local.cluster.node_id() {
+                run(&self.local, request, part.clone()).await
             } else {
-                self.send_part(node, question, part.clone()).await?
+                self.send_part(node, request, part.clone()).await?
             };
-            match answer {
-                ImportAnswer::Done { samples } => Some(Ok(samples)),
-                ImportAnswer::Elsewhere => None,
-                ImportAnswer::Failed(rejected) => Some(Err(rejected)),
+            match response {
+                ImportResponse::Done { samples } => Some(Ok(samples)),
+                ImportResponse::Elsewhere => None,
+                ImportResponse::Failed(rejected) => Some(Err(rejected)),
             }
         };
         self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
@@ -179,16 +179,16 @@ impl Admin {
     }
 
     /// Sends a part to another node. Returns `None` if the node has certainly not imported anything.
-    async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
+    async fn send_part(&self, node: NodeId, request: &ImportRequest, part: Bytes) -> Option<ImportResponse> {
         let pieces = client::to_stream(part);
-        let sent = self.local.locator.peers().upload(node, method::IMPORT, client::encode(question), pieces);
-        let answer = match tokio::time::timeout(UPLOAD_MAX, sent).await {
-            Ok(Ok(answer)) => client::decode(&answer).map_err(|error| error.to_string()),
+        let sent = self.local.locator.peers().upload(node, method::IMPORT, client::encode(request), pieces);
+        let response = match tokio::time::timeout(UPLOAD_MAX, sent).await {
+            Ok(Ok(response)) => client::decode(&response).map_err(|error| error.to_string()),
             Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("node {node} did not import the part within {UPLOAD_MAX:?}")),
         };
-        Some(answer.unwrap_or_else(|reason| ImportAnswer::Failed(temporary(reason))))
+        Some(response.unwrap_or_else(|reason| ImportResponse::Failed(temporary(reason))))
     }
 }
 
@@ -198,54 +198,54 @@ fn unreadable(error: &PartError) -> ImportRefused {
 
 /// Imports a part if this node leads its partition. The work continues even if the caller is cancelled, so that every
 /// object it writes is either added to the manifest or deleted.
-async fn run(local: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
-    let tenant = match TenantId::new(&question.tenant) {
+async fn run(local: &Arc<LocalPartitions>, request: &ImportRequest, part: Bytes) -> ImportResponse {
+    let tenant = match TenantId::new(&request.tenant) {
         Ok(tenant) => tenant,
-        Err(error) => return ImportAnswer::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
+        Err(error) => return ImportResponse::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
     };
-    let (local, now_ms) = (Arc::clone(local), question.now_ms);
+    let (local, now_ms) = (Arc::clone(local), request.now_ms);
     let taken = tokio::spawn(async move { take(&local, &tenant, part, now_ms).await }).await;
-    taken.unwrap_or_else(|panicked| ImportAnswer::Failed(temporary(panicked.to_string())))
+    taken.unwrap_or_else(|panicked| ImportResponse::Failed(temporary(panicked.to_string())))
 }
 
-async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportAnswer {
+async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportResponse {
     let decoded = tokio::task::spawn_blocking(move || Part::decode(part)).await;
     let part = match decoded {
         Ok(Ok(part)) => part,
-        Ok(Err(error)) => return ImportAnswer::Failed(unreadable(&error)),
-        Err(panicked) => return ImportAnswer::Failed(temporary(panicked.to_string())),
+        Ok(Err(error)) => return ImportResponse::Failed(unreadable(&error)),
+        Err(panicked) => return ImportResponse::Failed(temporary(panicked.to_string())),
     };
     let (id, meta) = (PartitionId(part.header.partition), local.cluster.meta());
     if let Err(error) = meta.refresh_layouts().await {
-        return ImportAnswer::Failed(temporary(with_causes(&error)));
+        return ImportResponse::Failed(temporary(with_causes(&error)));
     }
     let times = TimeRange::new(part.header.start_ms, part.header.end_ms - 1);
     if meta.topology().borrow().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
-        return ImportAnswer::Failed(temporary("a change of the partitions is being prepared"));
+        return ImportResponse::Failed(temporary("a change of the partitions is being prepared"));
     }
     let Some(layouts) = meta.layouts_of(tenant) else {
-        return ImportAnswer::Failed(temporary(format!("tenant {tenant} is not registered yet")));
+        return ImportResponse::Failed(temporary(format!("tenant {tenant} is not registered yet")));
     };
     let used: Vec<Layout> = layouts.schedule().eras_in(times).map(|era| layouts.in_era(era)).collect();
     if let Some(labels) = part.labels().find(|labels| used.iter().any(|it| it.of_series(tenant, labels) != id)) {
         let advice = "run `pharos import` of the server's release again";
         let reason = format!("series {labels} does not belong to partition {id}: {advice}");
-        return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });
+        return ImportResponse::Failed(ImportRefused { reason, is_temporary: false });
     }
-    let Some((reader, owner)) = local.led_partition(id) else { return ImportAnswer::Elsewhere };
+    let Some((reader, owner)) = local.led_partition(id) else { return ImportResponse::Elsewhere };
     let importer = Importer { catalog: reader.catalog().clone(), metrics: local.metrics.clone() };
     match importer.run(tenant, part.into_import(), owner, now_ms).await {
-        Ok(samples) => ImportAnswer::Done { samples },
+        Ok(samples) => ImportResponse::Done { samples },
         Err(error) => {
             let (reason, is_temporary) = (with_causes(&error), error.is_temporary());
-            ImportAnswer::Failed(ImportRefused { reason, is_temporary })
+            ImportResponse::Failed(ImportRefused { reason, is_temporary })
         }
     }
 }
 
 /// Handles an import request from a peer.
-pub async fn answer(local: &Arc<LocalPartitions>, header: &[u8], mut pieces: ByteStream) -> Result<Bytes, CallError> {
-    let question: ImportQuestion = client::decode(header)?;
+pub async fn respond(local: &Arc<LocalPartitions>, header: &[u8], mut pieces: ByteStream) -> Result<Bytes, CallError> {
+    let request: ImportRequest = client::decode(header)?;
     let mut part = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if part.len() + piece.len() > PART_BYTES_MAX {
@@ -253,5 +253,5 @@ pub async fn answer(local: &Arc<LocalPartitions>, header: &[u8], mut pieces: Byt
         }
         part.extend_from_slice(&piece);
     }
-    Ok(client::encode(&run(local, &question, part.into()).await))
+    Ok(client::encode(&run(local, &request, part.into()).await))
 }

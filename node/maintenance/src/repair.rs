@@ -38,7 +38,7 @@ pub struct StoreCheck {
 
 /// A request to a partition's leader to repair a file.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RepairQuestion {
+pub struct RepairRequest {
     partition: u16,
     tenant: String,
     key: String,
@@ -49,7 +49,7 @@ pub struct RepairQuestion {
 /// The response to a repair request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RepairAnswer {
+pub enum RepairResponse {
     Done(Repaired),
     /// The node is not the partition's leader.
     Elsewhere,
@@ -91,21 +91,21 @@ impl Admin {
             return Err(format!("there is no partition {partition}"));
         }
         let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
-        let question = &RepairQuestion { partition, tenant, key: key.to_owned(), now_ms };
+        let request = &RepairRequest { partition, tenant, key: key.to_owned(), now_ms };
         let ask = |node: NodeId| async move {
-            let answer = if node == self.local.cluster.node_id() {
-                answer(&self.local, question).await
+            let response = if node == self.local.cluster.node_id() {
+                respond(&self.local, request).await
             } else {
-                match client::call(&**self.local.locator.peers(), node, method::REPAIR, question).await {
-                    Ok(answer) => answer,
-                    Err(CallError::Unreachable { .. }) => RepairAnswer::Elsewhere,
-                    Err(error) => RepairAnswer::Failed(error.to_string()),
+                match client::call(&**self.local.locator.peers(), node, method::REPAIR, request).await {
+                    Ok(response) => response,
+                    Err(CallError::Unreachable { .. }) => RepairResponse::Elsewhere,
+                    Err(error) => RepairResponse::Failed(error.to_string()),
                 }
             };
-            match answer {
-                RepairAnswer::Done(done) => Some(Ok(done)),
-                RepairAnswer::Failed(reason) => Some(Err(reason)),
-                RepairAnswer::Elsewhere => None,
+            match response {
+                RepairResponse::Done(done) => Some(Ok(done)),
+                RepairResponse::Failed(reason) => Some(Err(reason)),
+                RepairResponse::Elsewhere => None,
             }
         };
         let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
@@ -114,15 +114,15 @@ impl Admin {
 }
 
 /// Repairs a file if this node leads its partition.
-pub async fn answer(local: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
-    let RepairQuestion { partition, tenant, key, now_ms } = question;
-    let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };
+pub async fn respond(local: &LocalPartitions, request: &RepairRequest) -> RepairResponse {
+    let RepairRequest { partition, tenant, key, now_ms } = request;
+    let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairResponse::Elsewhere };
     let tenant = match TenantId::new(tenant) {
         Ok(tenant) => tenant,
-        Err(error) => return RepairAnswer::Failed(error.to_string()),
+        Err(error) => return RepairResponse::Failed(error.to_string()),
     };
     match repair_file(reader.catalog(), &local.cache, &tenant, key, owner, *now_ms).await {
-        Ok(done) => RepairAnswer::Done(done),
-        Err(error) => RepairAnswer::Failed(with_causes(&error)),
+        Ok(done) => RepairResponse::Done(done),
+        Err(error) => RepairResponse::Failed(with_causes(&error)),
     }
 }

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use pharos_memory::MemoryKind;
 use pharos_model::{NodeId, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::broadcast::ClusterAnswer;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::peers::client::method;
 use pharos_storage::shipping::Shipper;
 use serde::{Deserialize, Serialize};
@@ -44,10 +44,10 @@ pub struct PartitionShipping {
 
 impl Admin {
     /// Returns the reports of all nodes. Warnings name the nodes and the partitions that are missing from them.
-    pub async fn shipping(&self) -> ClusterAnswer<Vec<(NodeId, ShippingReport)>> {
+    pub async fn shipping(&self) -> ClusterResponse<Vec<(NodeId, ShippingReport)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let (mut merged, mut warnings) = (vec![(self.local.cluster.node_id(), report(&self.local))], Vec::new());
-        for (node, report) in self.local.locator.ask_others(method::SHIPPING, &(), &memory).await {
+        for (node, report) in self.local.locator.request_from_others(method::SHIPPING, &(), &memory).await {
             match report {
                 Ok(report) => merged.push((node, report)),
                 Err(reason) => warnings.push(format!("no shipping status from node {node}: {reason}")),
@@ -60,7 +60,7 @@ impl Admin {
             warnings
                 .push(format!("no leader has reported for {missing} of the partitions, so they may be further behind"));
         }
-        ClusterAnswer { merged, warnings }
+        ClusterResponse { merged, warnings }
     }
 }
 

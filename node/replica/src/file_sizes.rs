@@ -51,13 +51,13 @@ async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: Parti
     nodes.remove(&local.cluster.node_id());
     // Different partitions choose different replicas, so that no node answers for all of them.
     let node = *nodes.iter().nth(usize::from(partition.0).checked_rem(nodes.len())?)?;
-    let answer = peers.peers().call(node, method::FILE_SIZES, encode(&partition.0), REPORT_TIMEOUT).await;
-    let sizes = answer.and_then(|answer| decode::<FileSizes>(&answer));
+    let response = peers.peers().call(node, method::FILE_SIZES, encode(&partition.0), REPORT_TIMEOUT).await;
+    let sizes = response.and_then(|response| decode::<FileSizes>(&response));
     sizes.inspect_err(|error| debug!(%error, %node, %partition, "no file sizes from a replica")).ok()
 }
 
 /// Responds to another node's request for the totals of a partition.
-pub async fn answer(local: &LocalPartitions, partition: u16) -> Result<Bytes, CallError> {
+pub async fn respond(local: &LocalPartitions, partition: u16) -> Result<Bytes, CallError> {
     let catalog = (partition < local.cluster.partitions()).then(|| local.catalogs.get(PartitionId(partition)));
     let catalog = catalog.ok_or_else(|| rejected(format!("partition {partition} does not exist")))?;
     let sizes = FileSizes::of_partition(catalog).await.map_err(|error| rejected(error.to_string()))?;

@@ -73,10 +73,13 @@ impl Node {
     ) -> (Vec<EvaluatedGroup>, Vec<String>) {
         let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
         let method = if tenant.is_some() { method::TENANT_RULES } else { method::RULES };
-        for (node, answer) in
-            self.local.locator.ask_others::<Vec<EvaluatedGroup>>(method, &tenant.map(TenantId::as_str), memory).await
+        for (node, response) in self
+            .local
+            .locator
+            .request_from_others::<Vec<EvaluatedGroup>>(method, &tenant.map(TenantId::as_str), memory)
+            .await
         {
-            match answer {
+            match response {
                 Ok(groups) => evaluated.extend(groups),
                 Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),
             }

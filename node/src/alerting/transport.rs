@@ -11,7 +11,7 @@ use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
 use pharos_model::{Feature, NodeId, TenantId};
-use pharos_replica::peers::client::{ANSWER_MAX, encode, method, rejected};
+use pharos_replica::peers::client::{RESPONSE_TIMEOUT, encode, method, rejected};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_rpc::peers::{ByteStream, CallError};
 use serde::{Deserialize, Serialize};
@@ -127,7 +127,7 @@ impl Peers for ClusterPeers {
             None => (method::ALERTS, messages),
         };
         let sent = if messages.len() <= CALL_BYTES_MAX {
-            peers.call(to, method, messages, ANSWER_MAX).await
+            peers.call(to, method, messages, RESPONSE_TIMEOUT).await
         } else {
             let cuts = (0..messages.len()).step_by(PIECE_BYTES);
             let pieces: Vec<_> = cuts.map(|at| Ok(messages.slice(at..messages.len().min(at + PIECE_BYTES)))).collect();
@@ -149,7 +149,7 @@ impl Peers for ClusterPeers {
         }
         let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));
         let request = encode(&of_tenant.unwrap_or(AlertingRequest::Save));
-        let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, ANSWER_MAX).await;
+        let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, RESPONSE_TIMEOUT).await;
         saved.map(drop).map_err(|error| error.to_string())
     }
 }

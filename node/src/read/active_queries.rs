@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pharos_memory::MemoryKind;
 use pharos_model::{NodeId, TenantId};
 use pharos_query::engine::{ActiveQuery, Engine, MetricUse, SlowQuery};
-use pharos_replica::peers::broadcast::ClusterAnswer;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::peers::client::method;
 use serde::{Deserialize, Serialize};
 
@@ -58,34 +58,34 @@ impl Node {
     }
 
     /// Returns the active queries of all nodes, each with its node. A node that does not respond is named in a warning.
-    pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
+    pub async fn active_queries(&self) -> ClusterResponse<Vec<(NodeId, ActiveQuery)>> {
         let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
         self.queries_of_all(ActiveQueriesRequest::List, pick).await
     }
 
     /// Returns the recent slow queries of all nodes, each with its node.
-    pub async fn slow_queries(&self) -> ClusterAnswer<Vec<(NodeId, SlowQuery)>> {
+    pub async fn slow_queries(&self) -> ClusterResponse<Vec<(NodeId, SlowQuery)>> {
         let pick = |response| if let ActiveQueriesResponse::Slow(queries) = response { queries } else { Vec::new() };
         self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
     }
 
     /// Returns the clients that have queried a metric on any node, most recent first.
-    pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterAnswer<Vec<MetricUse>> {
+    pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterResponse<Vec<MetricUse>> {
         let pick = |response| if let ActiveQueriesResponse::Usage(uses) = response { uses } else { Vec::new() };
         let request = ActiveQueriesRequest::Usage { tenant: tenant.as_str().to_owned(), metric: metric.to_owned() };
-        let ClusterAnswer { merged, warnings } = self.queries_of_all(request, pick).await;
-        ClusterAnswer { merged: MetricUse::merge(merged.into_iter().map(|(_, seen)| seen)), warnings }
+        let ClusterResponse { merged, warnings } = self.queries_of_all(request, pick).await;
+        ClusterResponse { merged: MetricUse::merge(merged.into_iter().map(|(_, seen)| seen)), warnings }
     }
 
     async fn queries_of_all<T>(
         &self,
         request: ActiveQueriesRequest,
         pick: fn(ActiveQueriesResponse) -> Vec<T>,
-    ) -> ClusterAnswer<Vec<(NodeId, T)>> {
+    ) -> ClusterResponse<Vec<(NodeId, T)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
-        let others = self.local.locator.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
-        let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
+        let others = self.local.locator.request_from_others(method::ACTIVE_QUERIES, &request, &memory).await;
+        let mut gathered = ClusterResponse { merged: Vec::new(), warnings: Vec::new() };
         for (node, response) in std::iter::once((self.id(), own)).chain(others) {
             match response {
                 Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
@@ -121,7 +121,7 @@ impl Node {
         }
         self.local
             .locator
-            .ask_node(node, method::ACTIVE_QUERIES, &request, &self.memory.account(MemoryKind::Metadata))
+            .request_from_node(node, method::ACTIVE_QUERIES, &request, &self.memory.account(MemoryKind::Metadata))
             .await
     }
 }

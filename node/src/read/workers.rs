@@ -14,7 +14,7 @@ use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
     WorkerPartitions,
 };
-use pharos_replica::peers::client::{ANSWER_MAX, method};
+use pharos_replica::peers::client::{RESPONSE_TIMEOUT, method};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_rpc::peers::Peers;
 use twox_hash::XxHash64;
@@ -105,7 +105,8 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 #[async_trait]
 impl Transport for PeerTransport {
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
-        let response = self.peers.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(request), ANSWER_MAX).await;
+        let response =
+            self.peers.call(known(worker)?, method::WORKER_REQUEST, Bytes::from(request), RESPONSE_TIMEOUT).await;
         response.map(Vec::from).map_err(|error| error.to_string())
     }
 

@@ -10,7 +10,7 @@ use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFi
 use pharos_memory::MemoryKind;
 use pharos_model::matcher::all_match;
 use pharos_model::{Feature, LabelSet, Matcher, Metadata, NodeId, TenantId};
-use pharos_replica::peers::broadcast::ClusterAnswer;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::peers::client::method;
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub struct LocalScrapes {
 /// A request about a node's targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TargetQuestion {
+pub enum TargetRequest {
     Targets(TargetFilter),
     /// The metadata of the targets whose labels match.
     Metadata {
@@ -48,20 +48,21 @@ pub enum TargetQuestion {
     /// `Targets` or `Metadata` for a tenant other than `anonymous`.
     OfTenant {
         tenant: String,
-        question: Box<TargetQuestion>,
+        #[serde(rename = "question")]
+        request: Box<TargetRequest>,
     },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TargetAnswer {
+pub enum TargetResponse {
     Targets(PoolSnapshots),
     Metadata(Vec<TargetMetadata>),
     Families(BTreeSet<Family>),
     Failed(String),
 }
 
-impl TargetAnswer {
+impl TargetResponse {
     /// Marks the targets in a node's response as scraped by that node.
     fn scraped_by(mut self, node: NodeId) -> Self {
         if let Self::Targets(pools) = &mut self {
@@ -74,23 +75,23 @@ impl TargetAnswer {
 }
 
 impl LocalScrapes {
-    pub fn answer(&self, question: TargetQuestion) -> TargetAnswer {
-        self.answer_for(&TenantId::anonymous(), question)
+    pub fn respond(&self, request: TargetRequest) -> TargetResponse {
+        self.respond_for(&TenantId::anonymous(), request)
     }
 
-    fn answer_for(&self, tenant: &TenantId, question: TargetQuestion) -> TargetAnswer {
-        match question {
-            TargetQuestion::OfTenant { tenant, question } => match TenantId::new(&tenant) {
-                Ok(tenant) => self.answer_for(&tenant, *question),
-                Err(error) => TargetAnswer::Failed(error.to_string()),
+    fn respond_for(&self, tenant: &TenantId, request: TargetRequest) -> TargetResponse {
+        match request {
+            TargetRequest::OfTenant { tenant, request } => match TenantId::new(&tenant) {
+                Ok(tenant) => self.respond_for(&tenant, *request),
+                Err(error) => TargetResponse::Failed(error.to_string()),
             },
-            TargetQuestion::Targets(choice) => {
-                TargetAnswer::Targets(target_report::of_pools(&self.status.pools_of(tenant), &choice, &self.external))
+            TargetRequest::Targets(choice) => {
+                TargetResponse::Targets(target_report::of_pools(&self.status.pools_of(tenant), &choice, &self.external))
             }
-            TargetQuestion::Metadata { matchers, family, families_max } => {
+            TargetRequest::Metadata { matchers, family, families_max } => {
                 let matchers: Vec<Matcher> = match matchers.iter().map(MatcherText::compile).collect() {
                     Ok(matchers) => matchers,
-                    Err(error) => return TargetAnswer::Failed(error.to_string()),
+                    Err(error) => return TargetResponse::Failed(error.to_string()),
                 };
                 let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
                 let gathered = target_report::metadata_of(
@@ -99,11 +100,11 @@ impl LocalScrapes {
                     family.as_deref(),
                     families_max,
                 );
-                TargetAnswer::Metadata(gathered)
+                TargetResponse::Metadata(gathered)
             }
-            TargetQuestion::Families { tenant, family } => match TenantId::new(&tenant) {
-                Ok(tenant) => TargetAnswer::Families(self.families(&tenant, family.as_deref())),
-                Err(error) => TargetAnswer::Failed(error.to_string()),
+            TargetRequest::Families { tenant, family } => match TenantId::new(&tenant) {
+                Ok(tenant) => TargetResponse::Families(self.families(&tenant, family.as_deref())),
+                Err(error) => TargetResponse::Failed(error.to_string()),
             },
         }
     }
@@ -135,13 +136,13 @@ impl Node {
     }
 
     /// Returns a tenant's targets on all nodes.
-    pub async fn targets(&self, tenant: &TenantId, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
-        let gathered = self.ask_for(tenant, TargetQuestion::Targets(choice.clone())).await;
-        let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
-            TargetAnswer::Targets(pools) => Some(pools),
+    pub async fn targets(&self, tenant: &TenantId, choice: &TargetFilter) -> ClusterResponse<PoolSnapshots> {
+        let gathered = self.ask_for(tenant, TargetRequest::Targets(choice.clone())).await;
+        let pools = gathered.merged.into_iter().filter_map(|response| match response {
+            TargetResponse::Targets(pools) => Some(pools),
             _ => None,
         });
-        ClusterAnswer { merged: target_report::merge(pools), warnings: gathered.warnings }
+        ClusterResponse { merged: target_report::merge(pools), warnings: gathered.warnings }
     }
 
     /// Returns the metadata of the targets whose labels match, for one metric family or for all, up to `families_max`
@@ -152,56 +153,55 @@ impl Node {
         matchers: &[Matcher],
         family: Option<&str>,
         families_max: usize,
-    ) -> ClusterAnswer<Vec<TargetMetadata>> {
+    ) -> ClusterResponse<Vec<TargetMetadata>> {
         let matchers = matchers.iter().map(MatcherText::from).collect();
-        let question = TargetQuestion::Metadata { matchers, family: family.map(str::to_owned), families_max };
-        let gathered = self.ask_for(tenant, question).await;
-        let answers = gathered.merged.into_iter().filter_map(|answer| match answer {
-            TargetAnswer::Metadata(metadata) => Some(metadata),
+        let request = TargetRequest::Metadata { matchers, family: family.map(str::to_owned), families_max };
+        let gathered = self.ask_for(tenant, request).await;
+        let responses = gathered.merged.into_iter().filter_map(|response| match response {
+            TargetResponse::Metadata(metadata) => Some(metadata),
             _ => None,
         });
-        ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
+        ClusterResponse { merged: target_report::merge_metadata(responses, families_max), warnings: gathered.warnings }
     }
 
     /// Returns the metadata of a tenant's targets, and of its metrics received by remote write.
-    pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
-        let question =
-            TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
-        let gathered = self.ask_all(&question).await;
-        let families = gathered.merged.into_iter().filter_map(|answer| match answer {
-            TargetAnswer::Families(families) => Some(families),
+    pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterResponse<BTreeSet<Family>> {
+        let request = TargetRequest::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
+        let gathered = self.ask_all(&request).await;
+        let families = gathered.merged.into_iter().filter_map(|response| match response {
+            TargetResponse::Families(families) => Some(families),
             _ => None,
         });
-        ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
+        ClusterResponse { merged: families.flatten().collect(), warnings: gathered.warnings }
     }
 
     /// Asks every node about a tenant's targets.
-    async fn ask_for(&self, tenant: &TenantId, question: TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+    async fn ask_for(&self, tenant: &TenantId, request: TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         if *tenant == TenantId::anonymous() {
-            return self.ask_all(&question).await;
+            return self.ask_all(&request).await;
         }
         if !self.cluster.supports(Feature::ScrapeTenants) {
             let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
-            return ClusterAnswer { merged: Vec::new(), warnings: vec![warning.to_owned()] };
+            return ClusterResponse { merged: Vec::new(), warnings: vec![warning.to_owned()] };
         }
-        self.ask_all(&TargetQuestion::OfTenant { tenant: tenant.to_string(), question: Box::new(question) }).await
+        self.ask_all(&TargetRequest::OfTenant { tenant: tenant.to_string(), request: Box::new(request) }).await
     }
 
     /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move
     /// to another node.
-    async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+    async fn ask_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let mut gathered = ClusterAnswer {
-            merged: vec![self.peer_api.targets(question.clone()).scraped_by(self.id())],
+        let mut gathered = ClusterResponse {
+            merged: vec![self.peer_api.targets(request.clone()).scraped_by(self.id())],
             warnings: Vec::new(),
         };
-        for (node, answer) in self.local.locator.ask_others(method::TARGETS, question, &memory).await {
-            match answer {
-                Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
+        for (node, response) in self.local.locator.request_from_others(method::TARGETS, request, &memory).await {
+            match response {
+                Ok(TargetResponse::Failed(reason)) | Err(reason) => {
                     warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
                     gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
                 }
-                Ok(answer) => gathered.merged.push(answer.scraped_by(node)),
+                Ok(response) => gathered.merged.push(response.scraped_by(node)),
             }
         }
         gathered

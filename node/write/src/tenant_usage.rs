@@ -71,7 +71,7 @@ impl UsageSource {
     pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
         let (only, memory) = (only.map(TenantId::to_string), self.memory.account(MemoryKind::Metadata));
         let (mut reports, mut warnings) = (vec![self.clone().report(only.clone()).await], Vec::new());
-        for (node, report) in self.local.locator.ask_others(method::TENANT_USAGE, &only, &memory).await {
+        for (node, report) in self.local.locator.request_from_others(method::TENANT_USAGE, &only, &memory).await {
             match report {
                 Ok(report) => reports.push(report),
                 Err(reason) => warnings.push(format!("no usage from node {node}: {reason}")),

@@ -160,7 +160,7 @@ async fn drop_in(
     let request = &DropRequest { partition: id.0, tenant: tenant.to_string(), deletion };
     let ask = |leader: NodeId| async move {
         if leader == local.cluster.node_id() {
-            return answer(local, request).await;
+            return respond(local, request).await;
         }
         client::call::<DropResponse>(&**local.locator.peers(), leader, method::DROP_TENANT, request)
             .await
@@ -171,7 +171,7 @@ async fn drop_in(
     response.unwrap_or_else(|| Err("it has no leader".to_owned())).map_err(|reason| StepError::Partition(id, reason))
 }
 
-pub async fn answer(local: &LocalPartitions, request: &DropRequest) -> DropResponse {
+pub async fn respond(local: &LocalPartitions, request: &DropRequest) -> DropResponse {
     let partition = PartitionId(request.partition);
     let owner = local.owner(partition)?;
     if let Err(error) = deletion_markers::propose(&local.cluster, partition, &request.tenant, request.deletion).await {

@@ -14,7 +14,7 @@ use crate::peers::partition_locator::PartitionLocator;
 
 /// The merged responses of the nodes, with a warning for each node that did not respond.
 #[derive(Debug)]
-pub struct ClusterAnswer<T> {
+pub struct ClusterResponse<T> {
     pub merged: T,
     pub warnings: Vec<String>,
 }
@@ -22,10 +22,10 @@ pub struct ClusterAnswer<T> {
 impl PartitionLocator {
     /// Sends a request to all other members concurrently. Returns each node's response, or the reason why there is
     /// none.
-    pub async fn ask_others<T: DeserializeOwned>(
+    pub async fn request_from_others<T: DeserializeOwned>(
         &self,
         method: Method,
-        question: &(impl Serialize + Sync),
+        request: &(impl Serialize + Sync),
         memory: &Account,
     ) -> Vec<(NodeId, Result<T, String>)> {
         let topology = Arc::clone(&self.topology.borrow());
@@ -33,21 +33,22 @@ impl PartitionLocator {
         let query_nodes = self.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
         let others = topology.storage_members().map(|member| member.spec.id).chain(query_nodes);
         let others = others.filter(|node| *node != self.own);
-        join_all(others.map(|node| async move { (node, self.ask_node(node, method, question, memory).await) })).await
+        join_all(others.map(|node| async move { (node, self.request_from_node(node, method, request, memory).await) }))
+            .await
     }
 
     /// Requests a possibly large response from one node. Fails immediately if the node is not alive.
-    pub async fn ask_node<T: DeserializeOwned>(
+    pub async fn request_from_node<T: DeserializeOwned>(
         &self,
         node: NodeId,
         method: Method,
-        question: &(impl Serialize + Sync),
+        request: &(impl Serialize + Sync),
         memory: &Account,
     ) -> Result<T, String> {
         if !self.liveness.is_alive(node) {
             return Err("it has not been heard from recently".to_owned());
         }
-        let answer = client::download(&**self.peers(), node, method, question, memory).await;
-        answer.map_err(|error| error.to_string())
+        let response = client::download(&**self.peers(), node, method, request, memory).await;
+        response.map_err(|error| error.to_string())
     }
 }

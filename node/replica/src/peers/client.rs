@@ -17,7 +17,7 @@ pub mod method {
     use pharos_rpc::peers::Method;
 
     /// A call: a request to the query worker that has a small response.
-    pub const QUERY_QUESTION: Method = Method(0x100);
+    pub const WORKER_REQUEST: Method = Method(0x100);
     /// A download: runs a query fragment.
     pub const QUERY_PART: Method = Method(0x101);
     /// Like [`QUERY_PART`], at a low priority.
@@ -74,7 +74,7 @@ pub mod method {
 }
 
 /// Timeout of a call.
-pub const ANSWER_MAX: Duration = Duration::from_secs(30);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const PIECE_BYTES: usize = 256 << 10;
 /// Maximum size in bytes of one node's response to a download.
 const FOUND_BYTES_MAX: usize = 256 << 20;
@@ -100,10 +100,10 @@ pub async fn download<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
     method: Method,
-    question: &impl Serialize,
+    request: &impl Serialize,
     memory: &Account,
 ) -> Result<T, DownloadError> {
-    let mut pieces = peers.download(node, method, encode(question)).await?;
+    let mut pieces = peers.download(node, method, encode(request)).await?;
     let mut text = AccountedBuffer { bytes: Vec::new(), memory };
     while let Some(piece) = pieces.try_next().await? {
         if text.bytes.len() + piece.len() > FOUND_BYTES_MAX {
@@ -158,9 +158,9 @@ pub async fn call<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
     method: Method,
-    question: &impl Serialize,
+    request: &impl Serialize,
 ) -> Result<T, CallError> {
-    decode(&peers.call(node, method, encode(question), ANSWER_MAX).await?)
+    decode(&peers.call(node, method, encode(request), RESPONSE_TIMEOUT).await?)
 }
 
 pub fn encode(message: &impl Serialize) -> Bytes {

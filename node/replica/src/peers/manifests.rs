@@ -27,7 +27,7 @@ pub struct ManifestRequest {
 
 impl ManifestRequest {
     /// Handles the request of a peer, given the catalog of its partition.
-    pub async fn answer(&self, catalog: &Catalog) -> Result<Bytes, CallError> {
+    pub async fn respond(&self, catalog: &Catalog) -> Result<Bytes, CallError> {
         let tenant = TenantId::new(&self.tenant).map_err(|error| rejected(error.to_string()))?;
         catalog.cached_on_disk(&tenant, &self.pointer).await.ok_or_else(|| rejected("the manifest is not cached"))
     }

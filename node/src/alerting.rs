@@ -7,6 +7,7 @@ pub mod cluster_move;
 pub(crate) mod health;
 mod history;
 pub(crate) mod instance;
+pub(crate) mod peer_handlers;
 pub(crate) mod replay;
 pub(crate) mod rule_log;
 pub(crate) mod rule_status;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_cluster::controller::{ControllerLimits, NodeReport, Observed};
 use pharos_cluster::member::Member;
@@ -14,17 +13,21 @@ use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
-use pharos_replica::peers::client::{self, method};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use pharos_replica::peers::client;
+use pharos_replica::{empty_message, peer_request};
 
 use crate::Node;
+use crate::config::ConfigReport;
 use crate::peers::membership;
 
 /// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of peers that are queried concurrently for their reports.
 const ASKED_AT_ONCE: usize = 64;
+
+struct ConfigRequest;
+empty_message!(ConfigRequest);
+peer_request!(ConfigRequest: Call(Config) -> ConfigReport);
 
 impl Node {
     /// Returns the client of the metadata group.
@@ -84,11 +87,11 @@ impl Node {
         self.cluster.supports(Feature::Downsampling)
     }
 
-    /// Publishes the report of this node's configuration to its peers, and its `short` form through gossip.
-    pub fn publish_config(&self, report: &impl Serialize, short: String) {
-        self.peer_api.report_config(report);
+    /// Publishes the report of this node's configuration to its peers, and its short form through gossip.
+    pub(crate) fn publish_config(&self, report: &ConfigReport) {
+        self.handlers.serve_call(report, |report, ConfigRequest| async move { Ok(report) });
         if let Some(gossip) = self.gossip() {
-            gossip.publish_config(short);
+            gossip.publish_config(report.short());
         }
     }
 
@@ -105,7 +108,7 @@ impl Node {
     }
 
     /// Returns the configuration reports of the other live members.
-    pub async fn peer_configs<T: DeserializeOwned>(&self) -> Vec<(NodeId, T)> {
+    pub(crate) async fn peer_configs(&self) -> Vec<(NodeId, ConfigReport)> {
         let peers = self.local.locator.peers();
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
@@ -113,8 +116,7 @@ impl Node {
         let asked: Vec<_> = alive
             .into_iter()
             .map(|node| async move {
-                let response = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_TIMEOUT).await.ok()?;
-                Some((node, client::decode(&response).ok()?))
+                Some((node, client::call(&**peers, node, &ConfigRequest, CONFIG_TIMEOUT).await.ok()?))
             })
             .collect();
         stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await

@@ -164,8 +164,7 @@ pub(crate) fn first(
 
 /// Reports the configuration in effect to the other nodes.
 pub(crate) fn publish(config: &Config, node: &Node) {
-    let report = config_report(config);
-    node.publish_config(&report, report.short());
+    node.publish_config(&config_report(config));
 }
 
 /// Returns the out-of-order window of a configuration.

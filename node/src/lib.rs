@@ -17,7 +17,6 @@ mod cluster_status;
 pub mod config;
 mod lifecycle;
 mod open;
-mod peer_api;
 mod start;
 mod start_error;
 
@@ -62,6 +61,7 @@ use pharos_remote_write::manager::RemoteWrite;
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::ownership::OwnedPartitions;
+use pharos_replica::peers::Handlers;
 use pharos_replica::tasks::Tasks;
 use pharos_storage::manifest::{CommitError, Manifest};
 use pharos_write::guard::MemoryGuard;
@@ -83,7 +83,6 @@ pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use memory_budget::MemoryShares;
 pub use open::NodeContext;
-use peer_api::PeerApi;
 use query_threads::QueryThreads;
 pub use read::index::{IndexRequest, Newest, NewestValue};
 pub use read::label_counts::LabelCounts;
@@ -98,7 +97,7 @@ pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;
 use write::scraping::Scraping;
 pub use write::scraping::{client_context, discovery_options};
-pub use write::targets::LocalScrapes;
+use write::targets::LocalScrapes;
 
 /// A running node.
 #[derive(Debug)]
@@ -107,14 +106,14 @@ pub struct Node {
     /// `None` on a standalone node.
     member: Option<Member>,
     local: Arc<LocalPartitions>,
-    peer_api: Arc<PeerApi>,
+    /// The handlers for the requests of other nodes.
+    handlers: Arc<Handlers>,
     router: Arc<WriteRouter>,
     guard: Arc<MemoryGuard>,
     limits: Arc<TenantLimits>,
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
-    memory: MemoryBudget,
     stall: parking_lot::Mutex<alerting::health::Stall>,
     /// The tasks that run until the node closes.
     tasks: Tasks,
@@ -263,6 +262,7 @@ impl Node {
             Some(member) => member.shutdown().await,
             None => self.cluster.shutdown().await,
         }
+        self.handlers.clear();
     }
 }
 
@@ -305,6 +305,7 @@ pub struct Services {
     pub stop: CancellationToken,
     /// `None` once the node is shutting down.
     scraping: tokio::sync::Mutex<Option<Scraping>>,
+    scrapes: Arc<LocalScrapes>,
     config: RwLock<Arc<Config>>,
     /// The OTLP settings of the current configuration.
     otlp: RwLock<Arc<OtlpSettings>>,

@@ -29,6 +29,7 @@ use pharos_replica::catalogs::{Catalogs, Fallback};
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR, NodeConfig};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::manifest_pointers::MetaPointers;
+use pharos_replica::peers::Handlers;
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::shippers::Shippers;
 use pharos_replica::stores::{StoreOptions, Stores};
@@ -52,10 +53,10 @@ use tokio::sync::watch;
 
 use crate::Node;
 use crate::memory_budget::MemoryShares;
-use crate::peer_api::{PeerApi, PeerApiState};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::read::all_partitions::ClusterPartitions;
+use crate::read::peer_handlers::{serve_lookups, serve_worker};
 
 /// A query node keeps its metadata apart, because that is deleted at each start.
 const QUERY_CLUSTER_DIR: &str = "query-cluster";
@@ -87,13 +88,14 @@ impl Node {
     /// write that was ever acknowledged can be queried.
     pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
         let clock: Arc<dyn Clock> = context.clock.clone();
-        let peer_api = Arc::new(PeerApi::default());
+        let handlers = Arc::new(Handlers::default());
+        pharos_maintenance::import::serve_probes(&handlers);
         let object_metrics = ObjectMetrics::register(&context.registry)?;
         if config.restore_from.is_some() && !config.storage_path.join(CLUSTER_DIR).exists() {
             Box::pin(restore::check_flags(config, &open_bucket(config, object_metrics.clone())?)).await?;
         }
         let cluster_dir = cluster_dir(config)?;
-        let (stores, opened) = open_groups(config, &cluster_dir, &context, &peer_api).await?;
+        let (stores, opened) = open_groups(config, &cluster_dir, &context, &handlers).await?;
         let clock_file = ClockFile::new(Arc::new(Disk), &cluster_dir, context.clock.clone());
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
@@ -134,16 +136,11 @@ impl Node {
             memory: memory.clone(),
             clock: clock.clone(),
         };
-        peer_api.open(PeerApiState {
-            usage: usage.clone(),
-            limits: limits.clone(),
-            local: local.clone(),
-            worker: worker.clone(),
-            guard: guard.clone(),
-            memory: memory.clone(),
-            threads,
-            background_threads,
-        });
+        pharos_replica::serve_peers(&handlers, &local);
+        pharos_write::serve_peers(&handlers, &guard, &usage);
+        pharos_maintenance::serve_peers(&handlers, &local);
+        serve_lookups(&handlers, &local, &memory);
+        serve_worker(&handlers, &worker, threads, background_threads);
 
         let write_rules = WriteRules {
             limits: SeriesLimits { default: config.series_limit, ..SeriesLimits::default() },
@@ -207,11 +204,10 @@ impl Node {
             cluster,
             member,
             local,
-            peer_api,
+            handlers,
             router,
             source,
             worker,
-            memory,
             supervisor,
             clock,
         }))
@@ -240,7 +236,7 @@ async fn open_groups(
     config: &NodeConfig,
     dir: &Path,
     context: &NodeContext,
-    peer_api: &Arc<PeerApi>,
+    handlers: &Arc<Handlers>,
 ) -> Result<(Arc<Stores>, OpenedCluster), OpenError> {
     let head_metrics = partition::Metrics::register(&context.registry)?;
     let stores = Arc::new(Stores::new(StoreOptions {
@@ -255,7 +251,7 @@ async fn open_groups(
         config,
         dir,
         stores: &stores,
-        application: peer_api.clone(),
+        application: handlers.clone(),
         read_load: load::read_load(head_metrics, config.storage_path.clone()),
         wal_cache_bytes: context.shares.wal_cache,
         // No checkpoint is written before the WAL has been replayed, so the two can use the same share.

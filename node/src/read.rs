@@ -10,6 +10,7 @@ pub(crate) mod index;
 pub(crate) mod index_query;
 pub(crate) mod label_counts;
 pub(crate) mod lookup;
+pub(crate) mod peer_handlers;
 pub(crate) mod query_log;
 pub(crate) mod remote_read;
 pub(crate) mod scoped;

@@ -36,11 +36,13 @@ use crate::alerting::alertmanager::OwnAlertmanager;
 use crate::alerting::backfill;
 use crate::alerting::backtest::BacktestGate;
 use crate::alerting::health::HealthMonitor;
+use crate::alerting::peer_handlers;
 use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
 use crate::alerting::tenants::Tenants;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
 use crate::query_threads::QueryThreads;
+use crate::read::active_queries;
 use crate::read::lookup::LookupGate;
 use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
@@ -170,7 +172,7 @@ pub async fn open(
     let engine = Arc::new(engine);
     let query_logs = QueryLogs::register(clock.clone(), &registry)?;
     query_logs.apply(&engine, query_logs.open(&loaded.config.global.query_log_file).map_err(StartError::QueryLog)?);
-    node.serve_active_queries(engine.clone());
+    active_queries::serve_peers(&node.handlers, &engine);
     let (tenant, memory) = (TenantId::anonymous(), budget.clone());
     let store = ClusterStore {
         engine: engine.clone(),
@@ -191,8 +193,10 @@ pub async fn open(
     alertmanager.take_over_silences().await;
     cluster_move::finish(&alertmanager, &flags.node).await.map_err(StartError::Move)?;
     alertmanager.apply(alertmanager.read_first(&documents)?).map_err(StartError::NotificationLog)?;
-    let known =
-        LocalScrapes { status: scraping.status(), external: external.clone(), metadata: receiver.metadata().clone() };
+    peer_handlers::serve_own(&node.handlers, &alertmanager);
+    let scrapes = Arc::new(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
+    scrapes.serve_peers(&node.handlers);
+    let known = scrapes.clone();
     let metadata = KnownMetadata::new(move || {
         let families = known.families(&TenantId::anonymous(), None).into_iter();
         families.map(|family| (family.name, family.metadata)).collect()
@@ -210,6 +214,7 @@ pub async fn open(
     let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
     rules.apply(rule_files, loaded).await;
     let tenants = Tenants::start(store, led.clone(), &rules, &alertmanager, &flags, &registry)?;
+    peer_handlers::serve_tenants(&node.handlers, &tenants);
     let health_monitor = HealthMonitor {
         node: node.clone(),
         rules: rules.manager().clone(),
@@ -220,7 +225,6 @@ pub async fn open(
         has_rules: !flags.node.is_only_alertmanager && !flags.node.is_query_node(),
     };
     health_monitor.start(&registry)?;
-    node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     let deletions = DeletionTasks {
         node: node.clone(),
         engine: engine.clone(),
@@ -264,6 +268,7 @@ pub async fn open(
         started_ms: begun.started_ms,
         stop: begun.stop,
         config: RwLock::new(Arc::new(config)),
+        scrapes,
         config_metrics,
         query_logs,
         limits,

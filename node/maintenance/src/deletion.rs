@@ -1,13 +1,16 @@
 //! Deletes series. Each partition's leader performs the deletion in that partition, because only the leader changes
 //! data files.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
 use pharos_model::{Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{self, method};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
@@ -25,7 +28,7 @@ const SHIP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request to a partition's leader to delete series.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct DeleteRequest {
+struct DeleteRequest {
     partition: u16,
     tenant: String,
     matchers: Vec<MatcherText>,
@@ -34,11 +37,12 @@ pub struct DeleteRequest {
     /// The time of the request, in Unix milliseconds.
     now_ms: i64,
 }
+peer_request!(DeleteRequest: Call(Delete) -> DeleteResponse);
 
 /// The response to a deletion request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DeleteResponse {
+enum DeleteResponse {
     Done,
     /// The node is not the partition's leader.
     Elsewhere,
@@ -83,7 +87,7 @@ impl Admin {
             if node == self.local.cluster.node_id() {
                 return run(local, partition, deletion, request.now_ms).await;
             }
-            match client::call(&**self.local.locator.peers(), node, method::DELETE, request).await {
+            match client::call(&**self.local.locator.peers(), node, request, RESPONSE_TIMEOUT).await {
                 Ok(DeleteResponse::Done) => Some(Ok(())),
                 Ok(DeleteResponse::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
                 Ok(DeleteResponse::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
@@ -124,8 +128,12 @@ async fn run(
     })
 }
 
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, request| async move { Ok(respond(&local, &request).await) });
+}
+
 /// Handles a deletion request from a peer.
-pub async fn respond(local: &LocalPartitions, request: &DeleteRequest) -> DeleteResponse {
+async fn respond(local: &LocalPartitions, request: &DeleteRequest) -> DeleteResponse {
     let matchers: Result<Vec<Matcher>, _> = request.matchers.iter().map(MatcherText::compile).collect();
     let (tenant, matchers) = match (TenantId::new(&request.tenant), matchers) {
         (Ok(tenant), Ok(matchers)) => (tenant, matchers),

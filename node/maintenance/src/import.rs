@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
 use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
-use pharos_replica::file_sizes;
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{self, method, rejected};
-use pharos_rpc::peers::{ByteStream, CallError};
+use pharos_replica::peers::{Empty, Handlers, client};
+use pharos_replica::{empty_message, file_sizes, peer_request};
+use pharos_rpc::peers::CallError;
 use pharos_storage::import::Importer;
 use pharos_storage::manifest::{CommitError, Manifest};
 use serde::{Deserialize, Serialize};
@@ -69,6 +68,12 @@ struct ImportRequest {
     tenant: String,
     now_ms: TimestampMs,
 }
+peer_request!(ImportRequest: Upload(Import) -> ImportResponse);
+
+/// A request that only releases without imports reject.
+struct ImportProbe;
+empty_message!(ImportProbe);
+peer_request!(ImportProbe: Call(Import) -> Empty);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -116,7 +121,7 @@ impl Admin {
             .map(|member| member.spec.id)
             .filter(|node| *node != self.local.cluster.node_id());
         for node in self.local.locator.liveness.filter_alive(others) {
-            match self.local.locator.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
+            match client::call(&**self.local.locator.peers(), node, &ImportProbe, PROBE_MAX).await {
                 Ok(_) => {}
                 Err(CallError::Rejected { .. }) => {
                     let reason = format!(
@@ -180,10 +185,9 @@ impl Admin {
 
     /// Sends a part to another node. Returns `None` if the node has certainly not imported anything.
     async fn send_part(&self, node: NodeId, request: &ImportRequest, part: Bytes) -> Option<ImportResponse> {
-        let pieces = client::to_stream(part);
-        let sent = self.local.locator.peers().upload(node, method::IMPORT, client::encode(request), pieces);
+        let sent = client::upload(&**self.local.locator.peers(), node, request, part);
         let response = match tokio::time::timeout(UPLOAD_MAX, sent).await {
-            Ok(Ok(response)) => client::decode(&response).map_err(|error| error.to_string()),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("node {node} did not import the part within {UPLOAD_MAX:?}")),
@@ -243,15 +247,14 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     }
 }
 
-/// Handles an import request from a peer.
-pub async fn respond(local: &Arc<LocalPartitions>, header: &[u8], mut pieces: ByteStream) -> Result<Bytes, CallError> {
-    let request: ImportRequest = client::decode(header)?;
-    let mut part = Vec::new();
-    while let Some(piece) = pieces.try_next().await? {
-        if part.len() + piece.len() > PART_BYTES_MAX {
-            return Err(rejected(format!("the block part exceeds {PART_BYTES_MAX} bytes")));
-        }
-        part.extend_from_slice(&piece);
-    }
-    Ok(client::encode(&run(local, &request, part.into()).await))
+/// Responds to probes for import support. This must happen before the node accepts connections, because a peer takes a
+/// rejection for an older release.
+pub fn serve_probes(handlers: &Handlers) {
+    handlers.serve_call(&(), |(), ImportProbe| async { Ok(Empty) });
+}
+
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_upload(PART_BYTES_MAX, local, |local, request, part| async move {
+        Ok(run(&local, &request, part).await)
+    });
 }

@@ -35,6 +35,7 @@ use pharos_memory::MemoryBudget;
 use pharos_model::Clock;
 use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::Handlers;
 use pharos_write::router::WriteRouter;
 
 use crate::retention::Retention;
@@ -52,4 +53,13 @@ pub struct Admin {
     pub downsampling: Downsampling,
     pub seal_interval: Duration,
     pub snapshots: SnapshotDir,
+}
+
+/// Starts serving the requests that other nodes send to the leader of a partition.
+pub fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    deletion::serve_peers(handlers, local);
+    import::serve_peers(handlers, local);
+    repair::serve_peers(handlers, local);
+    shipping::serve_peers(handlers, local);
+    tenant_deletion::worker::serve_peers(handlers, local);
 }

@@ -8,7 +8,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{self, method};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_rpc::peers::CallError;
 use pharos_storage::inspect::{CheckDepth, Finding, Repaired, check_file, repair_file};
 use pharos_storage::manifest::{CommitError, FileEntry, Manifest};
@@ -38,18 +40,19 @@ pub struct StoreCheck {
 
 /// A request to a partition's leader to repair a file.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RepairRequest {
+struct RepairRequest {
     partition: u16,
     tenant: String,
     key: String,
     /// The time of the request, in Unix milliseconds.
     now_ms: i64,
 }
+peer_request!(RepairRequest: Call(Repair) -> RepairResponse);
 
 /// The response to a repair request.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RepairResponse {
+enum RepairResponse {
     Done(Repaired),
     /// The node is not the partition's leader.
     Elsewhere,
@@ -96,7 +99,7 @@ impl Admin {
             let response = if node == self.local.cluster.node_id() {
                 respond(&self.local, request).await
             } else {
-                match client::call(&**self.local.locator.peers(), node, method::REPAIR, request).await {
+                match client::call(&**self.local.locator.peers(), node, request, RESPONSE_TIMEOUT).await {
                     Ok(response) => response,
                     Err(CallError::Unreachable { .. }) => RepairResponse::Elsewhere,
                     Err(error) => RepairResponse::Failed(error.to_string()),
@@ -113,8 +116,12 @@ impl Admin {
     }
 }
 
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, request| async move { Ok(respond(&local, &request).await) });
+}
+
 /// Repairs a file if this node leads its partition.
-pub async fn respond(local: &LocalPartitions, request: &RepairRequest) -> RepairResponse {
+async fn respond(local: &LocalPartitions, request: &RepairRequest) -> RepairResponse {
     let RepairRequest { partition, tenant, key, now_ms } = request;
     let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairResponse::Elsewhere };
     let tenant = match TenantId::new(tenant) {

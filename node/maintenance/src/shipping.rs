@@ -10,8 +10,9 @@ use futures::stream::FuturesUnordered;
 use pharos_memory::MemoryKind;
 use pharos_model::{NodeId, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
-use pharos_replica::peers::client::method;
 use pharos_storage::shipping::Shipper;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -23,6 +24,10 @@ use crate::Admin;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time that a shutdown waits for the last segments.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ShippingRequest;
+peer_request!(ShippingRequest: Download(Shipping) -> ShippingReport);
 
 /// The state of WAL shipping on one node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,7 +52,7 @@ impl Admin {
     pub async fn shipping(&self) -> ClusterResponse<Vec<(NodeId, ShippingReport)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let (mut merged, mut warnings) = (vec![(self.local.cluster.node_id(), report(&self.local))], Vec::new());
-        for (node, report) in self.local.locator.request_from_others(method::SHIPPING, &(), &memory).await {
+        for (node, report) in self.local.locator.request_from_others(&ShippingRequest, &memory).await {
             match report {
                 Ok(report) => merged.push((node, report)),
                 Err(reason) => warnings.push(format!("no shipping status from node {node}: {reason}")),
@@ -64,7 +69,11 @@ impl Admin {
     }
 }
 
-pub fn report(local: &LocalPartitions) -> ShippingReport {
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_download(local, |local, ShippingRequest| async move { Ok(report(&local)) });
+}
+
+fn report(local: &LocalPartitions) -> ShippingReport {
     let partitions = local.shippers.statuses().into_iter().map(|(partition, status)| PartitionShipping {
         partition: partition.0,
         unshipped_age_seconds: status.unshipped_age.as_secs_f64(),

@@ -3,21 +3,27 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_cluster::liveness::Liveness;
 use pharos_model::{Feature, PartitionId};
 use pharos_rpc::peers::CallError;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::retention::FileSizes;
+use serde::{Deserialize, Serialize};
 use tracing::debug;
 
 use crate::local_partitions::LocalPartitions;
-use crate::peers::client::{decode, encode, method, rejected};
+use crate::peer_request;
+use crate::peers::{client, rejected};
 
 /// Timeout for a replica's totals. This node then reads the manifests itself.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const PARTITIONS_AT_ONCE: usize = 8;
+
+/// A request for the totals of a partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FileSizesRequest(u16);
+peer_request!(FileSizesRequest: Call(FileSizes) -> FileSizes);
 
 /// Returns the current totals of all partitions. Without `peers`, this node reads all manifests.
 pub async fn collect(local: &LocalPartitions, peers: Option<&Liveness>) -> Result<FileSizes, PointerError> {
@@ -51,15 +57,16 @@ async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: Parti
     nodes.remove(&local.cluster.node_id());
     // Different partitions choose different replicas, so that no node answers for all of them.
     let node = *nodes.iter().nth(usize::from(partition.0).checked_rem(nodes.len())?)?;
-    let response = peers.peers().call(node, method::FILE_SIZES, encode(&partition.0), REPORT_TIMEOUT).await;
-    let sizes = response.and_then(|response| decode::<FileSizes>(&response));
+    let sizes = client::call(&**peers.peers(), node, &FileSizesRequest(partition.0), REPORT_TIMEOUT).await;
     sizes.inspect_err(|error| debug!(%error, %node, %partition, "no file sizes from a replica")).ok()
 }
 
 /// Responds to another node's request for the totals of a partition.
-pub async fn respond(local: &LocalPartitions, partition: u16) -> Result<Bytes, CallError> {
+pub(crate) async fn respond(
+    local: &LocalPartitions,
+    FileSizesRequest(partition): FileSizesRequest,
+) -> Result<FileSizes, CallError> {
     let catalog = (partition < local.cluster.partitions()).then(|| local.catalogs.get(PartitionId(partition)));
     let catalog = catalog.ok_or_else(|| rejected(format!("partition {partition} does not exist")))?;
-    let sizes = FileSizes::of_partition(catalog).await.map_err(|error| rejected(error.to_string()))?;
-    Ok(encode(&sizes))
+    FileSizes::of_partition(catalog).await.map_err(|error| rejected(error.to_string()))
 }

@@ -21,7 +21,9 @@ pub mod disk_cache;
 pub mod disk_space;
 pub mod file_sizes;
 mod off_thread;
+mod peer_handlers;
 pub mod peers;
 pub mod tasks;
 
 pub use off_thread::off_thread;
+pub use peer_handlers::serve_peers;

@@ -288,7 +288,6 @@ impl OwnAlertmanager {
         self.node.tasks.spawn("alertmanager-silences", Need::Optional, state, |(node, alertmanager, silences)| {
             follow_silences(node, alertmanager, silences)
         });
-        self.node.receive_alert_messages(alertmanager.clone());
         self.metrics.watch(&alertmanager);
         assert!(self.running.set(alertmanager).is_ok(), "configurations are applied one after the other");
         Ok(())

@@ -14,7 +14,7 @@ use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
-use pharos_replica::peers::client::{decode, encode, method};
+use pharos_replica::peers::{Message, Raw, client};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
 use prometheus::{IntGauge, Registry};
@@ -24,6 +24,7 @@ use tracing::{info, warn};
 
 use crate::Node;
 use crate::alerting::alertmanager::OwnAlertmanager;
+use crate::alerting::peer_handlers::serve_alerting;
 use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
 use built_in::BuiltInAlerts;
@@ -107,7 +108,7 @@ impl HealthMonitor {
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
         };
-        node.peer_api.report_alerting(&own);
+        serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
         let mut reports = self.reports_of(&alive).await;
         warn_of_time_zones(&own, &reports, previous);
         if !self.has_rules {
@@ -148,10 +149,9 @@ impl HealthMonitor {
             return Vec::new();
         }
         let ask = |peer: NodeId| async move {
-            let request = encode(&AlertingRequest::Health);
-            let response =
-                self.node.local.locator.peers().call(peer, method::ALERTING, request, INTERVAL).await.ok()?;
-            Some((peer, decode::<Report>(&response).ok()?))
+            let peers = &**self.node.local.locator.peers();
+            let Raw(response) = client::call(peers, peer, &AlertingRequest::Health, INTERVAL).await.ok()?;
+            Some((peer, Report::from_bytes(response).ok()?))
         };
         let requests: Vec<_> = peers.iter().copied().map(ask).collect();
         join_all(requests).await.into_iter().flatten().collect()

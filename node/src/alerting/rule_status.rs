@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use pharos_memory::Account;
 use pharos_model::TenantId;
-use pharos_replica::peers::client::method;
+use pharos_replica::peer_request;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use pharos_rules::status::GroupStatus;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::Node;
@@ -19,6 +20,16 @@ use crate::read::workers::worker_of;
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Delay before all nodes are queried again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// A request for the groups of rule files that a node evaluates.
+#[derive(Serialize, Deserialize)]
+struct RulesRequest;
+peer_request!(RulesRequest: Download(Rules) -> Vec<EvaluatedGroup>);
+
+/// A request for the uploaded groups of a tenant that a node evaluates.
+#[derive(Serialize, Deserialize)]
+pub(super) struct TenantRulesRequest(pub String);
+peer_request!(TenantRulesRequest: Download(TenantRules) -> Vec<EvaluatedGroup>);
 
 /// The error for a group that no node reports. It also lists the nodes that did not respond.
 #[derive(Debug, thiserror::Error)]
@@ -31,11 +42,8 @@ pub struct UnreportedGroup {
 
 impl Node {
     /// Starts serving the status of this node's rules to its peers.
-    ///
-    /// # Panics
-    /// If it is called twice.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
-        self.peer_api.serve_rules(rules);
+        self.handlers.serve_download(&rules, |rules, RulesRequest| async move { Ok(rules.evaluated_here()) });
     }
 
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
@@ -72,13 +80,12 @@ impl Node {
         memory: &Account,
     ) -> (Vec<EvaluatedGroup>, Vec<String>) {
         let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
-        let method = if tenant.is_some() { method::TENANT_RULES } else { method::RULES };
-        for (node, response) in self
-            .local
-            .locator
-            .request_from_others::<Vec<EvaluatedGroup>>(method, &tenant.map(TenantId::as_str), memory)
-            .await
-        {
+        let locator = &self.local.locator;
+        let responses = match tenant {
+            Some(tenant) => locator.request_from_others(&TenantRulesRequest(tenant.to_string()), memory).await,
+            None => locator.request_from_others(&RulesRequest, memory).await,
+        };
+        for (node, response) in responses {
             match response {
                 Ok(groups) => evaluated.extend(groups),
                 Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),

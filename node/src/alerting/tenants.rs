@@ -15,7 +15,7 @@ use pharos_alertmanager::dispatch::StaleRules;
 use pharos_memory::Account;
 use pharos_model::{LabelSet, NodeId, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
-use pharos_replica::peers::client::rejected;
+use pharos_replica::peers::rejected;
 use pharos_rpc::peers::CallError;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, Settings};
@@ -80,9 +80,7 @@ impl Tenants {
             alertmanagers: alertmanagers.clone(),
         };
         let rulers = Services::start(node.clone(), context, metrics)?;
-        let tenants = Self { node, rulers, alertmanagers };
-        tenants.node.peer_api.serve_tenants(tenants.clone());
-        Ok(tenants)
+        Ok(Self { node, rulers, alertmanagers })
     }
 
     /// Returns the status of a tenant's groups in the whole cluster, with their namespaces as files.
@@ -115,7 +113,7 @@ impl Tenants {
     }
 
     /// Handles the messages of a peer, whose first line is the tenant.
-    pub(crate) async fn receive(&self, from: NodeId, body: Bytes) -> Result<Bytes, CallError> {
+    pub(crate) async fn receive(&self, from: NodeId, body: Bytes) -> Result<(), CallError> {
         let line_end = body.iter().position(|byte| *byte == b'\n').ok_or_else(|| rejected("the tenant is missing"))?;
         let header = String::from_utf8_lossy(&body[..line_end]).into_owned();
         let tenant = header.split(' ').next().unwrap_or_default();
@@ -127,12 +125,12 @@ impl Tenants {
         let received =
             self.alertmanagers.runtime.spawn(async move { alertmanager.receive(from.0, &body[line_end + 1..]) });
         let received = received.await.map_err(|error| rejected(error.to_string()))?;
-        received.map(|()| Bytes::new()).map_err(|error| rejected(error.to_string()))
+        received.map_err(|error| rejected(error.to_string()))
     }
 
     /// Writes a tenant's posted alerts to disk for a peer.
-    pub(crate) async fn save(&self, tenant: &str) -> Result<Bytes, CallError> {
-        self.running(tenant)?.save().await.map(|()| Bytes::new()).map_err(rejected)
+    pub(crate) async fn save(&self, tenant: &str) -> Result<(), CallError> {
+        self.running(tenant)?.save().await.map_err(rejected)
     }
 
     fn running(&self, tenant: &str) -> Result<Alertmanager, CallError> {

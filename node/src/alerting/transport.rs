@@ -5,31 +5,36 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
+use pharos_alertmanager::alertmanager::Peers;
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
 use pharos_model::{Feature, NodeId, TenantId};
-use pharos_replica::peers::client::{RESPONSE_TIMEOUT, encode, method, rejected};
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
-use pharos_rpc::peers::{ByteStream, CallError};
+use pharos_replica::peers::{Empty, Raw};
+use pharos_replica::{peer_request, raw_message};
+use pharos_rpc::peers::CallError;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use crate::Node;
 
-/// Maximum size of messages that are sent as one call. Larger ones are uploaded in pieces.
-const CALL_BYTES_MAX: usize = 1 << 20;
-const PIECE_BYTES: usize = 128 << 10;
-/// Maximum total size of one batch of messages.
-const MESSAGES_BYTES_MAX: usize = 256 << 20;
-
 /// Number of consecutive rejections, about a minute's worth, after which the operator is warned. A starting node
 /// rejects messages only briefly.
 const REJECTIONS_MAX: u32 = 12;
 
-/// The body of a call of [`method::ALERTING`].
+/// Messages for the node's Alertmanager.
+pub(super) struct AlertsRequest(pub Bytes);
+raw_message!(AlertsRequest);
+peer_request!(AlertsRequest: CallOrUpload(Alerts) -> Empty);
+
+/// Messages for the Alertmanager of the tenant that the first line names.
+pub(super) struct TenantAlertsRequest(pub Bytes);
+raw_message!(TenantAlertsRequest);
+peer_request!(TenantAlertsRequest: CallOrUpload(TenantAlerts) -> Empty);
+
+/// A request whose response is [`Raw`], because its variants have responses of different types.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AlertingRequest {
@@ -40,6 +45,7 @@ pub(crate) enum AlertingRequest {
     /// Return the report on the health of ingestion and rules.
     Health,
 }
+peer_request!(AlertingRequest: Call(Alerting) -> Raw);
 
 /// The number of consecutive rejections by each node.
 #[derive(Debug, Default)]
@@ -71,14 +77,6 @@ impl Node {
     /// missed that cannot pass the old alerts on.
     pub(crate) fn alerts_header(&self, tenant: &str) -> String {
         self.meta().deletions().get(tenant).map_or_else(|| tenant.to_owned(), |it| format!("{tenant} {}", it.id))
-    }
-
-    /// Starts delivering messages from peers to this node's Alertmanager.
-    ///
-    /// # Panics
-    /// If it is called twice.
-    pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
-        self.peer_api.receive_alert_messages(alertmanager);
     }
 }
 
@@ -121,17 +119,13 @@ impl Peers for ClusterPeers {
 
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
         let to = NodeId(to);
-        let peers = self.locator.peers();
-        let (method, messages) = match &self.header {
-            Some(header) => (method::TENANT_ALERTS, [header.as_bytes(), b"\n", &messages].concat().into()),
-            None => (method::ALERTS, messages),
-        };
-        let sent = if messages.len() <= CALL_BYTES_MAX {
-            peers.call(to, method, messages, RESPONSE_TIMEOUT).await
-        } else {
-            let cuts = (0..messages.len()).step_by(PIECE_BYTES);
-            let pieces: Vec<_> = cuts.map(|at| Ok(messages.slice(at..messages.len().min(at + PIECE_BYTES)))).collect();
-            peers.upload(to, method, Bytes::new(), stream::iter(pieces).boxed()).await
+        let peers = &**self.locator.peers();
+        let sent = match &self.header {
+            Some(header) => {
+                let request = TenantAlertsRequest([header.as_bytes(), b"\n", &messages].concat().into());
+                client::call_or_upload(peers, to, &request).await
+            }
+            None => client::call_or_upload(peers, to, &AlertsRequest(messages)).await,
         };
         match &sent {
             Ok(_) => self.rejections.end(to),
@@ -148,22 +142,10 @@ impl Peers for ClusterPeers {
             return Err("not all nodes have been upgraded".to_owned());
         }
         let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));
-        let request = encode(&of_tenant.unwrap_or(AlertingRequest::Save));
-        let saved = self.locator.peers().call(NodeId(on), method::ALERTING, request, RESPONSE_TIMEOUT).await;
+        let request = of_tenant.unwrap_or(AlertingRequest::Save);
+        let saved = client::call(&**self.locator.peers(), NodeId(on), &request, RESPONSE_TIMEOUT).await;
         saved.map(drop).map_err(|error| error.to_string())
     }
-}
-
-/// Reassembles messages that were uploaded in pieces.
-pub(crate) async fn whole(mut pieces: ByteStream) -> Result<Vec<u8>, CallError> {
-    let mut messages = Vec::new();
-    while let Some(piece) = pieces.try_next().await? {
-        if messages.len() + piece.len() > MESSAGES_BYTES_MAX {
-            return Err(rejected(format!("the Alertmanager messages exceed {MESSAGES_BYTES_MAX} bytes")));
-        }
-        messages.extend_from_slice(&piece);
-    }
-    Ok(messages)
 }
 
 #[cfg(test)]

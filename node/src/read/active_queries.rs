@@ -6,16 +6,17 @@ use std::sync::Arc;
 use pharos_memory::MemoryKind;
 use pharos_model::{NodeId, TenantId};
 use pharos_query::engine::{ActiveQuery, Engine, MetricUse, SlowQuery};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
-use pharos_replica::peers::client::method;
 use serde::{Deserialize, Serialize};
 
-use crate::Node;
+use crate::App;
 
 /// A request about a node's queries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ActiveQueriesRequest {
+enum ActiveQueriesRequest {
     List,
     Cancel(u64),
     /// Older releases reject this variant and the following ones.
@@ -25,18 +26,19 @@ pub(crate) enum ActiveQueriesRequest {
         metric: String,
     },
 }
+peer_request!(ActiveQueriesRequest: Download(ActiveQueries) -> ActiveQueriesResponse);
 
 /// The response with a node's queries, or with whether the query to cancel was found.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ActiveQueriesResponse {
+enum ActiveQueriesResponse {
     Queries(Vec<ActiveQuery>),
     Canceled(bool),
     Slow(Vec<SlowQuery>),
     Usage(Vec<MetricUse>),
 }
 
-pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
+fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
     match request {
         ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
         ActiveQueriesRequest::Slow => ActiveQueriesResponse::Slow(engine.slow_queries()),
@@ -48,15 +50,12 @@ pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQ
     }
 }
 
-impl Node {
-    /// Starts serving the list of this node's queries to its peers.
-    ///
-    /// # Panics
-    /// If it is called twice.
-    pub fn serve_active_queries(&self, engine: Arc<Engine>) {
-        self.peer_api.set_engine(engine);
-    }
+/// Starts serving the list of this node's queries to its peers.
+pub(crate) fn serve_peers(handlers: &Handlers, engine: &Arc<Engine>) {
+    handlers.serve_download(engine, |engine, request| async move { Ok(respond(&engine, request)) });
+}
 
+impl App {
     /// Returns the active queries of all nodes, each with its node. A node that does not respond is named in a warning.
     pub async fn active_queries(&self) -> ClusterResponse<Vec<(NodeId, ActiveQuery)>> {
         let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
@@ -83,10 +82,10 @@ impl Node {
         pick: fn(ActiveQueriesResponse) -> Vec<T>,
     ) -> ClusterResponse<Vec<(NodeId, T)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
-        let others = self.local.locator.request_from_others(method::ACTIVE_QUERIES, &request, &memory).await;
+        let own = Ok(respond(&self.engine, request.clone()));
+        let others = self.node.local.locator.request_from_others(&request, &memory).await;
         let mut gathered = ClusterResponse { merged: Vec::new(), warnings: Vec::new() };
-        for (node, response) in std::iter::once((self.id(), own)).chain(others) {
+        for (node, response) in std::iter::once((self.node.id(), own)).chain(others) {
             match response {
                 Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
                 Err(reason) => gathered.warnings.push(format!("no list of queries from node {node}: {reason}")),
@@ -116,12 +115,9 @@ impl Node {
         node: NodeId,
         request: ActiveQueriesRequest,
     ) -> Result<ActiveQueriesResponse, String> {
-        if node == self.id() {
-            return self.peer_api.active_queries(request).map_err(|error| error.to_string());
+        if node == self.node.id() {
+            return Ok(respond(&self.engine, request));
         }
-        self.local
-            .locator
-            .request_from_node(node, method::ACTIVE_QUERIES, &request, &self.memory.account(MemoryKind::Metadata))
-            .await
+        self.node.local.locator.request_from_node(node, &request, &self.memory.account(MemoryKind::Metadata)).await
     }
 }

@@ -11,8 +11,9 @@ use pharos_query::QueryError;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{AllPartitions, ReadError, Readers, SelectRequest};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{download_bytes, method, rejected};
+use pharos_replica::peer_request;
 use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_replica::peers::{Raw, client, rejected};
 use pharos_rpc::peers::CallError;
 use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::{Catalog, MatcherText};
@@ -42,6 +43,7 @@ pub(crate) struct CopyRequest {
     start_timestamps: bool,
     filter: Option<SeriesFilter>,
 }
+peer_request!(CopyRequest: Download(CopyHead) -> Raw);
 
 impl ClusterPartitions {
     pub(crate) fn new(
@@ -59,8 +61,7 @@ impl ClusterPartitions {
     }
 
     async fn download(&self, node: NodeId, request: &CopyRequest) -> Result<HeadCopy, CallError> {
-        let bytes =
-            download_bytes(&**self.locator.peers(), node, method::COPY_HEAD, request, HEAD_COPY_BYTES_MAX).await?;
+        let Raw(bytes) = client::download_up_to(&**self.locator.peers(), node, request, HEAD_COPY_BYTES_MAX).await?;
         self.copied_bytes.inc_by(bytes.len() as u64);
         Ok(HeadCopy(bytes))
     }

@@ -12,14 +12,12 @@ use pharos_query::placement::WorkerPartitions;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{ReadError, Readers};
 use pharos_replica::local_partitions::LayoutVersion;
-use pharos_replica::peers::client::{self, DownloadError, method};
+use pharos_replica::peers::client::{self, DownloadError};
 
 use crate::Node;
 pub(crate) use crate::read::head_stats::HeadStats;
 use crate::read::head_stats::HeadStatsTotals;
-use crate::read::index_query::{
-    FindResponse, IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query,
-};
+use crate::read::index_query::{IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query};
 pub use crate::read::index_query::{IndexRequest, Newest, NewestValue};
 use crate::read::label_counts::LabelCounts;
 use crate::read::workers::{WorkerPlacement, node_of, worker_of};
@@ -205,8 +203,8 @@ impl Node {
         let wire = WireRequest::new(what, request, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.local.locator.peers();
-        let response = client::download(peers, node, method::FIND, &wire, &request.memory).await;
-        let response: FindResponse = response.map_err(|error| match error {
+        let response = client::download(peers, node, &wire, &request.memory).await;
+        let response = response.map_err(|error| match error {
             DownloadError::Memory(error) => error.into(),
             DownloadError::Call(error) => broken(error.to_string()),
         })?;

@@ -18,7 +18,7 @@ use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
 use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
-pub(crate) use self::wire::{FindResponse, WireRequest, respond};
+pub(crate) use self::wire::{WireRequest, respond};
 use crate::read::head_stats::HeadStats;
 use crate::read::label_counts::LabelCounts;
 

@@ -14,8 +14,10 @@ use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
     WorkerPartitions,
 };
-use pharos_replica::peers::client::{RESPONSE_TIMEOUT, method};
+use pharos_replica::peers::Raw;
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::Peers;
 use twox_hash::XxHash64;
 
@@ -91,6 +93,21 @@ fn spread_over(nodes: &[&NodeSpec], tenant: &TenantId, partitions: &[PartitionId
     shares.into_iter().collect()
 }
 
+/// A request to the query worker that has a small response. The query engine encodes both.
+pub(super) struct WorkerRequest(pub Bytes);
+raw_message!(WorkerRequest);
+peer_request!(WorkerRequest: Call(Worker) -> Raw);
+
+/// A request to run a query fragment.
+pub(super) struct FragmentRequest(pub Bytes);
+raw_message!(FragmentRequest);
+peer_request!(FragmentRequest: Download(Fragment) -> Raw);
+
+/// A request to run a query fragment at a low priority.
+pub(super) struct BackgroundFragmentRequest(pub Bytes);
+raw_message!(BackgroundFragmentRequest);
+peer_request!(BackgroundFragmentRequest: Download(BackgroundFragment) -> Raw);
+
 /// The transport to the workers of other nodes.
 #[derive(Debug)]
 struct PeerTransport {
@@ -106,14 +123,17 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 impl Transport for PeerTransport {
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let response =
-            self.peers.call(known(worker)?, method::WORKER_REQUEST, Bytes::from(request), RESPONSE_TIMEOUT).await;
-        response.map(Vec::from).map_err(|error| error.to_string())
+            client::call(&*self.peers, known(worker)?, &WorkerRequest(request.into()), RESPONSE_TIMEOUT).await;
+        response.map(|Raw(bytes)| Vec::from(bytes)).map_err(|error| error.to_string())
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         let is_background = query_threads::is_background() && self.cluster.supports(Feature::BackgroundFragments);
-        let method = if is_background { method::BACKGROUND_QUERY_PART } else { method::QUERY_PART };
-        let pieces = self.peers.download(known(worker)?, method, Bytes::from(request)).await;
+        let pieces = if is_background {
+            client::open_download(&*self.peers, known(worker)?, &BackgroundFragmentRequest(request.into())).await
+        } else {
+            client::open_download(&*self.peers, known(worker)?, &FragmentRequest(request.into())).await
+        };
         Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
     }
 }

@@ -10,18 +10,19 @@ use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFi
 use pharos_memory::MemoryKind;
 use pharos_model::matcher::all_match;
 use pharos_model::{Feature, LabelSet, Matcher, Metadata, NodeId, TenantId};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
-use pharos_replica::peers::client::method;
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::Node;
+use crate::App;
 use crate::read::workers::worker_of;
 
 /// The sources of this node's own target status.
 #[derive(Debug)]
-pub struct LocalScrapes {
+pub(crate) struct LocalScrapes {
     pub status: ScrapeStatus,
     /// The address at which users reach this node.
     pub external: ExternalAddress,
@@ -32,7 +33,7 @@ pub struct LocalScrapes {
 /// A request about a node's targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TargetRequest {
+enum TargetRequest {
     Targets(TargetFilter),
     /// The metadata of the targets whose labels match.
     Metadata {
@@ -52,10 +53,11 @@ pub enum TargetRequest {
         request: Box<TargetRequest>,
     },
 }
+peer_request!(TargetRequest: Download(Targets) -> TargetResponse);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TargetResponse {
+enum TargetResponse {
     Targets(PoolSnapshots),
     Metadata(Vec<TargetMetadata>),
     Families(BTreeSet<Family>),
@@ -75,7 +77,12 @@ impl TargetResponse {
 }
 
 impl LocalScrapes {
-    pub fn respond(&self, request: TargetRequest) -> TargetResponse {
+    /// Starts serving the status of this node's targets to its peers.
+    pub(crate) fn serve_peers(self: &Arc<Self>, handlers: &Handlers) {
+        handlers.serve_download(self, |scrapes, request| async move { Ok(scrapes.respond(request)) });
+    }
+
+    fn respond(&self, request: TargetRequest) -> TargetResponse {
         self.respond_for(&TenantId::anonymous(), request)
     }
 
@@ -110,7 +117,7 @@ impl LocalScrapes {
     }
 
     /// Returns the metadata of a tenant's targets on this node, and of its metrics received by remote write.
-    pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
+    pub(crate) fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
         let mut families = target_report::families(&self.status.pools_of(tenant), family);
         let written = self.metadata.list(tenant).into_iter();
         let written = written.filter(|(name, _)| family.is_none_or(|family| family == &**name));
@@ -121,18 +128,10 @@ impl LocalScrapes {
     }
 }
 
-impl Node {
-    /// Starts serving the status of this node's targets to its peers.
-    ///
-    /// # Panics
-    /// If it is called twice.
-    pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
-        self.peer_api.set_scrapes(scrapes);
-    }
-
-    /// Returns the status of this node's scraping, once it has started.
-    pub fn scrape_status(&self) -> Option<&ScrapeStatus> {
-        self.peer_api.scrapes().map(|scrapes| &scrapes.status)
+impl App {
+    /// Returns the status of this node's scraping.
+    pub fn scrape_status(&self) -> &ScrapeStatus {
+        &self.scrapes.status
     }
 
     /// Returns a tenant's targets on all nodes.
@@ -180,7 +179,7 @@ impl Node {
         if *tenant == TenantId::anonymous() {
             return self.ask_all(&request).await;
         }
-        if !self.cluster.supports(Feature::ScrapeTenants) {
+        if !self.node.cluster.supports(Feature::ScrapeTenants) {
             let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
             return ClusterResponse { merged: Vec::new(), warnings: vec![warning.to_owned()] };
         }
@@ -192,10 +191,10 @@ impl Node {
     async fn ask_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let mut gathered = ClusterResponse {
-            merged: vec![self.peer_api.targets(request.clone()).scraped_by(self.id())],
+            merged: vec![self.scrapes.respond(request.clone()).scraped_by(self.node.id())],
             warnings: Vec::new(),
         };
-        for (node, response) in self.local.locator.request_from_others(method::TARGETS, request, &memory).await {
+        for (node, response) in self.node.local.locator.request_from_others(request, &memory).await {
             match response {
                 Ok(TargetResponse::Failed(reason)) | Err(reason) => {
                     warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");

@@ -9,9 +9,9 @@
 //!
 //! Invariant: nothing here changes a head. A series is refused before it is proposed, or by the ceiling in its record.
 
-pub mod counts;
+mod counts;
 mod exchange;
-pub mod existing;
+mod existing;
 mod metrics;
 mod offenders;
 mod plan;

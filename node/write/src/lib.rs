@@ -12,3 +12,16 @@ pub mod sample_rates;
 pub mod series_limit;
 pub mod tenant_limits;
 pub mod tenant_usage;
+
+use std::sync::Arc;
+
+use pharos_replica::peers::Handlers;
+
+/// Starts serving the requests that the write paths of other nodes send.
+pub fn serve_peers(handlers: &Handlers, guard: &Arc<guard::MemoryGuard>, usage: &tenant_usage::UsageSource) {
+    guard.serve_peers(handlers);
+    usage.serve_peers(handlers);
+    usage.limits.serve_peers(handlers);
+    pushgateway::serve_peers(handlers, &usage.local);
+    remote_write::serve_peers(handlers, &usage.local);
+}

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_pushgateway::{Answer, Command, GROUPS_BYTES_MAX, Groups};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{method, rejected};
+use pharos_replica::peers::{Handlers, Raw, client, rejected};
 use pharos_replica::stores::Stores;
+use pharos_replica::{empty_message, peer_request};
 use pharos_rpc::peers::CallError;
 use pharos_storage::select::Readers;
 use prometheus::core::{Collector, Desc};
@@ -36,6 +36,11 @@ pub enum PushError {
     #[error("no reachable node has the pushed metrics: {0}")]
     Unreadable(String),
 }
+
+/// A request for the encoded groups of a replica.
+struct PushedRequest;
+empty_message!(PushedRequest);
+peer_request!(PushedRequest: Download(PushedMetrics) -> Raw);
 
 /// The pushed metrics of the cluster, as one node reaches them.
 #[derive(Debug)]
@@ -76,23 +81,21 @@ impl Pushgateway {
     }
 
     async fn pushed_at(&self, node: NodeId) -> Result<Groups, CallError> {
-        let mut pieces = self.local.locator.peers().download(node, method::PUSHED, Bytes::new()).await?;
-        let mut bytes = Vec::new();
-        while let Some(piece) = pieces.try_next().await? {
-            bytes.extend_from_slice(&piece);
-            // Allow extra space for group labels and length prefixes.
-            if bytes.len() > 2 * GROUPS_BYTES_MAX {
-                return Err(rejected(format!(
-                    "node {node} returned more data than the limit of pushed metrics allows"
-                )));
-            }
-        }
+        // Allow extra space for group labels and length prefixes.
+        let Raw(bytes) =
+            client::download_up_to(&**self.local.locator.peers(), node, &PushedRequest, 2 * GROUPS_BYTES_MAX).await?;
         Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
     }
 }
 
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_download(local, |local, PushedRequest| async move {
+        Ok(Raw(current(&local).await.map_err(rejected)?.encode().into()))
+    });
+}
+
 /// Returns the pushed metrics of the local replica, once it has applied everything that was acknowledged.
-pub async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
+async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
     local.readers(&[PARTITION]).await.map_err(|error| error.to_string())?;
     local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
 }

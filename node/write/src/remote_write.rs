@@ -15,7 +15,9 @@ use pharos_model::{Feature, Matcher, NodeId, PartitionId, TenantId, TimeRange, T
 use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
 use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{self, method};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_storage::select::{self, Readers, SampleColumns, SelectRequest};
 use serde::{Deserialize, Serialize};
 
@@ -36,16 +38,21 @@ impl LedPartitions {
 
 /// Asks whether some partitions have sent all their samples before a time to a destination.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct SentRequest {
+struct SentRequest {
     tenant: String,
     destination: String,
     before_ms: TimestampMs,
     partitions: Vec<u16>,
 }
+peer_request!(SentRequest: Call(SentBefore) -> bool);
+
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, request: SentRequest| async move { Ok(request.respond(&local).await) });
+}
 
 impl SentRequest {
     /// Returns `false` if the local replicas cannot tell.
-    pub async fn respond(self, local: &LocalPartitions) -> bool {
+    async fn respond(self, local: &LocalPartitions) -> bool {
         let partitions: Vec<_> = self.partitions.iter().copied().map(PartitionId).collect();
         let (Ok(tenant), Ok(readers)) = (TenantId::new(&self.tenant), local.readers(&partitions).await) else {
             return false;
@@ -92,7 +99,7 @@ impl Source for LedPartitions {
             if node == self.local.locator.own {
                 return request.respond(&self.local).await;
             }
-            client::call(&**self.local.locator.peers(), node, method::SENT_BEFORE, &request).await.unwrap_or(false)
+            client::call(&**self.local.locator.peers(), node, &request, RESPONSE_TIMEOUT).await.unwrap_or(false)
         };
         Box::pin(async move {
             let Ok(shares) = self.local.locator.shares(self.local.partitions(), &[]) else { return false };

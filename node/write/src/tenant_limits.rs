@@ -17,9 +17,11 @@ use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
 use pharos_model::{Clock, Feature, TenantId, metrics};
 use pharos_replica::applied_version::AppliedVersion;
-use pharos_replica::peers::client::{encode, method};
+use pharos_replica::peer_request;
 use pharos_replica::peers::partition_locator::PartitionLocator;
+use pharos_replica::peers::{Empty, Handlers, client};
 use prometheus::{IntCounterVec, Opts, Registry};
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
@@ -47,6 +49,11 @@ pub struct LimitError {
     /// Whether the limit is exceeded only because of requests that failed or were canceled.
     pub is_unconfirmed: bool,
 }
+
+/// Reports what the caller has accepted from tenants that have rate limits.
+#[derive(Serialize, Deserialize)]
+struct RatesRequest(Report);
+peer_request!(RatesRequest: Call(Rates) -> Empty);
 
 /// The limits in effect, other than the series limits, which the write router applies.
 #[derive(Debug)]
@@ -126,8 +133,15 @@ impl TenantLimits {
         Ok(())
     }
 
+    pub(crate) fn serve_peers(self: &Arc<Self>, handlers: &Handlers) {
+        handlers.serve_call(self, |limits, RatesRequest(report)| async move {
+            limits.receive(report);
+            Ok(Empty)
+        });
+    }
+
     /// Counts what another node has accepted.
-    pub fn receive(&self, report: Report) {
+    fn receive(&self, report: Report) {
         for (name, usage) in report {
             if let Ok(tenant) = TenantId::new(&name) {
                 self.with_buckets(&tenant, |buckets, rates, now| buckets.add_reported(&tenant, rates, usage, now));
@@ -146,12 +160,11 @@ impl TenantLimits {
             }
             let topology = Arc::clone(&locator.topology.borrow());
             let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != locator.own);
-            let (others, peers, body) =
-                (locator.liveness.filter_alive(others), locator.peers().clone(), encode(&report));
+            let (others, peers, request) =
+                (locator.liveness.filter_alive(others), locator.peers().clone(), RatesRequest(report));
             // A slow node must not delay the next report to the others. A lost report only lets a tenant write more.
             tokio::spawn(async move {
-                join_all(others.into_iter().map(|node| peers.call(node, method::RATES, body.clone(), REPORT_TIMEOUT)))
-                    .await;
+                join_all(others.into_iter().map(|node| client::call(&*peers, node, &request, REPORT_TIMEOUT))).await;
             });
         }
     }

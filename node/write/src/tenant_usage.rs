@@ -6,8 +6,8 @@ use std::sync::Arc;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::off_thread;
-use pharos_replica::peers::client::method;
+use pharos_replica::peers::Handlers;
+use pharos_replica::{off_thread, peer_request};
 use pharos_storage::partition::Partition;
 use serde::{Deserialize, Serialize};
 
@@ -47,9 +47,14 @@ impl TenantUsage {
     }
 }
 
+/// A request for the usage of one tenant, or of all.
+#[derive(Serialize, Deserialize)]
+struct UsageRequest(Option<String>);
+peer_request!(UsageRequest: Download(Usage) -> UsageReport);
+
 /// What one node knows. The keys of type `String` are tenants.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct UsageReport {
+struct UsageReport {
     /// The partitions that the node leads.
     partitions: BTreeMap<u16, BTreeMap<String, Counts>>,
     rates: BTreeMap<String, f64>,
@@ -71,7 +76,7 @@ impl UsageSource {
     pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
         let (only, memory) = (only.map(TenantId::to_string), self.memory.account(MemoryKind::Metadata));
         let (mut reports, mut warnings) = (vec![self.clone().report(only.clone()).await], Vec::new());
-        for (node, report) in self.local.locator.request_from_others(method::TENANT_USAGE, &only, &memory).await {
+        for (node, report) in self.local.locator.request_from_others(&UsageRequest(only), &memory).await {
             match report {
                 Ok(report) => reports.push(report),
                 Err(reason) => warnings.push(format!("no usage from node {node}: {reason}")),
@@ -98,7 +103,11 @@ impl UsageSource {
         ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
     }
 
-    pub async fn report(self, only: Option<String>) -> UsageReport {
+    pub(crate) fn serve_peers(&self, handlers: &Handlers) {
+        handlers.serve_download(self, |usage, UsageRequest(only)| async move { Ok(usage.report(only).await) });
+    }
+
+    async fn report(self, only: Option<String>) -> UsageReport {
         off_thread(move || {
             let only = only.as_deref();
             let by_name = |rates: &SampleRates| -> BTreeMap<String, f64> {

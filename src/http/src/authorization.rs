@@ -15,7 +15,6 @@ use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use http::request::Parts;
 use pharos_auth::{Access, AuthState, Identity, Refusal, Requirement};
-use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::TenantId;
 
 use self::credentials::VerifiedToken;
@@ -154,7 +153,7 @@ impl FromRequestParts<HttpState> for TargetTenant {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
-        let has_tenants = || state.app.node.scrape_status().is_some_and(ScrapeStatus::has_tenants);
+        let has_tenants = || state.app.scrape_status().has_tenants();
         if parts.extensions.get::<Caller>().is_some() || has_tenants() {
             return tenant_of(&parts.headers).map(Self);
         }

@@ -11,7 +11,9 @@ use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_replica::deletion_markers;
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{self, method};
+use pharos_replica::peer_request;
+use pharos_replica::peers::Handlers;
+use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_storage::object::{Bucket, ObjectError};
 use pharos_storage::tenant_objects;
 use serde::{Deserialize, Serialize};
@@ -41,11 +43,12 @@ enum StepError {
 
 /// A request to a partition's leader to drop a tenant, and to ship that.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct DropRequest {
+struct DropRequest {
     partition: u16,
     tenant: String,
     deletion: TenantDeletion,
 }
+peer_request!(DropRequest: Call(DropTenant) -> DropResponse);
 
 /// `None` if the node does not lead the partition.
 type DropResponse = Option<Result<(), String>>;
@@ -162,16 +165,17 @@ async fn drop_in(
         if leader == local.cluster.node_id() {
             return respond(local, request).await;
         }
-        client::call::<DropResponse>(&**local.locator.peers(), leader, method::DROP_TENANT, request)
-            .await
-            .ok()
-            .flatten()
+        client::call(&**local.locator.peers(), leader, request, RESPONSE_TIMEOUT).await.ok().flatten()
     };
     let response = local.cluster.call_leader(id, LEADER_MAX, ask).await;
     response.unwrap_or_else(|| Err("it has no leader".to_owned())).map_err(|reason| StepError::Partition(id, reason))
 }
 
-pub async fn respond(local: &LocalPartitions, request: &DropRequest) -> DropResponse {
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, request| async move { Ok(respond(&local, &request).await) });
+}
+
+async fn respond(local: &LocalPartitions, request: &DropRequest) -> DropResponse {
     let partition = PartitionId(request.partition);
     let owner = local.owner(partition)?;
     if let Err(error) = deletion_markers::propose(&local.cluster, partition, &request.tenant, request.deletion).await {

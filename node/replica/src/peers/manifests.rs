@@ -12,22 +12,25 @@ use pharos_storage::manifest::{Catalog, ManifestPeers, ManifestPointer};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::client::{download_bytes, method, rejected};
+use super::client::download_up_to;
 use super::partition_locator::PartitionLocator;
+use super::request::{Raw, rejected};
+use crate::peer_request;
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const MANIFEST_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct ManifestRequest {
-    pub partition: u16,
+pub(crate) struct ManifestRequest {
+    pub(crate) partition: u16,
     tenant: String,
     pointer: ManifestPointer,
 }
+peer_request!(ManifestRequest: Download(Manifest) -> Raw);
 
 impl ManifestRequest {
     /// Handles the request of a peer, given the catalog of its partition.
-    pub async fn respond(&self, catalog: &Catalog) -> Result<Bytes, CallError> {
+    pub(crate) async fn respond(&self, catalog: &Catalog) -> Result<Bytes, CallError> {
         let tenant = TenantId::new(&self.tenant).map_err(|error| rejected(error.to_string()))?;
         catalog.cached_on_disk(&tenant, &self.pointer).await.ok_or_else(|| rejected("the manifest is not cached"))
     }
@@ -43,9 +46,8 @@ impl ManifestPeers for PartitionLocator {
             return None;
         }
         let request = ManifestRequest { partition: partition.0, tenant: tenant.to_string(), pointer: pointer.clone() };
-        let ask =
-            |node| Box::pin(download_bytes(&**self.peers(), node, method::MANIFEST, &request, MANIFEST_BYTES_MAX));
-        let (bytes, _) = timeout(FETCH_TIMEOUT, select_ok(nodes.into_iter().map(ask))).await.ok()?.ok()?;
+        let ask = |node| Box::pin(download_up_to(&**self.peers(), node, &request, MANIFEST_BYTES_MAX));
+        let (Raw(bytes), _) = timeout(FETCH_TIMEOUT, select_ok(nodes.into_iter().map(ask))).await.ok()?.ok()?;
         Some(bytes)
     }
 }

@@ -10,6 +10,7 @@ use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, Partiti
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
 use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions};
+use pharos_replica::peer_request;
 use pharos_storage::index::stats::{DistinctValues, IndexStats, LabelValues};
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,7 @@ pub(crate) struct WireRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     era: Option<NonZeroUsize>,
 }
+peer_request!(WireRequest: Download(Find) -> FindResponse);
 
 /// The response to an index query, which can also be an error.
 pub(crate) type FindResponse = Result<Vec<WireIndexResult>, FindFailure>;

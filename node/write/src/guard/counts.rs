@@ -1,13 +1,15 @@
 //! Counts a tenant's series in the whole cluster, with one request to each node that leads some of its partitions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::off_thread;
-use pharos_replica::peers::client::{decode, encode, method};
+use pharos_replica::peer_request;
+use pharos_replica::peers::{Handlers, client};
 use serde::{Deserialize, Serialize};
 
 use super::MemoryGuard;
@@ -18,11 +20,12 @@ const LEADER_MAX: Duration = Duration::from_millis(100);
 const CALL_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct CountRequest {
+struct CountRequest {
     tenant: String,
     partitions: Vec<u16>,
     metrics: Vec<String>,
 }
+peer_request!(CountRequest: Call(CountSeries) -> Counts);
 
 impl MemoryGuard {
     /// Counts the series of a tenant and of these metrics. If a leader does not respond, this node's replicas are
@@ -56,9 +59,7 @@ impl MemoryGuard {
     async fn count_on(&self, node: NodeId, request: CountRequest) -> Counts {
         if node != self.local.cluster.node_id()
             && self.liveness.is_alive(node)
-            && let Ok(response) =
-                self.liveness.peers().call(node, method::COUNT_SERIES, encode(&request), CALL_MAX).await
-            && let Ok(counts) = decode(&response)
+            && let Ok(counts) = client::call(&**self.liveness.peers(), node, &request, CALL_MAX).await
         {
             return counts;
         }
@@ -66,8 +67,12 @@ impl MemoryGuard {
     }
 }
 
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, request| async move { Ok(respond(&local, request).await) });
+}
+
 /// Counts in the local replicas.
-pub async fn respond(local: &LocalPartitions, request: CountRequest) -> Counts {
+async fn respond(local: &LocalPartitions, request: CountRequest) -> Counts {
     let CountRequest { tenant, partitions, metrics } = request;
     let stores: Vec<_> = partitions.into_iter().filter_map(|id| local.stores.get(PartitionId(id))).collect();
     let mut counts = Counts { series: 0, metrics: metrics.into_iter().map(|name| (name, 0)).collect() };

@@ -3,22 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use pharos_model::{Feature, NodeId};
-use pharos_replica::peers::client::{decode, encode, method, rejected};
-use pharos_rpc::peers::CallError;
+use pharos_replica::peers::{Handlers, client, rejected};
+use pharos_replica::{empty_message, peer_request};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::MemoryGuard;
 use super::report::Report;
+use super::{MemoryGuard, counts, existing};
 
 /// The shortest and the longest pause between two measurements.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Timeout for a peer's report. Its previous report is used if it does not respond.
 const REPORT_MAX: Duration = Duration::from_secs(1);
+
+/// Asks a node to measure its heads.
+struct ReportRequest;
+empty_message!(ReportRequest);
+peer_request!(ReportRequest: Call(MemoryReport) -> Report);
 
 impl MemoryGuard {
     /// Renews the plan until the future is dropped. Fails if a measurement panics.
@@ -33,10 +37,13 @@ impl MemoryGuard {
         }
     }
 
-    /// Measures the heads for a peer that asks for this node's report.
-    pub async fn respond_with_report(self: Arc<Self>) -> Result<Bytes, CallError> {
-        let report = spawn_blocking(move || self.measure(Vec::new())).await;
-        report.map(|report| encode(&report)).map_err(|panicked| rejected(panicked.to_string()))
+    /// Starts serving reports, lookups and counts of series to other nodes.
+    pub(crate) fn serve_peers(self: &Arc<Self>, handlers: &Handlers) {
+        handlers.serve_call(self, |guard, ReportRequest| async move {
+            spawn_blocking(move || guard.measure(Vec::new())).await.map_err(|panicked| rejected(panicked.to_string()))
+        });
+        counts::serve_peers(handlers, &self.local);
+        existing::serve_peers(handlers, &self.local);
     }
 
     async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {
@@ -51,7 +58,6 @@ impl MemoryGuard {
     }
 
     async fn fetch_report(&self, node: NodeId) -> Option<(NodeId, Report)> {
-        let response = self.liveness.peers().call(node, method::MEMORY, Bytes::new(), REPORT_MAX).await.ok()?;
-        Some((node, decode(&response).ok()?))
+        Some((node, client::call(&**self.liveness.peers(), node, &ReportRequest, REPORT_MAX).await.ok()?))
     }
 }

@@ -3,13 +3,15 @@
 //! A sample comes with its labels whenever its sender has no handle, as after a restart, so labels do not imply a new
 //! series. The lookup is linearizable: it sees every series whose creation was acknowledged.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
 use pharos_model::{Feature, LabelSet, NodeId, PartitionId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
-use pharos_replica::peers::client::{method, rejected};
+use pharos_replica::peers::{Handlers, Raw, client, rejected};
+use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::CallError;
 use pharos_storage::select::Readers;
 
@@ -20,6 +22,11 @@ const REQUEST_BYTES_FULL: usize = 256 << 10;
 /// Timeout for one node's response, and for the whole lookup including a change of leader.
 const CALL_MAX: Duration = Duration::from_secs(5);
 const LOOKUP_MAX: Duration = Duration::from_secs(15);
+
+/// A request that [`encode_request`] has encoded.
+struct LookupRequest(Bytes);
+raw_message!(LookupRequest);
+peer_request!(LookupRequest: Call(SeriesLookup) -> Raw);
 
 impl MemoryGuard {
     /// Returns whether each of the series exists, or `None` if the partition has no leader that responds.
@@ -41,7 +48,8 @@ impl MemoryGuard {
             if is_local_only || leader == cluster.node_id() {
                 respond(&self.local, request.clone()).await.ok()
             } else {
-                self.liveness.peers().call(leader, method::HAS_SERIES, request.clone(), CALL_MAX).await.ok()
+                let request = LookupRequest(request.clone());
+                client::call(&**self.liveness.peers(), leader, &request, CALL_MAX).await.ok().map(|Raw(bytes)| bytes)
             }
         };
         cluster.call_leader(partition, LOOKUP_MAX, call).await
@@ -78,8 +86,12 @@ fn decode_request(bytes: &[u8]) -> Result<Request<'_>, Malformed> {
     Ok(Request { partition, tenant, series })
 }
 
+pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
+    handlers.serve_call(local, |local, LookupRequest(request)| async move { respond(&local, request).await.map(Raw) });
+}
+
 /// Handles a request with the local replica. The response has one byte for each series, which is 1 if it exists.
-pub async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
+async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
     let malformed = |error: Malformed| rejected(error.to_string());
     let partition = decode_request(&request).map_err(malformed)?.partition;
     let readers = local.readers(&[partition]).await.map_err(|error| rejected(error.to_string()))?;

@@ -35,7 +35,7 @@ pub struct Rates {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
+pub(super) struct Usage {
     pub requests: u64,
     pub samples: u64,
     /// The samples of failed or canceled requests, which may have been stored.

@@ -64,7 +64,7 @@ fn parse_id(id: &str) -> Option<(NodeId, u64)> {
 }
 
 pub(super) async fn list(State(app): State<Arc<App>>, reach: Reach) -> Response {
-    let mut gathered = app.node.active_queries().await;
+    let mut gathered = app.active_queries().await;
     gathered.merged.retain(|(_, query)| reach.includes(&query.tenant));
     let listed: Vec<_> = gathered.merged.into_iter().map(Listed::of).collect();
     warned(&listed, &gathered.warnings)
@@ -80,7 +80,7 @@ pub(super) async fn slow(State(app): State<Arc<App>>, reach: Reach) -> Response 
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<String>,
     }
-    let mut gathered = app.node.slow_queries().await;
+    let mut gathered = app.slow_queries().await;
     gathered.merged.retain(|(_, slow)| reach.includes(&slow.query.tenant));
     let listed = |(node, SlowQuery { query, ended_ms, error })| {
         let (state, samples) = if error.is_some() { ("failed", None) } else { ("done", Some(query.samples)) };
@@ -99,9 +99,9 @@ pub(super) async fn cancel(State(app): State<Arc<App>>, reach: Reach, params: Pa
     let cancel = async {
         let is_reached = match &reach {
             Reach::AllTenants => true,
-            Reach::Only(tenant) => app.node.is_query_of(tenant, node, number).await?,
+            Reach::Only(tenant) => app.is_query_of(tenant, node, number).await?,
         };
-        if is_reached { app.node.cancel_query(node, number).await } else { Ok(false) }
+        if is_reached { app.cancel_query(node, number).await } else { Ok(false) }
     };
     match cancel.await {
         Ok(true) => Ok(success(&())),

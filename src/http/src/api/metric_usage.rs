@@ -21,7 +21,7 @@ pub(crate) async fn list(
 ) -> Result<Response, ApiError> {
     let metric = params.get("metric").filter(|metric| !metric.is_empty());
     let metric = metric.ok_or_else(|| ApiError::invalid_parameter("metric", "a metric name is required"))?;
-    let gathered = app.node.metric_usage(&tenant_of(&headers)?, metric).await;
+    let gathered = app.metric_usage(&tenant_of(&headers)?, metric).await;
     let listed = |MetricUse { client, queries, last_ms, last_query }| json!({"clientIP": client, "queries": queries, "last": last_ms, "lastQuery": last_query});
     let listed: Vec<_> = gathered.merged.into_iter().map(listed).collect();
     Ok(warned(&listed, &gathered.warnings))

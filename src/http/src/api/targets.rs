@@ -35,7 +35,7 @@ pub(crate) async fn targets(
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) = look_up(&app, &tenant, |_| async { Ok(app.node.targets(&tenant, &choice).await) }).await?;
+    let (gathered, _) = look_up(&app, &tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenan
     let config = app.config();
     let mut names: BTreeSet<&str> = config.loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
     if tenant != TenantId::anonymous() {
-        let own = app.node.scrape_status().map(|status| status.pools_of(&tenant)).unwrap_or_default();
+        let own = app.scrape_status().pools_of(&tenant);
         names.retain(|name| own.contains_key(*name));
     }
     success(&json!({"scrapePools": names}))
@@ -100,8 +100,7 @@ pub(crate) async fn target_metadata(
     .await?;
     let metric = params.get("metric");
     let (gathered, _) =
-        look_up(&app, &tenant, |_| async { Ok(app.node.target_metadata(&tenant, &matchers, metric, limit).await) })
-            .await?;
+        look_up(&app, &tenant, |_| async { Ok(app.target_metadata(&tenant, &matchers, metric, limit).await) }).await?;
     Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 
@@ -132,7 +131,7 @@ pub(crate) async fn metadata(
     let mut warnings = BTreeSet::new();
     for part in scope.tenants() {
         let (gathered, _) =
-            look_up(&app, &part.tenant, |_| async { Ok(app.node.families(&part.tenant, metric).await) }).await?;
+            look_up(&app, &part.tenant, |_| async { Ok(app.families(&part.tenant, metric).await) }).await?;
         for Family { name, metadata } in gathered.merged {
             families.entry(name).or_default().insert(metadata);
         }

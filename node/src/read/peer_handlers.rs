@@ -1,0 +1,77 @@
+//! Serves the reads that other nodes request from this one: query fragments, index lookups and copies of heads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use pharos_memory::{Account, MemoryBudget, MemoryKind};
+use pharos_query::distributed::Worker;
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peers::{Handlers, Message, Raw, rejected, to_stream};
+use pharos_rpc::peers::ByteStream;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::read::all_partitions::CopyRequest;
+use crate::read::index_query::{self, WireRequest};
+use crate::read::workers::{BackgroundFragmentRequest, FragmentRequest, WorkerRequest};
+
+/// Number of response pieces that are produced ahead of the reader.
+const PIECES_AHEAD: usize = 2;
+
+/// Starts serving the requests for the query worker. They run on the same runtimes as whole queries.
+pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, threads: Handle, background_threads: Handle) {
+    let (foreground, background) = ((worker.clone(), threads), (worker.clone(), background_threads));
+    handlers.serve_call(&foreground, |(worker, threads), WorkerRequest(request)| async move {
+        let response = AbortOnDropHandle::new(threads.spawn(async move { worker.respond(&request).await }));
+        response.await.map(|bytes| Raw(bytes.into())).map_err(|panicked| rejected(panicked.to_string()))
+    });
+    handlers.serve_stream(&foreground, |(worker, threads), FragmentRequest(request)| async move {
+        Ok(run_fragment(worker, request, &threads))
+    });
+    handlers.serve_stream(&background, |(worker, threads), BackgroundFragmentRequest(request)| async move {
+        Ok(run_fragment(worker, request, &threads))
+    });
+}
+
+/// Starts serving index lookups and copies of heads, whose responses are charged to `memory`.
+pub(crate) fn serve_lookups(handlers: &Handlers, local: &Arc<LocalPartitions>, memory: &MemoryBudget) {
+    let state = (local.clone(), memory.clone());
+    handlers.serve_stream(&state, |(local, memory), request: WireRequest| async move {
+        let memory = Arc::new(memory.account(MemoryKind::Metadata));
+        let response = index_query::respond(&local, request, Arc::clone(&memory)).await;
+        Ok(charged_stream(response.to_bytes(), memory))
+    });
+    handlers.serve_stream(&state, |(local, memory), request: CopyRequest| async move {
+        let (copy, memory) = (request.respond(&local).await?, memory.account(MemoryKind::Metadata));
+        memory.try_grow(copy.len()).map_err(|error| rejected(error.to_string()))?;
+        Ok(charged_stream(copy, Arc::new(memory)))
+    });
+}
+
+/// Keeps `memory` charged until the last piece of the response has been sent.
+fn charged_stream(response: Bytes, memory: Arc<Account>) -> ByteStream {
+    to_stream(response).map(move |piece| (piece, &memory).0).boxed()
+}
+
+/// Runs a query fragment on `threads`. Dropping the stream cancels it.
+fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteStream {
+    let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
+    let work = threads.spawn(async move {
+        let mut pieces = match worker.serve(&request).await {
+            Ok(pieces) => pieces,
+            Err(reason) => return drop(sender.send(Err(rejected(reason))).await),
+        };
+        while let Some(piece) = pieces.next().await {
+            if sender.send(piece.map_err(rejected)).await.is_err() {
+                return;
+            }
+        }
+    });
+    let work = AbortOnDropHandle::new(work);
+    stream::unfold((receiver, work), |(mut receiver, work)| async move {
+        receiver.recv().await.map(|piece| (piece, (receiver, work)))
+    })
+    .boxed()
+}

@@ -8,6 +8,8 @@
 mod harness;
 #[path = "upgrade/new_features.rs"]
 mod new_features;
+#[path = "upgrade/peer_requests.rs"]
+mod peer_requests;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -22,6 +24,8 @@ use crate::harness::{BINARY, NO_SCRAPES, Node, WRITE_HEADERS, eventually, free_p
 const RELEASED: &str = "PHAROS_RELEASED";
 /// The number of nodes. It exceeds the replicas per partition, so that every node has to read from others.
 const NODES: usize = 5;
+/// The number of upgraded nodes at which the features that both releases have are used.
+const MIXED_AT: usize = 2;
 const PARTITIONS: usize = 4;
 const SERIES: usize = 40;
 /// The number of queries that each node in service must complete between two upgrades.
@@ -242,6 +246,12 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
     nodes
 }
 
+/// Returns the newest protocol version that a node of the release supports. The first release reports none.
+fn released_protocol(node: &Node) -> u64 {
+    let status = node.data("/api/v1/status/cluster");
+    status["nodes"].as_array().unwrap().iter().filter_map(|node| node["protocol"].as_u64()).max().unwrap_or(1)
+}
+
 #[test]
 fn a_rolling_upgrade_answers_throughout() {
     let released =
@@ -249,6 +259,7 @@ fn a_rolling_upgrade_answers_throughout() {
     let own = tempdir().unwrap();
     let peers: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
     let mut nodes = begin(&released, own.path(), &peers);
+    let has_features = released_protocol(&nodes[0]) >= new_features::PROTOCOL;
     let clients = Clients::of(&nodes);
     std::thread::scope(|scope| {
         scope.spawn(|| clients.write());
@@ -262,11 +273,18 @@ fn a_rolling_upgrade_answers_throughout() {
         for at in 0..NODES {
             replace(&mut nodes, &peers, at, &clients);
             clients.wait_answers();
-            if at + 1 < NODES {
+            if !has_features && at + 1 < NODES {
                 new_features::assert_refused(&nodes[at]);
             }
+            if has_features && at + 1 == MIXED_AT {
+                new_features::assert_tenants_work(&nodes);
+                nodes.iter().for_each(peer_requests::assert_served);
+            }
         }
-        new_features::assert_tenants_work(&nodes);
+        if !has_features {
+            new_features::assert_tenants_work(&nodes);
+        }
+        peer_requests::assert_served(&nodes[0]);
         clients.wait_answers();
         new_features::assert_growth_works(&nodes);
         clients.wait_answers();

@@ -1,10 +1,11 @@
-//! The features that must wait until no node of the release is left.
+//! The features of protocol version 7. They must wait until no node of an older version is left.
 
 use serde_json::{Value, json};
 
 use crate::harness::{Node, WRITE_HEADERS, binary, eventually, eventually_within, now_ms, send, write_request};
 
-/// The flags that the release does not know.
+pub(crate) const PROTOCOL: u64 = 7;
+/// The flags that releases of older versions do not know.
 pub(crate) const FLAGS: [&str; 1] = ["--web.enable-mimir-api"];
 const LIMITS: [&str; 9] = [
     "ingestion_rate: 1000000",
@@ -63,7 +64,7 @@ fn auth_document() -> (String, String) {
     (json!({"identities": [identity]}).to_string(), format!("Bearer {}", token.trim()))
 }
 
-/// Checks an upgraded node of a cluster that still has a node of the release.
+/// Checks an upgraded node of a cluster that still has a node of an older protocol version.
 pub(crate) fn assert_refused(node: &Node) {
     let limits = LIMITS.map(|key| push(node, "limits.yml", &format!("default: {{{key}}}")));
     let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node), grow(node)];

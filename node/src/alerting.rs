@@ -6,6 +6,7 @@ pub mod backtest;
 pub mod cluster_move;
 pub(crate) mod health;
 mod history;
+mod host;
 pub(crate) mod instance;
 pub(crate) mod peer_handlers;
 pub(crate) mod replay;

@@ -1,21 +1,21 @@
-//! The built-in Alertmanager. This module loads its configuration, from the document `alertmanager.yml` or from this
-//! node's file, and manages its lifecycle. It runs only once there is a configuration.
+//! The cluster's own Alertmanager. This module loads its configuration, which is trusted, from the document
+//! `alertmanager.yml` or from this node's file. It runs only once there is a configuration.
 
 mod metrics;
 mod takeover;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
-use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager, Senders, Settings};
+use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager};
 use pharos_alertmanager::config::Config;
-use pharos_alertmanager::dispatch::{ActiveConfig, Options};
 use pharos_alertmanager::send;
 use pharos_alertmanager::template::Templates;
+use pharos_alertmanager::untrusted::Loaded;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
 use pharos_model::supervisor::Need;
@@ -24,11 +24,10 @@ use prometheus::Registry;
 use tracing::{error, info, warn};
 
 use crate::Node;
-use crate::alerting::history::HistoryRecorder;
-use crate::alerting::instance::{AlertmanagerInstance, load_silences};
-use crate::flags::{AlertmanagerFlags, ServerFlags};
+use crate::alerting::host::{Host, HostContext};
+use crate::alerting::instance::AlertmanagerInstance;
+use crate::flags::ServerFlags;
 use crate::silences::ClusterSilences;
-use crate::write::scraping::{client_context, clouds};
 use metrics::Metrics;
 
 /// The name of the document that holds the configuration for all nodes.
@@ -53,9 +52,7 @@ struct Source {
 /// A parsed and validated configuration, with the senders for its receivers.
 pub(crate) struct Checked {
     source: Source,
-    config: Config,
-    senders: Senders,
-    templates: Arc<Templates>,
+    loaded: Loaded,
 }
 
 /// The reason why a configuration cannot be loaded.
@@ -68,24 +65,16 @@ pub struct AlertmanagerConfigError {
 
 #[derive(Debug)]
 pub struct OwnAlertmanager {
-    node: Arc<Node>,
-    flags: AlertmanagerFlags,
+    pub(super) host: Host,
     /// A query node sends no notifications, so it never loads a configuration.
     is_query_node: bool,
-    storage_path: PathBuf,
     config_dir: PathBuf,
-    external_url: Arc<str>,
-    sending: send::SenderOptions,
     metrics: Metrics,
-    active_config: Mutex<Option<Source>>,
-    templates: Mutex<Arc<Templates>>,
     /// The version of the document that was tried last, or 0 if there is none.
     seen: Mutex<u64>,
     alert_labels: Mutex<AlertLabels>,
     silences: Arc<ClusterSilences>,
-    pub(super) history: Option<HistoryRecorder>,
     rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
-    running: OnceLock<Alertmanager>,
 }
 
 impl OwnAlertmanager {
@@ -97,32 +86,16 @@ impl OwnAlertmanager {
         external_url: Arc<str>,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
-        let sending = send::SenderOptions {
-            http: client_context(node.clock().clone()),
-            metrics: send::metrics::Metrics::register(registry)?,
-            clouds: clouds(),
-            firewall: None,
-        };
-        let history = HistoryRecorder::new(node.id(), node.router().clone(), node.clock().clone(), registry)?;
-        let history = flags.alertmanager.records_history.then_some(history);
-        let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), flags.alertmanager.silences);
+        let host = Host::new(Arc::new(HostContext::new(node, flags, external_url, registry)?), None);
         Ok(Self {
-            node,
-            flags: flags.alertmanager.clone(),
             is_query_node: flags.node.is_query_node(),
-            storage_path: flags.node.storage_path.clone(),
             config_dir: flags.config_file.parent().unwrap_or(Path::new("")).to_owned(),
-            external_url,
-            sending,
             metrics: Metrics::register(registry)?,
-            active_config: Mutex::default(),
-            templates: Mutex::default(),
             seen: Mutex::default(),
             alert_labels: Mutex::default(),
-            silences: Arc::new(silences.with_history(history.clone())),
-            history,
+            silences: host.silences(flags.alertmanager.silences),
             rule_groups: Mutex::default(),
-            running: OnceLock::new(),
+            host,
         })
     }
 
@@ -133,39 +106,12 @@ impl OwnAlertmanager {
 
     /// Returns what the API works on, or `None` if there is no configuration.
     pub fn instance(&self) -> Option<AlertmanagerInstance> {
-        Some(AlertmanagerInstance {
-            alertmanager: self.get()?.clone(),
-            silences: self.silences.clone(),
-            templates: self.templates.lock().clone(),
-            external_url: self.external_url.clone(),
-        })
-    }
-
-    pub(super) fn sender_options(&self) -> &send::SenderOptions {
-        &self.sending
-    }
-
-    /// Returns the settings that the flags give to every Alertmanager of this node.
-    pub(super) fn settings(&self) -> Settings {
-        let options = Options {
-            settle_timeout: self.flags.settle_timeout,
-            retention_ms: self.flags.silences.retention_ms,
-            alerts: self.flags.alerts,
-            external_url: self.external_url.clone(),
-        };
-        let metrics = self.sending.metrics.clone();
-        Settings {
-            options,
-            metrics,
-            gc_interval: self.flags.alerts_gc_interval,
-            start_delay: self.flags.start_delay,
-            observer: self.history.clone().map(|history| Arc::new(history) as _),
-        }
+        self.host.instance()
     }
 
     /// Returns the running Alertmanager, or `None` if there is no configuration.
-    pub fn get(&self) -> Option<&Alertmanager> {
-        self.running.get()
+    pub fn get(&self) -> Option<Alertmanager> {
+        self.instance().map(|instance| instance.alertmanager)
     }
 
     /// Reads and validates the configuration that should be in effect, if there is one.
@@ -183,10 +129,10 @@ impl OwnAlertmanager {
             let (version, text) = (current.version, current.content.clone());
             return Ok(Some(Source { name, version, text, dir: self.dir() }));
         }
-        let Some(file) = &self.flags.config_file else {
+        let Some(file) = &self.host.context.flags.config_file else {
             // If the Alertmanager is already running, its document was removed.
             let (name, dir) = ("no configuration".to_owned(), PathBuf::new());
-            return Ok(self.running.get().map(|_| Source { name, version: u64::MAX, text: NOBODY.to_owned(), dir }));
+            return Ok(self.get().map(|_| Source { name, version: u64::MAX, text: NOBODY.to_owned(), dir }));
         };
         let name = file.display().to_string();
         let dir = file.parent().unwrap_or(Path::new("")).to_owned();
@@ -198,13 +144,13 @@ impl OwnAlertmanager {
 
     fn check(&self, source: Source) -> Result<Checked, AlertmanagerConfigError> {
         let failed = |reason| AlertmanagerConfigError { name: source.name.clone(), reason };
-        let config = Config::parse(&source.text, &source.dir, self.flags.grammar);
+        let config = Config::parse(&source.text, &source.dir, self.host.context.flags.grammar);
         let mut config = config.map_err(|error| failed(error.to_string()))?;
         config.warnings.extend(config.unreadable_files(&Disk));
         config.warnings.iter().for_each(|warning| warn!(file = source.name, "{warning}"));
         let templates = Arc::new(Templates::read(&Disk, &config.templates).map_err(&failed)?);
-        let senders = send::senders(&config, &templates, &self.sending).map_err(&failed)?;
-        Ok(Checked { source, config, senders, templates })
+        let senders = send::senders(&config, &templates, &self.host.context.sending).map_err(&failed)?;
+        Ok(Checked { source, loaded: Loaded { config, templates, senders } })
     }
 
     /// Validates the text of a document. Returns its warnings, or the error.
@@ -214,14 +160,14 @@ impl OwnAlertmanager {
         }
         let source =
             Source { name: ALERTMANAGER_DOCUMENT.to_owned(), version: 0, text: text.to_owned(), dir: self.dir() };
-        let checked = self.check(source).map_err(|error| error.reason)?;
-        let of_what_fires = self.get().map(|alertmanager| alertmanager.warnings_for(&checked.config));
-        Ok(checked.config.warnings.into_iter().chain(of_what_fires.into_iter().flatten()).collect())
+        let config = self.check(source).map_err(|error| error.reason)?.loaded.config;
+        let of_what_fires = self.get().map(|alertmanager| alertmanager.warnings_for(&config));
+        Ok(config.warnings.into_iter().chain(of_what_fires.into_iter().flatten()).collect())
     }
 
     /// Returns the base directory for files that a document references.
     fn dir(&self) -> PathBuf {
-        self.flags.config_file.as_deref().and_then(Path::parent).unwrap_or(&self.config_dir).to_owned()
+        self.host.context.flags.config_file.as_deref().and_then(Path::parent).unwrap_or(&self.config_dir).to_owned()
     }
 
     /// Reads the configuration at startup. If the document is invalid, this node's own file is used instead.
@@ -238,15 +184,12 @@ impl OwnAlertmanager {
 
     /// Applies a configuration. `None` means that there never was one, and changes nothing.
     pub(crate) fn apply(&self, checked: Option<Checked>) -> std::io::Result<()> {
-        let Some(Checked { source, config, senders, templates }) = checked else { return Ok(()) };
-        let version = source.version;
-        match self.running.get() {
-            Some(running) => running.apply(config, version, senders),
-            None => self.start(ActiveConfig::new(config, version), senders)?,
-        }
-        self.metrics.loaded(&source.text, self.node.clock().now_ms());
+        let Some(Checked { source, loaded }) = checked else { return Ok(()) };
+        let HostContext { node, storage_path, .. } = &*self.host.context;
+        let dir = storage_path.join(DIR);
+        self.host.apply(loaded, source.version, self.silences.clone(), &dir, |instance| self.connect(instance))?;
+        self.metrics.loaded(&source.text, node.clock().now_ms());
         info!(file = source.name, "Completed loading of configuration file of the Alertmanager");
-        (*self.active_config.lock(), *self.templates.lock()) = (Some(source), templates);
         Ok(())
     }
 
@@ -272,25 +215,14 @@ impl OwnAlertmanager {
         error!(err = %error, "Loading configuration file of the Alertmanager failed");
     }
 
-    fn start(&self, active_config: Arc<ActiveConfig>, senders: Senders) -> std::io::Result<()> {
-        let (clock, peers) = (self.node.clock().clone(), self.node.alertmanager_peers(None));
-        let settings = self.settings();
-        let dir = self.storage_path.join(DIR);
-        let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, senders, peers, clock)?;
+    /// Connects a new Alertmanager to the rules, the silences and the metrics.
+    fn connect(&self, instance: &AlertmanagerInstance) {
+        let (node, alertmanager) = (&self.host.context.node, &instance.alertmanager);
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());
         alertmanager.set_rule_groups(&self.rule_groups.lock());
-        self.take_over_log(&alertmanager);
-        // Load the silences before the first flush, which would otherwise send notifications for silenced alerts.
-        let current = self.silences.read(Clone::clone);
-        alertmanager.change_silences(|silences| *silences = current);
-        self.node.tasks.spawn("alertmanager-dispatch", Need::Optional, alertmanager.clone(), Alertmanager::run);
-        let state = (self.node.clone(), alertmanager.clone(), self.silences.clone());
-        self.node.tasks.spawn("alertmanager-silences", Need::Optional, state, |(node, alertmanager, silences)| {
-            follow_silences(node, alertmanager, silences)
-        });
-        self.metrics.watch(&alertmanager);
-        assert!(self.running.set(alertmanager).is_ok(), "configurations are applied one after the other");
-        Ok(())
+        self.take_over_log(alertmanager);
+        node.tasks.spawn("alertmanager-silences", Need::Optional, (node.clone(), instance.clone()), follow_silences);
+        self.metrics.watch(alertmanager);
     }
 
     /// Passes the settings of `prometheus.yml` that concern the cluster's own alerts to the Alertmanager.
@@ -307,14 +239,12 @@ impl OwnAlertmanager {
 
     /// Completes the notifications in flight. This is called after rule evaluation has stopped.
     pub(crate) async fn finish(&self) {
-        if let Some(alertmanager) = self.get() {
-            alertmanager.finish().await;
-        }
+        self.host.finish().await;
     }
 
     /// Stores the last events of the alert history of all tenants.
     pub(crate) async fn finish_history(&self) {
-        if let Some(history) = &self.history {
+        if let Some(history) = &self.host.context.history {
             history.finish().await;
         }
     }
@@ -334,11 +264,11 @@ impl Notifier for OwnAlertmanager {
 }
 
 /// Passes each change of the silences to the dispatcher.
-async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, silences: Arc<ClusterSilences>) {
+async fn follow_silences((node, instance): (Arc<Node>, AlertmanagerInstance)) {
     let mut texts = node.meta().silences();
     loop {
         texts.mark_unchanged();
-        load_silences(&alertmanager, silences.clone(), node.clock().now_ms()).await;
+        instance.clone().reload_silences(node.clock().now_ms()).await;
         if texts.changed().await.is_err() {
             return;
         }

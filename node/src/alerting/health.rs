@@ -177,7 +177,7 @@ impl HealthMonitor {
         let batch =
             Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
         self.external_alertmanagers.notify(batch.clone());
-        if let Some(alertmanager) = self.alertmanager.get().cloned()
+        if let Some(alertmanager) = self.alertmanager.get()
             && previous.raising.as_ref().is_none_or(AbortOnDropHandle::is_finished)
         {
             let raise = tokio::spawn(async move { alertmanager.raise(&batch).await });

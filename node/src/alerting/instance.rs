@@ -37,15 +37,16 @@ impl AlertmanagerInstance {
             })
         })
     }
-}
 
-/// Passes the current silences to the dispatcher, with their patterns already compiled.
-pub(super) async fn load_silences(alertmanager: &Alertmanager, silences: Arc<ClusterSilences>, now: TimestampMs) {
-    let current = off_thread(move || {
-        let current = silences.read(Clone::clone);
+    /// Passes the current silences to the dispatcher. Their patterns are compiled first, which may take long.
+    pub(super) fn load_silences(&self, now: TimestampMs) {
+        let current = self.silences.read(Clone::clone);
         current.compile_patterns(now);
-        current
-    })
-    .await;
-    alertmanager.change_silences(|silences| *silences = current);
+        self.alertmanager.change_silences(|silences| *silences = current);
+    }
+
+    /// Runs [`Self::load_silences`] on a thread that may block.
+    pub(super) async fn reload_silences(self, now: TimestampMs) {
+        off_thread(move || self.load_silences(now)).await;
+    }
 }

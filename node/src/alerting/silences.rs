@@ -70,8 +70,8 @@ impl ClusterSilences {
         Self { meta, clock, tenant: None, limits, copy, large_write: tokio::sync::Mutex::default(), history: None }
     }
 
-    pub fn of_tenant(self, tenant: TenantId) -> Self {
-        Self { tenant: Some(tenant), ..self }
+    pub(super) fn of_tenant(self, tenant: Option<TenantId>) -> Self {
+        Self { tenant, ..self }
     }
 
     pub(super) fn with_history(self, history: Option<HistoryRecorder>) -> Self {

@@ -65,12 +65,13 @@ impl Tenants {
         registry: &Registry,
     ) -> Result<Self, TenantsError> {
         let (node, metrics) = (store.node.clone(), Metrics::register(registry)?);
-        let context = alertmanager::Context::new(node.clone(), own, flags);
-        let on_disk = context.tenants_on_disk();
-        let alertmanagers = Services::start(node.clone(), context, metrics.clone())?;
+        let hosts = &own.host.context;
+        let alertmanagers = Services::start(node.clone(), hosts.clone(), metrics.clone())?;
         // A configuration may have been deleted while this node was down.
-        on_disk.iter().for_each(|tenant| alertmanagers.ensure_started(tenant));
-        let external_url = own.settings().options.external_url;
+        alertmanager::tenants_on_disk(&hosts.storage_path)
+            .iter()
+            .for_each(|tenant| alertmanagers.ensure_started(tenant));
+        let external_url = hosts.external_url.clone();
         let settings = Settings { external_labels: LabelSet::empty(), external_url, outage: flags.rules_outage };
         let context = ruler::Context {
             store,
@@ -79,7 +80,7 @@ impl Tenants {
             metrics: rules.metrics().clone(),
             alertmanagers: alertmanagers.clone(),
         };
-        let rulers = Services::start(node.clone(), context, metrics)?;
+        let rulers = Services::start(node.clone(), Arc::new(context), metrics)?;
         Ok(Self { node, rulers, alertmanagers })
     }
 
@@ -105,7 +106,7 @@ impl Tenants {
 
     /// Validates an uploaded Alertmanager configuration.
     pub fn check_alertmanager(&self, tenant: &TenantId, upload: &str) -> Result<(), String> {
-        self.alertmanagers.context.load(upload, &self.node.limits().of(tenant)).map(drop)
+        alertmanager::load(&self.alertmanagers.context, upload, &self.node.limits().of(tenant)).map(drop)
     }
 
     pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {

@@ -23,7 +23,7 @@ const LINES_MAX: usize = 20;
 impl OwnAlertmanager {
     /// Imports the silences. This runs before any notification is sent, so that silenced alerts stay silent.
     pub async fn take_over_silences(&self) {
-        let file = self.storage_path.join(SILENCES);
+        let file = self.host.context.storage_path.join(SILENCES);
         let Some(Imported { items, mut left_out }) = read(&file).map(|bytes| silences::read(&bytes)) else { return };
         if !items.is_empty() {
             let taken = timeout(WRITE_MAX, self.silences.take_over(items)).await;
@@ -49,7 +49,7 @@ impl OwnAlertmanager {
     /// Imports the notification log, so that receivers are not notified again about known alerts and still get their
     /// resolved notifications.
     pub(super) fn take_over_log(&self, alertmanager: &Alertmanager) {
-        let file = self.storage_path.join(LOG);
+        let file = self.host.context.storage_path.join(LOG);
         let Some(Imported { items, mut left_out }) = read(&file).map(|bytes| nflog::read(&bytes)) else { return };
         let (entries, not_placed) = alertmanager.import_log(items);
         if entries > 0 {

@@ -73,7 +73,7 @@ pub(super) struct Metrics {
 }
 
 impl<S: Service> Services<S> {
-    pub(super) fn start(node: Arc<Node>, context: S::Context, metrics: Metrics) -> io::Result<Arc<Self>> {
+    pub(super) fn start(node: Arc<Node>, context: Arc<S::Context>, metrics: Metrics) -> io::Result<Arc<Self>> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let threads = OwnedRuntime::start(
             Builder::new_multi_thread()
@@ -83,7 +83,7 @@ impl<S: Service> Services<S> {
         metrics.failures.with_label_values(&[S::NAME]).reset();
         metrics.services.with_label_values(&[S::NAME]).set(0);
         let services = Arc::new(Self {
-            context: Arc::new(context),
+            context,
             runtime: threads.handle().clone(),
             node,
             running: Mutex::default(),

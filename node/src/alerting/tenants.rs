@@ -21,6 +21,7 @@ use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, Settings};
 use pharos_rules::status::GroupStatus;
 use prometheus::Registry;
+use tokio::runtime::Handle;
 
 use self::alertmanager::TenantAlertmanager;
 pub use self::group_names::check_names;
@@ -66,11 +67,11 @@ impl Tenants {
     ) -> Result<Self, TenantsError> {
         let (node, metrics) = (store.node.clone(), Metrics::register(registry)?);
         let hosts = &own.host.context;
-        let alertmanagers = Services::start(node.clone(), hosts.clone(), metrics.clone())?;
+        let alertmanagers = Services::start(node.clone(), hosts.clone(), metrics.clone());
         // A configuration may have been deleted while this node was down.
         alertmanager::tenants_on_disk(&hosts.storage_path)
             .iter()
-            .for_each(|tenant| alertmanagers.ensure_started(tenant));
+            .try_for_each(|tenant| alertmanagers.update(tenant))?;
         let external_url = hosts.external_url.clone();
         let settings = Settings { external_labels: LabelSet::empty(), external_url, outage: flags.rules_outage };
         let context = ruler::Context {
@@ -80,7 +81,7 @@ impl Tenants {
             metrics: rules.metrics().clone(),
             alertmanagers: alertmanagers.clone(),
         };
-        let rulers = Services::start(node.clone(), Arc::new(context), metrics)?;
+        let rulers = Services::start(node.clone(), Arc::new(context), metrics);
         Ok(Self { node, rulers, alertmanagers })
     }
 
@@ -121,23 +122,22 @@ impl Tenants {
         if header != self.node.alerts_header(tenant) {
             return Err(rejected(format!("only one of the two nodes knows that tenant {tenant} was deleted")));
         }
-        let alertmanager = self.running(tenant)?;
+        let (alertmanager, runtime) = self.running(tenant)?;
         // A message can start a notification, which must be rendered on the tenants' threads.
-        let received =
-            self.alertmanagers.runtime.spawn(async move { alertmanager.receive(from.0, &body[line_end + 1..]) });
+        let received = runtime.spawn(async move { alertmanager.receive(from.0, &body[line_end + 1..]) });
         let received = received.await.map_err(|error| rejected(error.to_string()))?;
         received.map_err(|error| rejected(error.to_string()))
     }
 
     /// Writes a tenant's posted alerts to disk for a peer.
     pub(crate) async fn save(&self, tenant: &str) -> Result<(), CallError> {
-        self.running(tenant)?.save().await.map_err(rejected)
+        self.running(tenant)?.0.save().await.map_err(rejected)
     }
 
-    fn running(&self, tenant: &str) -> Result<Alertmanager, CallError> {
-        let instance = self.alertmanagers.get(tenant).and_then(|service| service.instance());
-        instance
-            .map(|it| it.alertmanager)
+    fn running(&self, tenant: &str) -> Result<(Alertmanager, Handle), CallError> {
+        self.alertmanagers
+            .get(tenant)
+            .and_then(|service| Some((service.instance()?.alertmanager, service.runtime.clone())))
             .ok_or_else(|| rejected(format!("it has no Alertmanager for tenant {tenant}")))
     }
 

@@ -38,6 +38,20 @@ fn groups_are_returned_as_written_and_can_be_deleted() {
 }
 
 #[test]
+fn the_threads_for_tenants_start_with_the_first_service() {
+    let node = start("");
+    let has_thread = |prefix: &str| {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten();
+        let mut names = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());
+        names.any(|name| name.starts_with(prefix))
+    };
+    assert!(!has_thread("tenant-"));
+    assert_eq!(Tenant(&node, "a").set_group("first", &alerting_group("Always", "vector(1)")).0, 202);
+    eventually("the ruler's threads start", || has_thread("tenant-ruler"));
+    assert!(!has_thread("tenant-alert"));
+}
+
+#[test]
 fn rules_read_and_write_only_their_tenant() {
     let node = start("");
     for (tenant, value) in [("a", 1.0), ("b", 2.0)] {

@@ -17,6 +17,7 @@ use pharos_fs::{Disk, FileSystem};
 use pharos_model::TenantId;
 use pharos_model::causes::with_causes;
 use pharos_write::tenant_limits::Keys;
+use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use super::group_names;
@@ -28,6 +29,8 @@ use crate::alerting::instance::AlertmanagerInstance;
 const DIR: &str = "tenant-alertmanagers";
 
 pub(super) struct TenantAlertmanager {
+    /// The threads of the tenants' Alertmanagers. Whatever can start a notification must run on them.
+    pub runtime: Handle,
     tenant: TenantId,
     host: Host,
     /// The revision of the configuration, and the limits, that are in effect.
@@ -53,7 +56,8 @@ impl Service for TenantAlertmanager {
     }
 
     fn new(tenant: TenantId, context: Arc<HostContext>) -> Self {
-        Self { host: Host::new(context, Some(tenant.clone())), tenant, built_from: Mutex::default() }
+        let host = Host::new(context, Some(tenant.clone()));
+        Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default() }
     }
 
     fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {

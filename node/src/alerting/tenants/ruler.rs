@@ -116,7 +116,7 @@ impl Notifier for TenantNotifier {
     /// An Alertmanager that starts later gets the alerts with the next evaluation.
     fn notify(&self, batch: Arc<AlertBatch>) {
         let Some(service) = self.alertmanagers.get(self.tenant.as_str()) else { return };
-        let _threads = self.alertmanagers.runtime.enter();
+        let _threads = service.runtime.enter();
         if let Some(instance) = service.instance() {
             instance.alertmanager.notify(batch);
         } else if batch.is_newest {

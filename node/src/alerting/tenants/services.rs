@@ -1,24 +1,25 @@
 //! Keeps one service running for each tenant that has configured it.
 //!
 //! Each tenant has its own task, so a slow change delays no other tenant. The services have their own threads, so an
-//! expensive template does not stall ingestion or the cluster's own alerts.
+//! expensive template does not stall ingestion or the cluster's own alerts. The threads start with the first service.
+//! One task watches the metadata and the limits, and wakes only the tenants that a change concerns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
-use pharos_cluster::meta::TenantConfig;
-use pharos_model::supervisor::catch_panic;
+use pharos_cluster::meta::{TenantConfig, TenantConfigs};
+use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::{TenantId, metrics};
+use pharos_replica::tasks::Tasks;
 use pharos_write::tenant_limits::Keys;
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Registry};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Builder;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::Node;
@@ -27,6 +28,7 @@ use crate::owned_runtime::OwnedRuntime;
 /// How long a request waits for a change to take effect. A changed group first finishes its evaluation.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+const TASK: &str = "tenant-services";
 const CORES_PER_THREAD: usize = 4;
 const THREADS_MIN: usize = 2;
 
@@ -37,6 +39,7 @@ pub(super) trait Service: Send + Sync + Sized + 'static {
     type Context: Send + Sync;
 
     fn is_configured(config: &TenantConfig) -> bool;
+    /// The current runtime is that of the services.
     fn new(tenant: TenantId, context: Arc<Self::Context>) -> Self;
     /// Applies a configuration, which is empty once it has been deleted. Calls do not overlap.
     fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>>;
@@ -45,17 +48,52 @@ pub(super) trait Service: Send + Sync + Sized + 'static {
 
 pub(super) struct Services<S: Service> {
     pub context: Arc<S::Context>,
-    pub runtime: Handle,
     node: Arc<Node>,
     running: Mutex<BTreeMap<String, Running<S>>>,
     metrics: Metrics,
-    stop: CancellationToken,
-    _threads: OwnedRuntime,
+    tasks: Tasks,
+    threads: Mutex<Option<OwnedRuntime>>,
 }
 
 struct Running<S> {
     service: Arc<S>,
+    desired: watch::Sender<Desired>,
     applied: watch::Receiver<Applied>,
+}
+
+/// The state of a tenant's task.
+#[derive(Clone)]
+struct Follower {
+    tenant: TenantId,
+    /// The id of the tenant's newest deletion when the service started.
+    started_after: Option<u64>,
+    changes: watch::Receiver<Desired>,
+    report: watch::Sender<Applied>,
+}
+
+/// What a tenant's service should apply.
+#[derive(Clone)]
+struct Desired {
+    /// The revision of the metadata from which `config` was read.
+    revision: u64,
+    config: Arc<TenantConfig>,
+    limits: Keys,
+}
+
+impl Desired {
+    fn of(tenant: &TenantId, configs: &TenantConfigs, limits: Keys) -> Self {
+        let config = configs.tenants.get(tenant.as_str()).cloned().unwrap_or_default();
+        Self { revision: configs.revision, config, limits }
+    }
+
+    /// Wakes the tenant's task only if its own configuration or limits have changed.
+    fn publish(self, to: &watch::Sender<Self>) {
+        to.send_if_modified(|desired| {
+            let has_changed = (desired.config.revision, &desired.limits) != (self.config.revision, &self.limits);
+            *desired = self;
+            has_changed
+        });
+    }
 }
 
 /// The outcome of applying a revision of the metadata.
@@ -73,35 +111,23 @@ pub(super) struct Metrics {
 }
 
 impl<S: Service> Services<S> {
-    pub(super) fn start(node: Arc<Node>, context: Arc<S::Context>, metrics: Metrics) -> io::Result<Arc<Self>> {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads = OwnedRuntime::start(
-            Builder::new_multi_thread()
-                .worker_threads((cores / CORES_PER_THREAD).max(THREADS_MIN))
-                .thread_name(format!("tenant-{}", S::NAME)),
-        )?;
+    pub(super) fn start(node: Arc<Node>, context: Arc<S::Context>, metrics: Metrics) -> Arc<Self> {
         metrics.failures.with_label_values(&[S::NAME]).reset();
         metrics.services.with_label_values(&[S::NAME]).set(0);
-        let services = Arc::new(Self {
-            context,
-            runtime: threads.handle().clone(),
-            node,
-            running: Mutex::default(),
-            metrics,
-            stop: CancellationToken::new(),
-            _threads: threads,
-        });
-        services.spawn(Box::pin(services.clone().start_new_tenants()));
-        Ok(services)
+        let tasks = Tasks::new(node.supervisor().clone());
+        let services =
+            Arc::new(Self { context, node, running: Mutex::default(), metrics, tasks, threads: Mutex::default() });
+        services.tasks.spawn(TASK, Need::Optional, services.clone(), Self::watch_changes);
+        services
     }
 
     /// Returns a tenant's service once it has applied the configuration that this node knows.
     pub(super) async fn current(self: &Arc<Self>, tenant: &TenantId) -> Result<Option<Arc<S>>, String> {
-        let (_, config) = self.config(tenant);
+        let config = self.desired(tenant).config;
         if !S::is_configured(&config) {
             return Ok(None);
         }
-        self.ensure_started(tenant);
+        self.update(tenant).map_err(|error| format!("this node cannot start the threads for tenants: {error}"))?;
         let Some(mut applied) = self.running.lock().get(tenant.as_str()).map(|it| it.applied.clone()) else {
             return Ok(None);
         };
@@ -124,57 +150,87 @@ impl<S: Service> Services<S> {
         self.running.lock().values().map(|running| running.service.clone()).collect()
     }
 
-    pub(super) fn ensure_started(self: &Arc<Self>, tenant: &TenantId) {
-        self.running.lock().entry(tenant.to_string()).or_insert_with(|| {
-            let service = Arc::new(S::new(tenant.clone(), self.context.clone()));
-            let (report, applied) = watch::channel(Applied::default());
-            self.metrics.services.with_label_values(&[S::NAME]).inc();
-            self.spawn(Box::pin(self.clone().follow(tenant.clone(), service.clone(), report)));
-            Running { service, applied }
-        });
+    /// Passes a tenant's current configuration and limits to its service, which is started if it is not running.
+    pub(super) fn update(self: &Arc<Self>, tenant: &TenantId) -> io::Result<()> {
+        let mut running = self.running.lock();
+        // This is read under the lock, so that an older value never replaces a newer one.
+        let desired = self.desired(tenant);
+        match running.get(tenant.as_str()) {
+            Some(running) => desired.publish(&running.desired),
+            None => drop(running.insert(tenant.to_string(), self.start_service(tenant, desired)?)),
+        }
+        Ok(())
     }
 
     pub(super) async fn stop(&self) {
-        self.stop.cancel();
         let services = self.all();
-        join_all(services.iter().map(|service| service.stop()).collect::<Vec<_>>()).await;
+        join(self.tasks.shutdown(), join_all(services.iter().map(|service| service.stop()).collect::<Vec<_>>())).await;
     }
 
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.runtime.spawn(self.stop.clone().run_until_cancelled_owned(task));
-    }
-
-    /// Returns the revision of the local metadata, and the tenant's configuration in it.
-    fn config(&self, tenant: &TenantId) -> (u64, Arc<TenantConfig>) {
+    fn desired(&self, tenant: &TenantId) -> Desired {
         let configs = self.node.meta().tenant_configs().borrow().clone();
-        (configs.revision, configs.tenants.get(tenant.as_str()).cloned().unwrap_or_default())
+        Desired::of(tenant, &configs, self.node.limits().of(tenant))
     }
 
-    async fn start_new_tenants(self: Arc<Self>) {
-        let mut changes = self.node.meta().tenant_configs();
-        changes.mark_changed();
-        while changes.changed().await.is_ok() {
-            let configs = changes.borrow().clone();
+    fn deletion_id(&self, tenant: &TenantId) -> Option<u64> {
+        self.node.meta().deletions().get(tenant.as_str()).map(|deletion| deletion.id)
+    }
+
+    fn start_service(self: &Arc<Self>, tenant: &TenantId, desired: Desired) -> io::Result<Running<S>> {
+        let mut threads = self.threads.lock();
+        let threads = match &mut *threads {
+            Some(threads) => threads,
+            none => none.insert(start_threads(S::NAME)?),
+        };
+        let _runtime = threads.handle().enter();
+        let started_after = self.deletion_id(tenant);
+        let service = Arc::new(S::new(tenant.clone(), self.context.clone()));
+        let ((desired, changes), (report, applied)) = (watch::channel(desired), watch::channel(Applied::default()));
+        self.metrics.services.with_label_values(&[S::NAME]).inc();
+        let follower = Follower { tenant: tenant.clone(), started_after, changes, report };
+        self.tasks.spawn(
+            TASK,
+            Need::Optional,
+            (self.clone(), service.clone(), follower),
+            |(services, service, follower)| services.follow(service, follower),
+        );
+        Ok(Running { service, desired, applied })
+    }
+
+    async fn watch_changes(self: Arc<Self>) -> io::Result<()> {
+        let (mut changes, mut limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
+        loop {
+            let configs = changes.borrow_and_update().clone();
             self.metrics.bytes.set(configs.bytes() as i64);
-            let configured = configs.tenants.iter().filter(|(_, config)| S::is_configured(config));
-            configured.filter_map(|(name, _)| TenantId::new(name).ok()).for_each(|it| self.ensure_started(&it));
+            for (tenant, running) in &*self.running.lock() {
+                if let Ok(tenant) = TenantId::new(tenant) {
+                    self.desired(&tenant).publish(&running.desired);
+                }
+            }
+            let new =
+                configs.tenants.iter().filter(|(name, config)| S::is_configured(config) && self.get(name).is_none());
+            new.filter_map(|(name, _)| TenantId::new(name).ok()).try_for_each(|tenant| self.update(&tenant))?;
+            // The node owns both senders, so they outlive this task.
+            tokio::select! {
+            _ = changes.changed() => {}
+            _ = limits.changed() => {}
+            }
         }
     }
 
     /// Applies each change of a tenant's configuration or limits, until the configuration is deleted.
-    async fn follow(self: Arc<Self>, tenant: TenantId, service: Arc<S>, report: watch::Sender<Applied>) {
-        let deletion_id = || self.node.meta().deletions().get(tenant.as_str()).map(|deletion| deletion.id);
-        let started_after = deletion_id();
+    async fn follow(self: Arc<Self>, service: Arc<S>, follower: Follower) {
+        let Follower { tenant, started_after, mut changes, report } = follower;
         loop {
-            let ((revision, config), limits) = (self.config(&tenant), self.node.limits().of(&tenant));
-            if deletion_id() != started_after {
+            let Desired { revision, config, limits } = changes.borrow_and_update().clone();
+            if self.deletion_id(&tenant) != started_after {
                 // The state of a deleted tenant is abandoned. A new service cleans up, or serves the name's next owner.
                 service.stop().await;
                 self.running.lock().remove(tenant.as_str());
                 self.metrics.services.with_label_values(&[S::NAME]).dec();
-                return self.ensure_started(&tenant);
+                return self.update(&tenant).expect("only the first service can fail to start");
             }
-            let error = catch_panic(service.apply(config.clone(), limits.clone())).await.flatten().err();
+            let error = catch_panic(service.apply(config.clone(), limits)).await.flatten().err();
             let previous = report.send_replace(Applied { revision, error: error.clone() });
             if let Some(error) = &error {
                 self.metrics.failures.with_label_values(&[S::NAME]).inc();
@@ -185,34 +241,35 @@ impl<S: Service> Services<S> {
                 return;
             }
             tokio::select! {
-                () = self.changed(&tenant, config.revision, &limits) => {}
+                _ = changes.changed() => {}
                 () = sleep(RETRY_PAUSE), if error.is_some() => {}
             }
         }
     }
 
-    /// Waits until the tenant's revision or limits differ from these.
-    async fn changed(&self, tenant: &TenantId, revision: u64, limits: &Keys) {
-        let (mut configs, mut all_limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
-        while self.config(tenant).1.revision == revision && self.node.limits().of(tenant) == *limits {
-            // The node owns both senders, so they outlive this task.
-            tokio::select! {
-                _ = configs.changed() => {}
-                _ = all_limits.changed() => {}
-            }
-        }
-    }
-
-    /// Removes a tenant unless it has been configured again. The lock orders this with [`Self::ensure_started`].
+    /// Removes a tenant unless it has been configured again. The lock orders this with [`Self::update`].
     fn remove(&self, tenant: &TenantId) -> bool {
         let mut running = self.running.lock();
-        let is_deleted = !S::is_configured(&self.config(tenant).1);
+        let desired = self.desired(tenant);
+        let is_deleted = !S::is_configured(&desired.config);
         if is_deleted {
             running.remove(tenant.as_str());
             self.metrics.services.with_label_values(&[S::NAME]).dec();
+        } else if let Some(running) = running.get(tenant.as_str()) {
+            // The watcher would miss a configuration that is deleted again before it looks.
+            desired.publish(&running.desired);
         }
         is_deleted
     }
+}
+
+fn start_threads(service: &str) -> io::Result<OwnedRuntime> {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    OwnedRuntime::start(
+        Builder::new_multi_thread()
+            .worker_threads((cores / CORES_PER_THREAD).max(THREADS_MIN))
+            .thread_name(format!("tenant-{service}")),
+    )
 }
 
 impl<S: Service> fmt::Debug for Services<S> {
@@ -242,5 +299,27 @@ impl Metrics {
                 "Bytes of the rule groups, Alertmanager configurations and silences of all tenants.",
             )?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_is_woken_only_by_its_own_changes() {
+        let (tenant, mut configs) = (TenantId::new("a").unwrap(), TenantConfigs::default());
+        let (desired, mut changes) = watch::channel(Desired::of(&tenant, &configs, Keys::default()));
+        let mut wakes = |changed: &str, series_limit| {
+            configs.revision += 1;
+            let config = TenantConfig { revision: configs.revision, ..TenantConfig::default() };
+            configs.tenants.insert(changed.to_owned(), Arc::new(config));
+            let mut limits = Keys::default();
+            limits.series_limit = series_limit;
+            Desired::of(&tenant, &configs, limits).publish(&desired);
+            changes.borrow_and_update().has_changed()
+        };
+        assert_eq!([wakes("b", None), wakes("a", None), wakes("b", None)], [false, true, false]);
+        assert_eq!([wakes("b", Some(1)), wakes("b", Some(1))], [true, false]);
     }
 }

@@ -145,7 +145,7 @@ impl Templates {
 fn error_text(stop: Stop) -> String {
     match stop {
         Stop::Failed(message) => message,
-        Stop::Unanswered(query) => format!("notification templates cannot run queries: {query}"),
+        Stop::NeedsQuery(query) => format!("notification templates cannot run queries: {query}"),
     }
 }
 

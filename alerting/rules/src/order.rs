@@ -38,16 +38,16 @@ pub(crate) fn sequential(group: &Group) -> Batches {
 
 /// Returns whether `rule` may read a series that `other` writes.
 fn reads(rule: &Rule, other: &Rule) -> bool {
-    let asks = |template: &Template| template.text().contains("query");
-    let has_questions = match rule {
+    let has_query = |template: &Template| template.text().contains("query");
+    let has_template_queries = match rule {
         Rule::Recording(_) => false,
-        Rule::Alerting(rule) => rule.labels.values().chain(rule.annotations.values()).any(asks),
+        Rule::Alerting(rule) => rule.labels.values().chain(rule.annotations.values()).any(has_query),
     };
     let Ok(expression) = parse_expr(rule.query(), &EVERYTHING) else { return true };
     let is_read = |selector: &VectorSelector| {
         !selector.matchers.iter().any(|matcher| matcher.name == METRIC_NAME) || is_selected(selector, other)
     };
-    has_questions || selectors(&expression).into_iter().any(is_read)
+    has_template_queries || selectors(&expression).into_iter().any(is_read)
 }
 
 /// Returns the batches for concurrent evaluation. First come the rules that read no other rule's series, together. Then

@@ -28,10 +28,10 @@ pub enum ApplyResult {
 }
 
 impl ApplyResult {
-    pub fn decode(answer: &[u8]) -> Option<Self> {
+    pub fn decode(response: &[u8]) -> Option<Self> {
         [Self::Applied, Self::Rejected, Self::Malformed]
             .into_iter()
-            .find(|apply_result| answer == [*apply_result as u8])
+            .find(|apply_result| response == [*apply_result as u8])
     }
 }
 
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read() {
+    fn apply_results_are_decoded() {
         for apply_result in [ApplyResult::Applied, ApplyResult::Rejected, ApplyResult::Malformed] {
             assert_eq!(ApplyResult::decode(&[apply_result as u8]), Some(apply_result));
         }

@@ -41,7 +41,7 @@ pub enum WriteError {
     DiskFull(String),
     /// The record may or may not have been written.
     #[error("{0}")]
-    Unanswered(String),
+    UnknownOutcome(String),
 }
 
 /// One group's view of the state log.
@@ -129,7 +129,7 @@ impl GroupLog<'_> {
                     return Err("the partition's leader cannot decode the record".to_owned().into());
                 }
                 Err(WriteError::DiskFull(reason)) => return Err(LogError::DiskFull { reason, newest }),
-                Err(WriteError::Unanswered(reason)) => return Err(reason.into()),
+                Err(WriteError::UnknownOutcome(reason)) => return Err(reason.into()),
             }
         }
         Ok(newest)

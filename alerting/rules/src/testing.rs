@@ -23,7 +23,7 @@ type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;
 pub(crate) struct Metrics {
     series: Mutex<Series>,
     /// The latency of queries, and the error with which they then fail, if any.
-    answers: Mutex<(Duration, Option<&'static str>)>,
+    responses: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
     pub(crate) lacks_recent_samples: AtomicBool,
 }
@@ -49,8 +49,8 @@ impl Metrics {
     }
 
     /// Makes further queries take `after`, and then fail if `failure` is set.
-    pub(crate) fn answer(&self, after: Duration, failure: Option<&'static str>) {
-        *self.answers.lock().unwrap() = (after, failure);
+    pub(crate) fn respond(&self, after: Duration, failure: Option<&'static str>) {
+        *self.responses.lock().unwrap() = (after, failure);
     }
 
     pub(crate) fn put(&self, name: &str, label: &str, ts: TimestampMs, value: f64) {
@@ -68,7 +68,7 @@ impl Store for Metrics {
                 "fatal" => panic!("a mistake"),
                 _ => {}
             }
-            let (after, failure) = *self.answers.lock().unwrap();
+            let (after, failure) = *self.responses.lock().unwrap();
             if !after.is_zero() {
                 tokio::time::sleep(after).await;
             }
@@ -90,8 +90,8 @@ impl Store for Metrics {
     /// Returns a snapshot of the current series.
     fn together(&self) -> Option<Box<dyn Store>> {
         let series = Mutex::new(self.series.lock().unwrap().clone());
-        let answers = Mutex::new(*self.answers.lock().unwrap());
-        Some(Box::new(Self { series, answers, ..Self::default() }))
+        let responses = Mutex::new(*self.responses.lock().unwrap());
+        Some(Box::new(Self { series, responses, ..Self::default() }))
     }
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {

@@ -82,7 +82,7 @@ fn what_prometheus_refuses_is_refused_in_its_words() {
 }
 
 #[test]
-fn all_that_does_not_fit_is_told_at_once() {
+fn all_decoding_errors_are_reported_at_once() {
     let text = "groups:\n- name: a\n  limit: many\n  labels: 5\n  foo: 2\n  rules:\n  - record: [x]\n    expr: up\n  - 5\n  - record: y\n    \
                 expr: {a: b}\n    fro: 1\n    record: z\n  - alert: x\n    labels: {a: b, a: c}\n    annotations: some long text\n- x: 1\n";
     let notified = "yaml: unmarshal errors:\n  \

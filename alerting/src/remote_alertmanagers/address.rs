@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_asked_is_told_from_what_is_dropped() {
+    fn invalid_targets_are_distinguished_from_dropped_ones() {
         let found = |address| {
             find(&LabelSet::from_pairs([(ADDRESS, address)]), "http", "", |labels| {
                 labels.get("__address__") != Some("b")

@@ -25,11 +25,12 @@ impl Post for HttpPost {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         let until = tokio::time::Instant::now() + self.timeout;
-        let answer = tokio::time::timeout_at(until, self.client.send(Method::POST, &url, &headers, body.into())).await;
-        let mut answer = answer.map_err(|_| "context deadline exceeded")?.map_err(|error| error.problem)?;
+        let response =
+            tokio::time::timeout_at(until, self.client.send(Method::POST, &url, &headers, body.into())).await;
+        let mut response = response.map_err(|_| "context deadline exceeded")?.map_err(|error| error.problem)?;
         let read = async {
             let mut bytes = 0;
-            while let Ok(Some(chunk)) = answer.chunk().await
+            while let Ok(Some(chunk)) = response.chunk().await
                 && bytes <= RESPONSE_BYTES_MAX
             {
                 bytes += chunk.len();
@@ -37,6 +38,6 @@ impl Post for HttpPost {
         };
         // Only the status matters, so a timeout while reading the body is ignored.
         let _ = tokio::time::timeout_at(until, read).await;
-        Ok(answer.status().as_u16())
+        Ok(response.status().as_u16())
     }
 }

@@ -109,7 +109,7 @@ impl Metrics {
 }
 
 impl AlertmanagerMetrics {
-    pub(super) fn answered(&self, after: Duration) {
+    pub(super) fn responded(&self, after: Duration) {
         let seconds = after.as_secs_f64();
         self.families.latency.observe([&self.url], seconds);
         self.families.latency_histogram.with_label_values(&[&self.url]).observe(seconds);

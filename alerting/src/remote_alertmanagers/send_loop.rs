@@ -241,7 +241,7 @@ impl SendLoop {
         let started = self.clock.monotonic();
         match post.post(&self.url, body(batch)).await {
             Ok(200..=299) => {
-                self.metrics.answered(self.clock.monotonic().saturating_sub(started));
+                self.metrics.responded(self.clock.monotonic().saturating_sub(started));
                 Ok(())
             }
             Ok(status) => Err(PostError::Status(status)),

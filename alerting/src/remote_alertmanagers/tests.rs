@@ -31,15 +31,15 @@ impl Clock for RuntimeClock {
 /// Returns the scripted responses, and 200 after those. Each request takes one second.
 #[derive(Debug, Default)]
 struct Scripted {
-    answers: Mutex<VecDeque<Result<u16, String>>>,
+    responses: Mutex<VecDeque<Result<u16, String>>>,
     /// The requests so far, each with its destination and alerts. Resolved alerts end in `-`.
     requests: Mutex<Vec<String>>,
 }
 
 impl Scripted {
-    fn answering(answers: impl IntoIterator<Item = Result<u16, &'static str>>) -> Arc<Self> {
-        let answers = answers.into_iter().map(|answer| answer.map_err(str::to_owned)).collect();
-        Arc::new(Self { answers: Mutex::new(answers), ..Self::default() })
+    fn responding(responses: impl IntoIterator<Item = Result<u16, &'static str>>) -> Arc<Self> {
+        let responses = responses.into_iter().map(|response| response.map_err(str::to_owned)).collect();
+        Arc::new(Self { responses: Mutex::new(responses), ..Self::default() })
     }
 
     fn requests(&self) -> Vec<String> {
@@ -60,7 +60,7 @@ impl Post for Scripted {
         let alerts: Vec<String> = alerts.iter().map(shown).collect();
         self.requests.lock().push(format!("{url}: {}", alerts.join(" ")));
         tokio::time::sleep(Duration::from_secs(1)).await;
-        self.answers.lock().pop_front().unwrap_or(Ok(200))
+        self.responses.lock().pop_front().unwrap_or(Ok(200))
     }
 }
 
@@ -130,7 +130,7 @@ async fn wait(seconds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_are_sent_in_batches_to_each_alertmanager() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::answering([]));
+    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([]));
     fixture.send_to(&post, &["a", "b", "a"]);
     fixture.notify(0, alerts("A B C"));
     wait(2).await;
@@ -145,18 +145,18 @@ async fn alerts_are_sent_in_batches_to_each_alertmanager() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_is_made_once_more_where_that_may_help() {
-    for (answers, requests, sent) in [
+    for (responses, requests, sent) in [
         ([Err("reset"), Ok(200)], 2, true),
         ([Ok(503), Ok(202)], 2, true),
         ([Ok(503), Ok(500)], 2, false),
         ([Ok(400), Ok(200)], 1, false),
         ([Ok(302), Ok(200)], 1, false),
     ] {
-        let (fixture, post) = (Fixture::new(|_| {}), Scripted::answering(answers));
+        let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding(responses));
         fixture.send_to(&post, &["a"]);
         fixture.notify(0, alerts("A"));
         wait(5).await;
-        assert_eq!(post.requests().len(), requests, "{answers:?}");
+        assert_eq!(post.requests().len(), requests, "{responses:?}");
         fixture.check("sent_total", f64::from(u8::from(sent)));
         fixture.check("errors_total", f64::from(u8::from(!sent)));
         fixture.check("dropped_total", f64::from(u8::from(!sent)));
@@ -166,7 +166,7 @@ async fn a_request_is_made_once_more_where_that_may_help() {
 
 #[tokio::test(start_paused = true)]
 async fn an_older_state_is_not_sent_again_after_a_newer_one() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::answering([Err("reset")]));
+    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([Err("reset")]));
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B"));
     wait(0).await;
@@ -179,7 +179,7 @@ async fn an_older_state_is_not_sent_again_after_a_newer_one() {
 #[tokio::test(start_paused = true)]
 async fn what_waited_too_long_does_not_end_an_alert() {
     let failures = (0..100).map(|_| Err("timeout"));
-    let (fixture, post) = (Fixture::new(|options| options.batch_size = 1), Scripted::answering(failures));
+    let (fixture, post) = (Fixture::new(|options| options.batch_size = 1), Scripted::responding(failures));
     fixture.send_to(&post, &["a"]);
     // The alerts expire after ten seconds, and sending each takes three.
     fixture.notify(10_000 - 4 * MINUTE, alerts("A B C D E F"));
@@ -191,7 +191,7 @@ async fn what_waited_too_long_does_not_end_an_alert() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_drops_the_oldest() {
-    let (fixture, post) = (Fixture::new(|options| options.queue_capacity = 2), Scripted::answering([]));
+    let (fixture, post) = (Fixture::new(|options| options.queue_capacity = 2), Scripted::responding([]));
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C D"));
     fixture.check("queue_length", 2.0);
@@ -203,12 +203,12 @@ async fn a_full_queue_drops_the_oldest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_keeps_what_waits() {
-    let (fixture, before, after) = (Fixture::new(|_| {}), Scripted::answering([]), Scripted::answering([]));
+    let (fixture, before, after) = (Fixture::new(|_| {}), Scripted::responding([]), Scripted::responding([]));
     fixture.send_to(&before, &["a", "b"]);
     fixture.notify(0, alerts("A B C"));
     wait(0).await;
     assert_eq!(before.requests().len(), 2);
-    let other = Scripted::answering([]);
+    let other = Scripted::responding([]);
     fixture.manager.apply(recipients([(&other, &["c"][..]), (&after, &["a"][..])]));
     wait(5).await;
     assert_eq!(after.requests(), ["a: C"], "on the way that is configured now");
@@ -223,13 +223,13 @@ async fn a_reload_keeps_what_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn the_end_waits_for_queues_but_not_for_ever() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::answering([]));
+    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([]));
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C"));
     fixture.manager.finish().await;
     assert_eq!(post.requests(), ["a: A B", "a: C"]);
 
-    let dead = Scripted::answering((0..100).map(|_| Err("refused")));
+    let dead = Scripted::responding((0..100).map(|_| Err("refused")));
     let fixture = Fixture::new(|_| {});
     fixture.send_to(&dead, &["a", "b", "c"]);
     fixture.notify(0, alerts("A B C D E F G H I J"));
@@ -242,7 +242,7 @@ async fn the_end_waits_for_queues_but_not_for_ever() {
 
 #[tokio::test(start_paused = true)]
 async fn queues_may_be_dropped_at_the_end() {
-    let (fixture, post) = (Fixture::new(|options| options.drains = false), Scripted::answering([]));
+    let (fixture, post) = (Fixture::new(|options| options.drains = false), Scripted::responding([]));
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C"));
     wait(0).await;

@@ -111,7 +111,7 @@ pub struct TemplateData(Value);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The template needs the result of this query.
-    Unanswered(String),
+    NeedsQuery(String),
     Failed(String),
 }
 
@@ -175,7 +175,7 @@ impl Template {
         };
         run::run(job).map_err(|stop| match stop {
             Stop::Failed(message) => Stop::Failed(format!("error executing template {}: {message}", template.name)),
-            unanswered => unanswered,
+            needs_query => needs_query,
         })
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn query(environment: &Environment<'_>, arguments: &[Value]) -> Outco
     match environment.query_results.of(text(&arguments[0])) {
         Some(Ok(samples)) => Ok(Value::Samples(samples)),
         Some(Err(error)) => Err(Stop::Failed(error)),
-        None => Err(Stop::Unanswered(text(&arguments[0]).to_owned())),
+        None => Err(Stop::NeedsQuery(text(&arguments[0]).to_owned())),
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn run(job: Job<'_>) -> Result<String, Stop> {
     match runner.list(&job.template.body, job.data) {
         Ok(Flow::On | Flow::Break | Flow::Continue) => Ok(runner.out),
         Err(Stop::Failed(message)) => Err(Stop::Failed(runner.placed(&message))),
-        Err(unanswered) => Err(unanswered),
+        Err(needs_query) => Err(needs_query),
     }
 }
 

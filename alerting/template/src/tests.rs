@@ -164,7 +164,7 @@ fn texts_are_changed_as_in_prometheus() {
 fn a_template_stops_for_the_result_of_a_query() {
     let text = "{{ with query \"up == 0\" }}{{ . | first | label \"job\" }} {{ . | first | value }}{{ end }}";
     let mut query_results = QueryResults::default();
-    assert_eq!(expand_with(text, 0.0, &query_results), Err(Stop::Unanswered("up == 0".into())));
+    assert_eq!(expand_with(text, 0.0, &query_results), Err(Stop::NeedsQuery("up == 0".into())));
     query_results.put("up == 0".into(), Ok(vec![element(3.0)]));
     assert_eq!(expand_with(text, 0.0, &query_results), Ok("node 3".into()));
     let sorted = "{{ range query \"x\" | sortByLabel \"job\" }}{{ .Labels.job }}{{ .Value }} {{ end }}";

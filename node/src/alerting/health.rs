@@ -148,12 +148,12 @@ impl HealthMonitor {
         if !self.node.cluster.supports(Feature::AlertingRequests) {
             return Vec::new();
         }
-        let ask = |peer: NodeId| async move {
+        let request_report = |peer: NodeId| async move {
             let peers = &**self.node.local.locator.peers();
             let Raw(response) = client::call(peers, peer, &AlertingRequest::Health, INTERVAL).await.ok()?;
             Some((peer, Report::from_bytes(response).ok()?))
         };
-        let requests: Vec<_> = peers.iter().copied().map(ask).collect();
+        let requests: Vec<_> = peers.iter().copied().map(request_report).collect();
         join_all(requests).await.into_iter().flatten().collect()
     }
 

@@ -71,12 +71,12 @@ impl StateLog for RuleLog {
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Report };
             self.local.cluster.propose(self.partition(file_key, group), command.clone(), sending)
         };
-        let answer = retry_while_overloaded(WRITE_MAX, propose).await.map_err(|error| match error {
+        let response = retry_while_overloaded(WRITE_MAX, propose).await.map_err(|error| match error {
             ProposeError::DiskFull { .. } => WriteError::DiskFull(error.to_string()),
-            _ => WriteError::Unanswered(error.to_string()),
+            _ => WriteError::UnknownOutcome(error.to_string()),
         })?;
-        let unreadable = || WriteError::Unanswered("cannot decode the result of a rule state record".to_owned());
-        ApplyResult::decode(&answer).ok_or_else(unreadable)
+        let unreadable = || WriteError::UnknownOutcome("cannot decode the result of a rule state record".to_owned());
+        ApplyResult::decode(&response).ok_or_else(unreadable)
     }
 }
 
@@ -93,7 +93,7 @@ where
             Err(ProposeError::Overloaded { .. } | ProposeError::ForwardLimit { .. }) if left > QUEUE_PAUSE => {
                 sleep(QUEUE_PAUSE).await;
             }
-            answer => return answer,
+            response => return response,
         }
     }
 }
@@ -107,22 +107,22 @@ mod tests {
     /// Proposes to a queue that stays full for `full_for`. Returns the result and the elapsed time.
     async fn propose(full_for: Duration, error: ProposeError) -> (Result<Bytes, ProposeError>, Duration) {
         let (begun, last_timeout) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
-        let answer = retry_while_overloaded(WRITE_MAX, |time_left| {
+        let response = retry_while_overloaded(WRITE_MAX, |time_left| {
             assert!(time_left < last_timeout.replace(time_left), "all attempts share one time");
-            let answer = if begun.elapsed() < full_for { Err(error.clone()) } else { Ok(Bytes::new()) };
-            async { answer }
+            let response = if begun.elapsed() < full_for { Err(error.clone()) } else { Ok(Bytes::new()) };
+            async { response }
         });
-        (answer.await, begun.elapsed())
+        (response.await, begun.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_record_waits_for_room_in_a_queue() {
         let full = [ProposeError::Overloaded { commands: 1, bytes: 1 }, ProposeError::ForwardLimit { max: 1 }];
         for error in full {
-            let (answer, after) = propose(Duration::from_secs(2), error.clone()).await;
-            assert!(answer.is_ok() && after < Duration::from_millis(2100), "{answer:?} after {after:?}");
-            let (answer, after) = propose(Duration::from_secs(60), error.clone()).await;
-            assert!(answer == Err(error) && after <= WRITE_MAX, "{answer:?} after {after:?}");
+            let (response, after) = propose(Duration::from_secs(2), error.clone()).await;
+            assert!(response.is_ok() && after < Duration::from_millis(2100), "{response:?} after {after:?}");
+            let (response, after) = propose(Duration::from_secs(60), error.clone()).await;
+            assert!(response == Err(error) && after <= WRITE_MAX, "{response:?} after {after:?}");
         }
         // The first record may have been committed, in which case a retry would be rejected.
         let unknown = ProposeError::OutcomeUnknown { reason: String::new() };

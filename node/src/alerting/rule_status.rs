@@ -19,7 +19,7 @@ use crate::read::workers::worker_of;
 /// Maximum time to wait for some node to evaluate a group that has no leader. An election takes 1 to 3 s.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Delay before all nodes are queried again.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A request for the groups of rule files that a node evaluates.
 #[derive(Serialize, Deserialize)]
@@ -56,24 +56,24 @@ impl Node {
     ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         loop {
-            let (evaluated, silent) = self.ask_for_rules(rules, tenant, memory).await;
+            let (evaluated, silent) = self.request_rules(rules, tenant, memory).await;
             match merge(&rules.configured(), evaluated) {
                 Ok(groups) => return Ok(groups),
-                Err(untold) if Instant::now() > until => {
+                Err(unreported) if Instant::now() > until => {
                     let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
                     return Err(UnreportedGroup {
-                        group: untold.group.name.clone(),
-                        file: untold.file.clone(),
+                        group: unreported.group.name.clone(),
+                        file: unreported.file.clone(),
                         silent,
                     });
                 }
-                Err(_) => sleep(ASK_AGAIN).await,
+                Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
     }
 
     /// Returns the groups that all nodes report, and an error message for each node that did not respond.
-    async fn ask_for_rules(
+    async fn request_rules(
         &self,
         rules: &RuleManager,
         tenant: Option<&TenantId>,

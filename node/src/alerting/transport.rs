@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_told_once_when_they_last() {
+    fn persistent_rejections_are_logged_once() {
         let rejections = RejectionCounts::default();
         let warnings = |count: u32| (0..count).filter(|_| rejections.should_warn(NodeId(1))).count();
         assert_eq!(warnings(REJECTIONS_MAX - 1), 0);

@@ -134,8 +134,8 @@ async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
     let mut nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
     sleep(Duration::from_secs(10)).await;
     // Post to one node only.
-    let answer = nodes[0].post(vec![posted("Down"), PostedAlert::default()], false).await;
-    assert_eq!((answer.accepted.len(), answer.invalid.len()), (1, 1));
+    let response = nodes[0].post(vec![posted("Down"), PostedAlert::default()], false).await;
+    assert_eq!((response.accepted.len(), response.invalid.len()), (1, 1));
     assert!(
         nodes[1].inspect(|view| view.dispatcher.alerts().all_posted().count()) == 1,
         "it was there when it was accepted"

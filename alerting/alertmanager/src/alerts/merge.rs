@@ -146,7 +146,7 @@ fn merged_end(older: End, newer: End) -> End {
         (End::Resolved(one), End::Resolved(other)) => End::Resolved(one.max(other)),
         // If two replicas of a source report at different intervals, the later end is kept for the slower one. An end
         // derived from `resolve_timeout` is not kept in this way.
-        (End::ExpiresAt(asked), End::ExpiresAt(end) | End::TimesOutAt(end)) if asked > end => older,
+        (End::ExpiresAt(requested), End::ExpiresAt(end) | End::TimesOutAt(end)) if requested > end => older,
         _ => newer,
     }
 }

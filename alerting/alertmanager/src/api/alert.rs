@@ -59,12 +59,12 @@ impl Snapshot {
 
     pub(super) fn status(&self, firing: &Firing, muted_by: &[&str]) -> Status {
         let (inhibited_by, silenced_by) = (firing.inhibited_by(), self.silenced_by(firing));
-        let is_told = inhibited_by.is_empty() && silenced_by.is_empty() && muted_by.is_empty();
+        let is_notified = inhibited_by.is_empty() && silenced_by.is_empty() && muted_by.is_empty();
         Status {
             inhibited_by,
             muted_by: muted_by.iter().map(|&name| name.to_owned()).collect(),
             silenced_by,
-            state: if is_told { State::Active } else { State::Suppressed },
+            state: if is_notified { State::Active } else { State::Suppressed },
         }
     }
 

@@ -94,8 +94,8 @@ macro_rules! block {
                 use $crate::config::print::ToYamlValue as _;
                 let default = Self::default();
                 $(
-                    let is_told = $crate::config::block::block!(@always $($always)?) || !default.$key.is_zero();
-                    if is_told || !self.$key.is_zero() {
+                    let is_always_shown = $crate::config::block::block!(@always $($always)?) || !default.$key.is_zero();
+                    if is_always_shown || !self.$key.is_zero() {
                         keys.push(($crate::config::block::block!(@name $key $($named)?).to_owned(), self.$key.to_yaml_value()));
                     }
                 )*

@@ -63,7 +63,7 @@ fn every_kind_loads_and_is_complete() {
 }
 
 #[test]
-fn what_a_kind_needs_is_told_with_its_line() {
+fn a_missing_receiver_field_is_reported_with_its_line() {
     for (key, config, message) in [
         ("webhook_configs", "", "one of url or url_file must be configured"),
         ("webhook_configs", "url: 'http://a', url_file: b", "at most one of url & url_file must be configured"),
@@ -105,7 +105,7 @@ fn what_a_kind_needs_is_told_with_its_line() {
 }
 
 #[test]
-fn keys_that_do_not_exist_are_all_told() {
+fn all_unknown_keys_are_reported() {
     rejected(
         "route: {receiver: a, recever: b}\nreceivers: [{name: a, labls: {}}]\nglobal:\n  smtp: x\nx: 1",
         "yaml: unmarshal errors:\n  line 1: field recever not found in type config.plain\n  \

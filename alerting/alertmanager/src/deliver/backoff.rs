@@ -28,7 +28,7 @@ mod tests {
 
     #[test]
     fn retry_after_lengthens_the_delay_up_to_the_next_flush_and_never_shortens_it() {
-        let asked = |seconds| wait(9, Some(Duration::from_secs(seconds)), Duration::from_secs(100), 0.9).as_secs();
-        assert_eq!([0, 30, 1000].map(asked), [17, 30, 100]);
+        let requested = |seconds| wait(9, Some(Duration::from_secs(seconds)), Duration::from_secs(100), 0.9).as_secs();
+        assert_eq!([0, 30, 1000].map(requested), [17, 30, 100]);
     }
 }

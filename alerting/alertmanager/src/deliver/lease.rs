@@ -122,7 +122,7 @@ enum State {
     Held {
         claim: Claim,
         step: Step,
-        unanswered: BTreeSet<NodeId>,
+        awaited: BTreeSet<NodeId>,
         renewed_at: Duration,
     },
     /// Another node holds or is claiming the lease.
@@ -199,11 +199,11 @@ impl Lease {
                     self.claim(attempt, ctx, commands);
                 }
             }
-            State::Held { claim, step, unanswered, renewed_at } => {
-                unanswered.retain(|node| ctx.alive_peers.contains(node));
+            State::Held { claim, step, awaited, renewed_at } => {
+                awaited.retain(|node| ctx.alive_peers.contains(node));
                 let stops_waiting = ctx.alive_peers.is_empty() || self.repeats >= REPEATS_MAX;
                 match *step {
-                    Step::Requesting if unanswered.is_empty() || stops_waiting => {
+                    Step::Requesting if awaited.is_empty() || stops_waiting => {
                         *step = Step::Notifying;
                         *renewed_at = ctx.now;
                         let holds = LeaseMessage::Renew { claim: *claim, is_sending: true };
@@ -238,9 +238,9 @@ impl Lease {
     /// Records this node's claim, then asks the peers to grant it.
     fn claim(&mut self, attempt: u32, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let claim = Claim { node: self.me, flush: self.flush, attempt, config_version: ctx.config_version };
-        let unanswered = ctx.alive_peers.clone();
+        let awaited = ctx.alive_peers.clone();
         self.repeats = 0;
-        self.state = State::Held { claim, step: Step::Requesting, unanswered, renewed_at: ctx.now };
+        self.state = State::Held { claim, step: Step::Requesting, awaited, renewed_at: ctx.now };
         self.renew(ctx, commands);
         if ctx.alive_peers.is_empty() {
             self.advance(ctx, commands);
@@ -249,12 +249,12 @@ impl Lease {
 
     /// Sends a renewal to every peer, or repeats the request or result if that is still unacknowledged.
     fn renew(&self, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
-        let State::Held { claim, step, unanswered, .. } = &self.state else { return };
+        let State::Held { claim, step, awaited, .. } = &self.state else { return };
         let claim = *claim;
         let is_sending = matches!(step, Step::Notifying | Step::Saving { .. });
         commands.extend(ctx.alive_peers.iter().map(|to| {
             let message = match step {
-                Step::Requesting if unanswered.contains(to) => LeaseMessage::Request(claim),
+                Step::Requesting if awaited.contains(to) => LeaseMessage::Request(claim),
                 Step::Saving { is_elsewhere: false, .. } => LeaseMessage::Notified(claim),
                 _ => LeaseMessage::Renew { claim, is_sending },
             };
@@ -299,7 +299,7 @@ impl Lease {
         let next = order[(rank + 1) % order.len()];
         if next == self.me {
             let step = Step::BackingOff { until };
-            self.state = State::Held { claim, step, unanswered: BTreeSet::new(), renewed_at };
+            self.state = State::Held { claim, step, awaited: BTreeSet::new(), renewed_at };
             return;
         }
         let claim = Claim { node: next, ..claim };

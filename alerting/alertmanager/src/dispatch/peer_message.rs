@@ -104,7 +104,7 @@ impl Dispatcher {
     /// Handles a message from a peer.
     pub fn receive(&mut self, from: NodeId, message: PeerMessage, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
-        let mut answer = |message| commands.push(Command::Send { to: from, message });
+        let mut respond = |message| commands.push(Command::Send { to: from, message });
         match message {
             PeerMessage::Lease { key, message, entry, schedule } => {
                 self.ensure_pipeline(&key);
@@ -119,18 +119,18 @@ impl Dispatcher {
                 let read = self.settling.read.entry(from).or_default();
                 *read = if read.run == newest.run { *read } else { Read { run: newest.run, log: 0, alerts: 0 } };
                 if *read != newest || !self.settling.has_log {
-                    answer(PeerMessage::Fetch(*read));
+                    respond(PeerMessage::Fetch(*read));
                 }
             }
             PeerMessage::Fetch(after) => {
                 let nothing = Read { run: self.run, log: 0, alerts: 0 };
                 let after = if after.run == self.run { after } else { nothing };
-                answer(PeerMessage::Changes(self.changes_after(after, ctx)));
+                respond(PeerMessage::Changes(self.changes_after(after, ctx)));
                 // Without a quorum, no rules are evaluated, so a starting node would not get their alerts. Send it
                 // those that this node has.
                 if after == nothing && !ctx.as_of().has_quorum && self.has_settled(ctx) {
                     let known = self.rule_groups.keys().filter_map(|name| Some((name, self.alerts.rule_group(name)?)));
-                    known.for_each(|(name, of)| answer(PeerMessage::of_rules(name.clone(), of.clone(), ctx)));
+                    known.for_each(|(name, of)| respond(PeerMessage::of_rules(name.clone(), of.clone(), ctx)));
                 }
             }
             PeerMessage::Changes(changes) => {
@@ -140,7 +140,7 @@ impl Dispatcher {
                 changes.alerts.into_iter().for_each(|versioned| self.merge_posted(versioned, ctx));
                 self.settling.read.insert(from, changes.up_to);
                 if !changes.is_last {
-                    answer(PeerMessage::Fetch(changes.up_to));
+                    respond(PeerMessage::Fetch(changes.up_to));
                     return commands;
                 }
                 if changes.is_settled {
@@ -159,12 +159,12 @@ impl Dispatcher {
             }
             PeerMessage::Unchanged { group, as_of, digest } => {
                 if !self.confirm_rule_alerts(&group, as_of, digest, ctx) {
-                    answer(PeerMessage::FetchRules { group });
+                    respond(PeerMessage::FetchRules { group });
                 }
             }
             PeerMessage::FetchRules { group } => {
                 if let Some(group_alerts) = self.alerts.rule_group(&group) {
-                    answer(PeerMessage::of_rules(group, group_alerts.clone(), ctx));
+                    respond(PeerMessage::of_rules(group, group_alerts.clone(), ctx));
                 }
             }
         }

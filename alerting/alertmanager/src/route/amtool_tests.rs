@@ -72,7 +72,7 @@ fn config(random: &mut Random) -> String {
     format!("receivers:\n{names}route:\n  receiver: r0\n  routes:\n{tree}")
 }
 
-fn answer_of_amtool(file: &Path, labels: &[(&str, &str)]) -> String {
+fn output_of_amtool(file: &Path, labels: &[(&str, &str)]) -> String {
     let pairs = labels.iter().map(|(name, value)| format!("{name}={value}"));
     let output = Command::new("amtool")
         .args(["config", "routes", "test"])
@@ -98,7 +98,7 @@ fn alerts_go_where_the_alertmanager_sends_them() {
         let tree = Tree::new(&Config::parse(&text, Path::new(""), Grammar::Either).unwrap().route);
         for _ in 0..alerts {
             let labels = NAMES.map(|name| (name, random.one_of(&VALUES)));
-            let expected = answer_of_amtool(&file, &labels);
+            let expected = output_of_amtool(&file, &labels);
             let found: Vec<&str> =
                 tree.find(&LabelSet::from_pairs(labels)).iter().map(|node| &*node.receiver).collect();
             assert_eq!(found.join(","), expected, "seed {seed}, {labels:?} in\n{text}");

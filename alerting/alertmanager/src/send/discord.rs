@@ -47,7 +47,7 @@ mod tests {
         let receiver = format!("discord_configs: [{{webhook_url: '{URL}', title: T, message: M, username: U}}]");
         for (firing, color) in [(1, RED), (0, GREEN)] {
             let sent = test_context().send_to(&receiver, &message(firing), &[(204, "")]).await;
-            assert_eq!(sent.asked, [format!("POST {URL}")]);
+            assert_eq!(sent.requested, [format!("POST {URL}")]);
             let embeds = json!([{ "title": "T", "description": "M", "color": color }]);
             assert_eq!(sent.bodies, [json!({ "content": "", "username": "U", "embeds": embeds })]);
             assert_eq!(sent.send_result, SendResult::accepted());

@@ -56,7 +56,7 @@ mod tests {
         {
             let receiver = format!("incidentio_configs: [{{url: '{URL}', {key}}}]");
             let sent = test_context.send_to(&receiver, &message(1), &[(202, r#"{"status": "success"}"#)]).await;
-            assert_eq!(sent.asked, [format!("POST {URL}")]);
+            assert_eq!(sent.requested, [format!("POST {URL}")]);
             assert_eq!(sent.header(0, "authorization"), header);
             assert_eq!(sent.bodies[0]["version"], "1");
             assert_eq!(sent.send_result, SendResult::accepted());

@@ -116,7 +116,7 @@ mod tests {
     async fn body(keys: &str) -> Value {
         let receiver = format!("mattermost_configs: [{{webhook_url: '{URL}', {OWN}, {keys}}}]");
         let mut sent = test_context().send_to(&receiver, &message(1), &[(200, "ok")]).await;
-        assert_eq!((sent.asked, sent.send_result), (vec![format!("POST {URL}")], SendResult::accepted()));
+        assert_eq!((sent.requested, sent.send_result), (vec![format!("POST {URL}")], SendResult::accepted()));
         sent.bodies.remove(0)
     }
 

@@ -101,7 +101,7 @@ mod tests {
         let receiver = format!("msteams_configs: [{{webhook_url: '{URL}', title: T, summary: S, text: X}}]");
         for (firing, color) in [(1, "8C1A1A"), (0, "2DC72D")] {
             let sent = test_context().send_to(&receiver, &message(firing), &[(200, "1")]).await;
-            assert_eq!(sent.asked, [format!("POST {URL}")]);
+            assert_eq!(sent.requested, [format!("POST {URL}")]);
             let card = json!({
                 "@context": "http://schema.org/extensions", "type": "MessageCard",
                 "title": "T", "summary": "S", "text": "X", "themeColor": color,

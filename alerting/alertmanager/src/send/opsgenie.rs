@@ -107,7 +107,7 @@ mod tests {
                         responders: [{type: teams, name: 'x,y'}, {type: user, username: u}], priority: P1, details: {job: all}}]";
         let sent =
             test_context().send_to(receiver, &message(1), &[(202, r#"{"result": "Request will be processed"}"#)]).await;
-        assert_eq!(sent.asked, ["POST https://api.opsgenie.com/v2/alerts"]);
+        assert_eq!(sent.requested, ["POST https://api.opsgenie.com/v2/alerts"]);
         assert_eq!(sent.header(0, "authorization"), "GenieKey K");
         let responders = json!([
             { "name": "x", "type": "team" }, { "name": "y", "type": "team" }, { "username": "u", "type": "user" }
@@ -124,19 +124,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_open_alert_gets_new_texts_where_that_is_asked_for() {
+    async fn an_open_alert_gets_new_texts_if_updates_are_enabled() {
         let receiver = "opsgenie_configs: [{api_key: K, message: M, description: D, update_alerts: true}]";
         let sent = test_context().send_to(receiver, &message(1), &[(202, "")]).await;
         let update =
             |part: &str| format!("PUT https://api.opsgenie.com/v2/alerts/{INCIDENT}/{part}?identifierType=alias");
-        assert_eq!(sent.asked[1..], [update("message"), update("description")]);
+        assert_eq!(sent.requested[1..], [update("message"), update("description")]);
         assert_eq!(sent.bodies[1..], [json!({ "message": "M" }), json!({ "description": "D" })]);
         let keys = [0, 1, 2].map(|request| sent.header(request, "idempotency-key"));
         assert_eq!(keys, ["key", "key-message", "key-description"]);
     }
 
     #[tokio::test]
-    async fn after_a_failure_nothing_more_is_asked() {
+    async fn no_request_follows_a_failure() {
         let receiver = "opsgenie_configs: [{api_key: K, update_alerts: true}]";
         let sent = test_context().send_to(receiver, &message(1), &[(202, ""), (429, "")]).await;
         assert_eq!(sent.requests.len(), 2);
@@ -148,7 +148,7 @@ mod tests {
         let receiver = "opsgenie_configs: [{api_key: K, source: S, api_url: 'https://api.eu.opsgenie.com/x?a=b'}]";
         let sent = test_context().send_to(receiver, &message(0), &[(202, "")]).await;
         let url = format!("https://api.eu.opsgenie.com/x/v2/alerts/{INCIDENT}/close?a=b&identifierType=alias");
-        assert_eq!(sent.asked, [format!("POST {url}")]);
+        assert_eq!(sent.requested, [format!("POST {url}")]);
         assert_eq!(sent.bodies, [json!({ "source": "S" })]);
     }
 }

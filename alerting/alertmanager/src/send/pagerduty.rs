@@ -140,7 +140,7 @@ mod tests {
         for (firing, action) in [(1, "trigger"), (0, "resolve")] {
             let accepted = r#"{"status": "success", "message": "Event processed"}"#;
             let sent = test_context().send_to(&receiver, &message(firing), &[(202, accepted)]).await;
-            assert_eq!(sent.asked, ["POST https://events.pagerduty.com/v2/enqueue"]);
+            assert_eq!(sent.requested, ["POST https://events.pagerduty.com/v2/enqueue"]);
             let payload = json!({
                 "summary": "D", "source": "C", "severity": "warning", "class": "K", "custom_details": details(),
             });
@@ -158,7 +158,7 @@ mod tests {
         let receiver = format!("pagerduty_configs: [{{service_key: S, {TEXTS}, {DETAILS}}}]");
         for (firing, action) in [(1, "trigger"), (0, "resolve")] {
             let sent = test_context().send_to(&receiver, &message(firing), &[(200, "")]).await;
-            assert_eq!(sent.asked, [format!("POST {V1}")]);
+            assert_eq!(sent.requested, [format!("POST {V1}")]);
             let mut event = json!({
                 "service_key": "S", "event_type": action, "incident_key": INCIDENT, "description": "D",
                 "details": details(),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_many_events_are_told_later() {
+    async fn rate_limited_events_are_retried() {
         for (key, status, reason, again) in [
             ("routing_key", 429, FailureReason::RateLimited, true),
             ("routing_key", 403, FailureReason::AuthError, false),

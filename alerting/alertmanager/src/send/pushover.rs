@@ -58,7 +58,7 @@ mod tests {
     use crate::send::testing::{SentRequests, message, test_context};
 
     /// Returns the query parameters, except the token and the user.
-    fn asked(sent: &SentRequests) -> String {
+    fn requested(sent: &SentRequests) -> String {
         let uri = &sent.requests[0].uri;
         let pairs = form_urlencoded::parse(uri.query().unwrap().as_bytes());
         let pairs = pairs.filter(|(name, _)| name != "token" && name != "user");
@@ -80,8 +80,8 @@ mod tests {
         ] {
             let receiver = format!("pushover_configs: [{{token: K, user_key: U, {keys}, {more}}}]");
             let sent = test_context().send_to(&receiver, &message(firing), &[(200, r#"{"status": 1}"#)]).await;
-            assert!(sent.asked[0].starts_with(&format!("POST {API}?token=K&user=U&")), "{:?}", sent.asked);
-            assert_eq!((asked(&sent), sent.send_result), (expected.to_owned(), SendResult::accepted()));
+            assert!(sent.requested[0].starts_with(&format!("POST {API}?token=K&user=U&")), "{:?}", sent.requested);
+            assert_eq!((requested(&sent), sent.send_result), (expected.to_owned(), SendResult::accepted()));
         }
     }
 

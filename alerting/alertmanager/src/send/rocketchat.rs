@@ -86,7 +86,7 @@ mod tests {
                     actions: [{type: other, text: Go, url: G}]";
         let receiver = format!("rocketchat_configs: [{{token: K, token_id: U, {keys}}}]");
         let sent = test_context().send_to(&receiver, &message(1), &[(200, r#"{"success": true}"#)]).await;
-        assert_eq!(sent.asked, ["POST https://chat.example/x/api/v1/chat.postMessage"]);
+        assert_eq!(sent.requested, ["POST https://chat.example/x/api/v1/chat.postMessage"]);
         assert_eq!((sent.header(0, "x-auth-token"), sent.header(0, "x-user-id")), ("K", "U"));
         let attachment = json!({
             "title": "T", "title_link": "L", "text": "X", "color": "red",

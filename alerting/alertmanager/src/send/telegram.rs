@@ -89,7 +89,7 @@ mod tests {
         ] {
             let receiver = format!("telegram_configs: [{{bot_token: '1:A', chat_id: -5, message: M, {keys}}}]");
             let sent = test_context().send_to(&receiver, &message(1), &[(200, accepted)]).await;
-            assert_eq!(sent.asked, ["POST https://api.telegram.org/bot1:A/sendMessage"]);
+            assert_eq!(sent.requested, ["POST https://api.telegram.org/bot1:A/sendMessage"]);
             let mut body = json!({ "chat_id": -5, "text": "M", "disable_web_page_preview": true });
             body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             assert_eq!(sent.bodies, [body]);
@@ -137,7 +137,7 @@ mod tests {
         test_context.files.write("/chat", " 42\n");
         let receiver = "telegram_configs: [{bot_token_file: /token, chat_id_file: /chat, message: M}]";
         let sent = test_context.send_to(receiver, &message(1), &[(200, "{}")]).await;
-        assert_eq!(sent.asked, ["POST https://api.telegram.org/bot2:B/sendMessage"]);
+        assert_eq!(sent.requested, ["POST https://api.telegram.org/bot2:B/sendMessage"]);
         assert_eq!(sent.bodies[0]["chat_id"], 42);
     }
 }

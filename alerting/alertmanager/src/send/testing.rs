@@ -102,7 +102,7 @@ pub(super) const INCIDENT: &str = "af94c9e8f6a3043625e36c6f472fe6be85ac23a911718
 struct LoopbackService {
     service: Box<dyn Service>,
     to: Url,
-    asked: Arc<Mutex<Vec<String>>>,
+    requested: Arc<Mutex<Vec<String>>>,
 }
 
 #[async_trait::async_trait]
@@ -127,7 +127,7 @@ impl Service for LoopbackService {
         let mut requests = self.service.next(renderer, responses)?;
         for request in &mut requests {
             let url = Url::parse(request.url.expose()).unwrap();
-            self.asked.lock().push(format!("{} {url}", request.method));
+            self.requested.lock().push(format!("{} {url}", request.method));
             let mut to = self.to.clone();
             to.set_path(url.path());
             to.set_query(url.query());
@@ -141,7 +141,7 @@ impl Service for LoopbackService {
 #[derive(Debug)]
 pub(super) struct SentRequests {
     /// The method and URL of each request, before it was redirected to loopback.
-    pub(super) asked: Vec<String>,
+    pub(super) requested: Vec<String>,
     pub(super) requests: Vec<Parts>,
     pub(super) bodies: Vec<Json>,
     /// The request bodies as raw strings.
@@ -177,13 +177,13 @@ impl TestContext {
         .await;
         let integration = integration(receiver);
         let (service, timeout) = service(&integration, &self.options).unwrap();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let rerouted = LoopbackService { service, to: server.url("/"), asked: asked.clone() };
+        let requested = Arc::new(Mutex::new(Vec::new()));
+        let rerouted = LoopbackService { service, to: server.url("/"), requested: requested.clone() };
         let context = SenderContext::new(integration.kind(), &Arc::new(Templates::default()), &self.options);
         let client = client(integration.http(), &self.options).unwrap();
         let send_result = HttpSender::new(Box::new(rerouted), client, timeout, context).send(message).await;
-        let (asked, texts) = (asked.lock().clone(), texts.lock().clone());
+        let (requested, texts) = (requested.lock().clone(), texts.lock().clone());
         let bodies = texts.iter().map(|text| serde_json::from_str(text).unwrap_or_default()).collect();
-        SentRequests { asked, requests: server.requests(), bodies, texts, send_result }
+        SentRequests { requested, requests: server.requests(), bodies, texts, send_result }
     }
 }

@@ -48,7 +48,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_incident_is_opened_and_closed() {
-        for (kind, firing, told_kind) in [
+        for (kind, firing, message_type) in [
             ("WARNING", 1, "WARNING"),
             ("warning", 1, "CRITICAL"),
             ("ACKNOWLEDGEMENT", 1, "CRITICAL"),
@@ -59,9 +59,9 @@ mod tests {
                 format!("victorops_configs: [{{api_key: K, routing_key: R, message_type: {kind}, {texts}}}]");
             let sent = test_context().send_to(&receiver, &message(firing), &[(200, r#"{"result": "success"}"#)]).await;
             let url = "https://alert.victorops.com/integrations/generic/20131114/alert/K/R";
-            assert_eq!(sent.asked, [format!("POST {url}")]);
+            assert_eq!(sent.requested, [format!("POST {url}")]);
             let body = json!({
-                "message_type": told_kind, "state_message": "S", "entity_display_name": "E", "monitoring_tool": "M", "Team": "a",
+                "message_type": message_type, "state_message": "S", "entity_display_name": "E", "monitoring_tool": "M", "Team": "a",
                 "entity_id": "af94c9e8f6a3043625e36c6f472fe6be85ac23a9117184ee4cb7b4ad7401a47e",
             });
             assert_eq!(sent.bodies, [body]);
@@ -73,7 +73,7 @@ mod tests {
     async fn errors_do_not_name_the_keys() {
         let receiver = "victorops_configs: [{api_key: hidden, routing_key: 'my team'}]";
         let sent = test_context().send_to(receiver, &message(1), &[(404, "nothing at /alert/hidden/my%20team")]).await;
-        assert!(sent.asked[0].ends_with("/alert/hidden/my%20team"), "{:?}", sent.asked);
+        assert!(sent.requested[0].ends_with("/alert/hidden/my%20team"), "{:?}", sent.requested);
         let text = &sent.send_result.failure().unwrap().message;
         assert!(!text.contains("hidden"), "{text}");
     }

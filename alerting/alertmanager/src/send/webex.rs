@@ -35,7 +35,7 @@ mod tests {
         let token = "http_config: {authorization: {credentials: token}}";
         let receiver = format!("webex_configs: [{{room_id: R, message: '{}', {token}}}]", "ä".repeat(5000));
         let sent = test_context().send_to(&receiver, &message(1), &[(200, r#"{"id": "1"}"#)]).await;
-        assert_eq!(sent.asked, ["POST https://webexapis.com/v1/messages"]);
+        assert_eq!(sent.requested, ["POST https://webexapis.com/v1/messages"]);
         assert_eq!(sent.header(0, "authorization"), "Bearer token");
         let body = &sent.bodies[0];
         assert_eq!((&body["roomId"], body["markdown"].as_str().unwrap().len()), (&json!("R"), 7439));

@@ -30,7 +30,7 @@ mod tests {
     async fn it_gets_the_data_of_templates() {
         let mut sent =
             test_context().send_to("webhook_configs: [{url: 'http://a/b?c=d'}]", &message(1), &[(200, "")]).await;
-        assert_eq!(sent.asked, ["POST http://a/b?c=d"]);
+        assert_eq!(sent.requested, ["POST http://a/b?c=d"]);
         let body = &mut sent.bodies[0];
         let alerts: Vec<_> = body["alerts"].take().as_array().unwrap().iter().map(|it| it["status"].clone()).collect();
         assert_eq!(alerts, ["firing", "resolved"]);
@@ -63,6 +63,6 @@ mod tests {
         let url = "http://a/{{ .GroupLabels.alertname }}";
         let sent =
             test_context().send_to(&format!("webhook_configs: [{{url: '{url}'}}]"), &message(1), &[(200, "")]).await;
-        assert_eq!(sent.asked, ["POST http://a/Down"]);
+        assert_eq!(sent.requested, ["POST http://a/Down"]);
     }
 }

@@ -146,7 +146,7 @@ mod tests {
                 format!("GET {api}/gettoken?corpid=C&corpsecret=S"),
                 format!("POST {api}/message/send?access_token=T"),
             ];
-            assert_eq!(sent.asked, urls);
+            assert_eq!(sent.requested, urls);
             let body = json!({
                 "touser": "U", "agentid": "7", "msgtype": kind, kind: { "content": "M" }, "safe": "0",
             });
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answer_says_more_than_its_status() {
+    async fn an_error_in_the_response_body_overrides_its_status() {
         let error = |code: i64| format!(r#"{{"errcode": {code}, "errmsg": "why"}}"#);
         for (status, code, again) in
             [(200, 40_003, false), (200, 42_001, true), (200, -1, true), (404, 0, true), (502, 0, true)]
@@ -171,7 +171,7 @@ mod tests {
     }
 
     /// Returns the paths that `service` requests when it is given these responses.
-    fn asked(service: &WechatClient, at: TimestampMs, responses: &[(u16, &str)]) -> Vec<String> {
+    fn requested(service: &WechatClient, at: TimestampMs, responses: &[(u16, &str)]) -> Vec<String> {
         let test_context = test_context();
         let context = SenderContext::new("wechat", &Arc::new(Templates::default()), &test_context.options);
         let message = crate::send::Message { now: at, ..message(1) };
@@ -189,17 +189,17 @@ mod tests {
         let config = Wechat { api_secret: Secret::new("S"), corp_id: "C".to_owned(), ..Wechat::default() };
         let url = crate::config::Url::parse("https://qyapi.weixin.qq.com/cgi-bin/").unwrap();
         let service = WechatClient::new(&Wechat { api_url: Some(url), ..config });
-        assert_eq!(asked(&service, 0, &[TOKEN, OK]), ["gettoken", "message"]);
-        assert_eq!(asked(&service, 7_199_000, &[OK]), ["message"]);
-        assert_eq!(asked(&service, 7_200_000, &[TOKEN, OK]), ["gettoken", "message"]);
+        assert_eq!(requested(&service, 0, &[TOKEN, OK]), ["gettoken", "message"]);
+        assert_eq!(requested(&service, 7_199_000, &[OK]), ["message"]);
+        assert_eq!(requested(&service, 7_200_000, &[TOKEN, OK]), ["gettoken", "message"]);
         let is_over = (200, r#"{"errcode": 42001, "errmsg": "access_token expired"}"#);
-        assert_eq!(asked(&service, 7_300_000, &[is_over, TOKEN, OK]), ["message", "gettoken", "message"]);
-        assert_eq!(asked(&service, 7_300_000, &[is_over, TOKEN, is_over]), ["message", "gettoken", "message"]);
+        assert_eq!(requested(&service, 7_300_000, &[is_over, TOKEN, OK]), ["message", "gettoken", "message"]);
+        assert_eq!(requested(&service, 7_300_000, &[is_over, TOKEN, is_over]), ["message", "gettoken", "message"]);
     }
 
     #[tokio::test]
     async fn a_server_that_always_returns_a_token_causes_no_loop() {
         let sent = test_context().send_to(RECEIVER, &message(1), &[TOKEN]).await;
-        assert_eq!(sent.asked.len(), REQUESTS_MAX);
+        assert_eq!(sent.requested.len(), REQUESTS_MAX);
     }
 }

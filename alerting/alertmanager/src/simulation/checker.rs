@@ -127,7 +127,7 @@ fn notified_twice(view: &View<'_>) -> Vec<String> {
         // If an attempt got no response, the receiver may have the firing alert and must be sent its resolution.
         let may_believe = |alert: &usize| {
             believed.contains(alert)
-                || view.is_unanswered(*alert, ended.get(alert).copied().unwrap_or(0)..notification.begun_at)
+                || view.has_unknown_outcome(*alert, ended.get(alert).copied().unwrap_or(0)..notification.begun_at)
         };
         let has_news = notification.firing.iter().any(is_news) || notification.resolved.keys().any(may_believe);
         let is_repeat = notification.at - last_at > REPEAT_INTERVAL / 2;

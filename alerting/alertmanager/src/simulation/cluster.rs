@@ -43,7 +43,7 @@ pub(super) enum Scheduled {
     },
     /// A request arrives at the receiver.
     Received(ReceivedNotification),
-    Answered {
+    Responded {
         node: NodeId,
         run: u64,
         key: LogKey,
@@ -331,7 +331,7 @@ impl Cluster {
     pub(super) fn carry_out(&mut self, due: Scheduled) {
         let of = match &due {
             Scheduled::PeerMessage { to: node, .. }
-            | Scheduled::Answered { node, .. }
+            | Scheduled::Responded { node, .. }
             | Scheduled::Saved { node, .. }
             | Scheduled::Reloads(node) => Some(*node),
             Scheduled::Received(_) | Scheduled::Starts { .. } | Scheduled::Evaluated { .. } => None,
@@ -351,7 +351,7 @@ impl Cluster {
             }
             Scheduled::PeerMessage { .. } => {}
             Scheduled::Received(notification) => self.received(notification),
-            Scheduled::Answered { node, run, key, attempt, send_result }
+            Scheduled::Responded { node, run, key, attempt, send_result }
                 if self.runs[&node] == run && self.nodes.contains_key(&node) =>
             {
                 self.send_attempts[attempt].has_failed =
@@ -360,7 +360,7 @@ impl Cluster {
                 self.trace.record(self.now, || format!("node {node}: attempt {attempt} ends {send_result:?}"));
                 let jitter = self.rng.f64();
                 self.act(node, |it, ctx| it.dispatcher.attempted(&key, send_result, jitter, ctx));
-                self.plant_after_answer(node, &key);
+                self.plant_after_response(node, &key);
             }
             Scheduled::Saved { node, run, key } if self.runs[&node] == run => {
                 self.act(node, |it, ctx| {
@@ -368,7 +368,7 @@ impl Cluster {
                     it.dispatcher.saved(&key, ctx)
                 });
             }
-            Scheduled::Answered { .. } | Scheduled::Saved { .. } => {}
+            Scheduled::Responded { .. } | Scheduled::Saved { .. } => {}
             Scheduled::Starts { node, disk, was_at_work } => {
                 self.start(node, disk);
                 // This node and the others were up at different times, which has the same effect as a network
@@ -424,8 +424,8 @@ impl Cluster {
         for command in commands {
             match command {
                 Command::Send { to, message } => {
-                    if let Some(answer) = self.planted_answer(node, &message) {
-                        self.act(node, |it, ctx| it.dispatcher.receive(to, answer, ctx));
+                    if let Some(response) = self.planted_response(node, &message) {
+                        self.act(node, |it, ctx| it.dispatcher.receive(to, response, ctx));
                     } else {
                         self.post(node, to, message);
                     }

@@ -25,7 +25,7 @@ pub(super) enum Fault {
     /// The log entry with the later time wins.
     ClockInsteadOfNumber,
     /// A node sends as soon as it is its turn, without asking its peers.
-    ClaimWithoutAsking,
+    ClaimWithoutRequest,
     /// Peers get the log entry without its alerts, so they do not send the resolutions if the sending node is gone.
     EndKnownToSenderAlone,
     /// A notification reaches the disk and the peers only after the receiver has responded.
@@ -64,7 +64,7 @@ pub(super) const ALL: [(Fault, PlanOfSeed, u64); 18] = [
     (AlertsNotFetched, Plan::faulty, 6),
     (DecisionNotRenewed, Plan::faulty, 9),
     (ClockInsteadOfNumber, Plan::faulty, 75),
-    (ClaimWithoutAsking, Plan::faulty, 11),
+    (ClaimWithoutRequest, Plan::faulty, 11),
     (EndKnownToSenderAlone, Plan::faulty, 0),
     (LoggedAfterSending, Plan::faulty, 32),
     (RepeatsCountedFromFirst, Plan::healthy, 0),
@@ -129,17 +129,17 @@ impl Cluster {
     }
 
     /// Returns a forged response that a node receives immediately, instead of sending its request.
-    pub(super) fn planted_answer(&mut self, node: NodeId, asked: &PeerMessage) -> Option<PeerMessage> {
-        let PeerMessage::Lease { key, message: LeaseMessage::Request(claim), .. } = asked else { return None };
+    pub(super) fn planted_response(&mut self, node: NodeId, requested: &PeerMessage) -> Option<PeerMessage> {
+        let PeerMessage::Lease { key, message: LeaseMessage::Request(claim), .. } = requested else { return None };
         if self.fault == Some(ObjectionsIgnored) {
             self.planted.claims.insert((node, key.clone()), *claim);
         }
-        let answer =
+        let response =
             PeerMessage::Lease { key: key.clone(), message: LeaseMessage::Grant(*claim), entry: None, schedule: None };
-        (self.fault == Some(ClaimWithoutAsking)).then_some(answer)
+        (self.fault == Some(ClaimWithoutRequest)).then_some(response)
     }
 
-    pub(super) fn plant_after_answer(&mut self, node: NodeId, key: &LogKey) {
+    pub(super) fn plant_after_response(&mut self, node: NodeId, key: &LogKey) {
         let Some(node) = self.nodes.get_mut(&node).filter(|_| self.fault == Some(RepeatsCountedFromFirst)) else {
             return;
         };

@@ -128,7 +128,7 @@ impl Cluster {
             self.later(at, Scheduled::Received(notification));
         }
         let (run, attempt) = (self.runs[&node], self.send_attempts.len() - 1);
-        self.later(self.now + takes, Scheduled::Answered { node, run, key: key.clone(), attempt, send_result });
+        self.later(self.now + takes, Scheduled::Responded { node, run, key: key.clone(), attempt, send_result });
     }
 }
 

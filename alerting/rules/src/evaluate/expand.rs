@@ -88,7 +88,7 @@ impl<'a> TemplateExpander<'a> {
                     self.template_error.get_or_insert(template_error);
                     return text;
                 }
-                Err(Stop::Unanswered(query)) => {
+                Err(Stop::NeedsQuery(query)) => {
                     let result = match self.query_results.count() {
                         QUERIES_MAX.. => {
                             Err(format!("templates may run at most {QUERIES_MAX} queries in one evaluation"))

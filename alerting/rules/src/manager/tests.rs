@@ -217,7 +217,7 @@ async fn alerts_fire_on_while_an_evaluation_lasts_or_fails() {
     bench.pass(10).await;
     let slot_of = || bench.notified.0.lock().last().unwrap().slot;
     let before = slot_of();
-    bench.store.answer(Duration::from_secs(25), None);
+    bench.store.respond(Duration::from_secs(25), None);
     bench.pass(30).await;
     assert!(bench.notified()[0].1 && slot_of() >= before + 20_000, "nobody takes it for over");
     assert_eq!(bench.metric("prometheus_rule_group_iterations_missed_total"), Some(1.0));
@@ -227,7 +227,7 @@ async fn alerts_fire_on_while_an_evaluation_lasts_or_fails() {
         is_newest.contains(&true) && is_newest.contains(&false),
         "what is said meanwhile may be old: {is_newest:?}"
     );
-    bench.store.answer(Duration::ZERO, Some("a node is lost"));
+    bench.store.respond(Duration::ZERO, Some("a node is lost"));
     bench.pass(70).await;
     assert!(bench.notified()[0].1 && !bench.has_ended("ALERTS"));
     assert!(bench.metric("prometheus_rule_evaluation_failures_total") >= Some(3.0));
@@ -269,7 +269,7 @@ async fn a_former_leader_sends_no_alerts_of_its_group() {
     let bench = Bench::new();
     bench.apply("{alert: A, expr: up}").await;
     bench.pass(10).await;
-    bench.store.answer(Duration::from_secs(60), None);
+    bench.store.respond(Duration::from_secs(60), None);
     bench.pass(15).await;
     bench.leadership.is_leader.store(false, Ordering::SeqCst);
     bench.leadership.changes.send_modify(|count| *count += 1);
@@ -287,11 +287,11 @@ async fn another_node_ends_no_series_while_its_rules_fail() {
     for is_leader in [false, true] {
         bench.leadership.is_leader.store(is_leader, Ordering::SeqCst);
         bench.leadership.changes.send_modify(|count| *count += 1);
-        bench.store.answer(Duration::ZERO, Some("a node is lost"));
+        bench.store.respond(Duration::ZERO, Some("a node is lost"));
         bench.pass(15).await;
     }
     assert!(bench.samples("r") > 0 && !bench.has_ended("r"), "{:?}", bench.store.written("r"));
-    bench.store.answer(Duration::ZERO, None);
+    bench.store.respond(Duration::ZERO, None);
     bench.pass(10).await;
     assert!(!bench.has_ended("r"));
 }
@@ -299,7 +299,7 @@ async fn another_node_ends_no_series_while_its_rules_fail() {
 #[tokio::test(start_paused = true)]
 async fn rules_that_read_nothing_of_each_other_are_evaluated_side_by_side() {
     let bench = Bench::new();
-    bench.store.answer(Duration::from_secs(1), None);
+    bench.store.respond(Duration::from_secs(1), None);
     bench.apply("{record: a, expr: up}, {record: b, expr: up}, {record: c, expr: up}, {record: d, expr: c}").await;
     bench.pass(15).await;
     let took = bench.manager.evaluated_here()[0].status.evaluation_time;
@@ -374,7 +374,7 @@ async fn leadership_that_went_and_came_back_within_a_slot_is_noticed() {
 async fn nothing_is_written_or_sent_that_is_not_in_the_log() {
     let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
-    log.fail_after(0, WriteError::Unanswered("no majority".to_owned()));
+    log.fail_after(0, WriteError::UnknownOutcome("no majority".to_owned()));
     bench.apply("{alert: A, expr: up}, {record: r, expr: up}").await;
     bench.pass(25).await;
     assert_eq!((bench.notified(), bench.samples("r")), (vec![], 0));

@@ -105,7 +105,7 @@ impl<'a> Runner<'a> {
                 self.at = Some(position);
                 Stop::Failed(format!("error calling {name}: {message}"))
             }
-            unanswered => unanswered,
+            needs_query => needs_query,
         })
     }
 

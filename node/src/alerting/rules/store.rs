@@ -84,8 +84,8 @@ impl Store for ClusterStore {
         Box::pin(async move {
             let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
             let matcher_sets = vec![matchers];
-            let asked = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
-            let found = self.node.newest(asked).await.map_err(|error| error.to_string())?;
+            let request = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
+            let found = self.node.newest(request).await.map_err(|error| error.to_string())?;
             let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
                 labels,
                 ts: newest.ts,

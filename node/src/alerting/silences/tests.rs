@@ -62,7 +62,7 @@ fn comments(silences: &ClusterSilences) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_answered_is_there_after_a_restart_until_its_retention_is_over() {
+async fn an_acknowledged_silence_survives_a_restart_until_its_retention_ends() {
     let dir = tempfile::tempdir().unwrap();
     let clock = Arc::new(ManualClock::at(NOW_MS));
     let of = |node: &RaftNode| {

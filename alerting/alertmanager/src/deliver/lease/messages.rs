@@ -25,11 +25,11 @@ impl Lease {
                 };
                 commands.push(Command::Send { to: from, message });
             }
-            LeaseMessage::Grant(asked) => {
-                if let State::Held { claim, unanswered, .. } = &mut self.state
-                    && *claim == asked
+            LeaseMessage::Grant(requested) => {
+                if let State::Held { claim, awaited, .. } = &mut self.state
+                    && *claim == requested
                 {
-                    unanswered.remove(&from);
+                    awaited.remove(&from);
                 }
             }
             LeaseMessage::Deny { claim, is_sending } | LeaseMessage::Renew { claim, is_sending } => {
@@ -108,7 +108,7 @@ impl Lease {
         }
         self.flush = self.flush.max(claim.flush);
         let renewed_at = ctx.now;
-        self.state = State::Held { claim, step: Step::BackingOff { until }, unanswered: BTreeSet::new(), renewed_at };
+        self.state = State::Held { claim, step: Step::BackingOff { until }, awaited: BTreeSet::new(), renewed_at };
         self.renew(ctx, commands);
     }
 }

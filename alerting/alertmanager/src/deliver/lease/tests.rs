@@ -17,7 +17,7 @@ struct Cluster {
     ending: BTreeSet<NodeId>,
     post: VecDeque<(NodeId, NodeId, LeaseMessage)>,
     /// The duration and outcome of each upcoming attempt. If this is empty, attempts succeed immediately.
-    answers: VecDeque<(u64, Outcome)>,
+    responses: VecDeque<(u64, Outcome)>,
     in_flight: Vec<(u64, NodeId, Outcome)>,
     /// The attempts made, each as `TIME NODE ATTEMPT` with the time in seconds.
     attempts: Vec<String>,
@@ -35,15 +35,18 @@ impl Cluster {
             hung: BTreeSet::new(),
             ending: BTreeSet::new(),
             post: VecDeque::new(),
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             in_flight: Vec::new(),
             attempts: Vec::new(),
             messages: 0,
         }
     }
 
-    fn answering(nodes: u64, answers: impl IntoIterator<Item = (u64, Outcome)>) -> Self {
-        Self { answers: answers.into_iter().map(|(seconds, it)| (seconds * 1000, it)).collect(), ..Self::new(nodes) }
+    fn responding(nodes: u64, responses: impl IntoIterator<Item = (u64, Outcome)>) -> Self {
+        Self {
+            responses: responses.into_iter().map(|(seconds, it)| (seconds * 1000, it)).collect(),
+            ..Self::new(nodes)
+        }
     }
 
     fn node(&self, name: char) -> NodeId {
@@ -64,7 +67,7 @@ impl Cluster {
                 Command::Attempt(claim) => {
                     let name = self.names.iter().position(|it| *it == node).unwrap() as u8 + b'A';
                     self.attempts.push(format!("{} {}{}", self.now_ms as f64 / 1000.0, name as char, claim.attempt));
-                    let (takes_ms, outcome) = self.answers.pop_front().unwrap_or((0, Outcome::Notified));
+                    let (takes_ms, outcome) = self.responses.pop_front().unwrap_or((0, Outcome::Notified));
                     self.in_flight.push((self.now_ms + takes_ms, node, outcome));
                 }
             }
@@ -130,7 +133,7 @@ fn of_several_nodes_the_first_one_sends() {
 
 #[test]
 fn nobody_begins_while_another_sends_and_no_flush_cuts_it() {
-    let mut cluster = Cluster::answering(3, [(25, Outcome::Notified)]);
+    let mut cluster = Cluster::responding(3, [(25, Outcome::Notified)]);
     cluster.flush(1);
     cluster.run(10);
     cluster.flush(2);
@@ -143,7 +146,7 @@ fn nobody_begins_while_another_sends_and_no_flush_cuts_it() {
 #[test]
 fn a_failed_attempt_transfers_the_lease_and_all_wait_for_it() {
     let later = |seconds| (0, Outcome::Later(Duration::from_secs(seconds)));
-    let mut cluster = Cluster::answering(3, [later(1), later(30), later(1)]);
+    let mut cluster = Cluster::responding(3, [later(1), later(30), later(1)]);
     cluster.flush(1);
     cluster.run(60);
     assert_eq!(cluster.attempts(), "0.1 A1, 1.4 B2, 31.7 C3, 33 A4");
@@ -152,7 +155,7 @@ fn a_failed_attempt_transfers_the_lease_and_all_wait_for_it() {
 
 #[test]
 fn a_node_alone_tries_again_itself() {
-    let mut cluster = Cluster::answering(1, [(0, Outcome::Later(Duration::from_secs(2)))]);
+    let mut cluster = Cluster::responding(1, [(0, Outcome::Later(Duration::from_secs(2)))]);
     cluster.flush(1);
     cluster.run(10);
     assert_eq!(cluster.attempts(), "0 A1, 2.1 A2");
@@ -160,7 +163,7 @@ fn a_node_alone_tries_again_itself() {
 
 #[test]
 fn a_refusal_ends_the_flush_everywhere_and_the_next_one_decides_anew() {
-    let mut cluster = Cluster::answering(3, [(0, Outcome::Rejected)]);
+    let mut cluster = Cluster::responding(3, [(0, Outcome::Rejected)]);
     cluster.flush(1);
     cluster.run(30);
     assert_eq!(cluster.attempts(), "0.1 A1");
@@ -171,7 +174,7 @@ fn a_refusal_ends_the_flush_everywhere_and_the_next_one_decides_anew() {
 
 #[test]
 fn after_the_sender_has_died_the_next_one_waits_for_three_seconds_of_silence() {
-    let mut cluster = Cluster::answering(3, [(20, Outcome::Notified)]);
+    let mut cluster = Cluster::responding(3, [(20, Outcome::Notified)]);
     cluster.flush(1);
     cluster.run(10);
     let sender = cluster.node('A');
@@ -181,7 +184,7 @@ fn after_the_sender_has_died_the_next_one_waits_for_three_seconds_of_silence() {
 }
 
 #[test]
-fn a_peer_that_stays_alive_and_never_answers_only_delays_notifications() {
+fn a_peer_that_stays_alive_and_never_responds_only_delays_notifications() {
     let mut cluster = Cluster::new(2);
     let second = cluster.node('B');
     cluster.hung.insert(second);
@@ -193,7 +196,7 @@ fn a_peer_that_stays_alive_and_never_answers_only_delays_notifications() {
 }
 
 #[test]
-fn a_peer_that_does_not_answer_is_waited_for_until_it_is_known_to_be_down() {
+fn a_peer_that_does_not_respond_is_waited_for_until_it_is_known_to_be_down() {
     let mut cluster = Cluster::new(3);
     let first = cluster.node('A');
     cluster.hung.insert(first);
@@ -235,7 +238,7 @@ fn of_two_claims_at_once_one_sends() {
 #[test]
 fn a_node_that_ends_finishes_what_it_sends_and_transfers_its_lease() {
     let later = (0, Outcome::Later(Duration::from_secs(8)));
-    let mut cluster = Cluster::answering(2, [(3, Outcome::Notified), later]);
+    let mut cluster = Cluster::responding(2, [(3, Outcome::Notified), later]);
     let first = cluster.node('A');
     cluster.flush(1);
     cluster.run(1);
@@ -251,7 +254,7 @@ fn a_node_that_ends_finishes_what_it_sends_and_transfers_its_lease() {
 #[test]
 fn a_lease_that_backs_off_is_transferred_at_shutdown_with_its_wait() {
     let later = |seconds| (0, Outcome::Later(Duration::from_secs(seconds)));
-    let mut cluster = Cluster::answering(2, [later(0), later(20), (0, Outcome::Notified)]);
+    let mut cluster = Cluster::responding(2, [later(0), later(20), (0, Outcome::Notified)]);
     cluster.flush(1);
     cluster.run(5);
     let resting = cluster.node('A');
@@ -264,7 +267,7 @@ fn a_lease_that_backs_off_is_transferred_at_shutdown_with_its_wait() {
 #[test]
 fn nobody_denies_a_lease_that_was_transferred() {
     let later = (0, Outcome::Later(Duration::from_secs(20)));
-    let mut cluster = Cluster::answering(3, [later]);
+    let mut cluster = Cluster::responding(3, [later]);
     cluster.flush(1);
     cluster.run(5);
     let resting = cluster.node('B');

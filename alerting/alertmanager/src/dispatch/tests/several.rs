@@ -143,30 +143,30 @@ fn a_node_that_was_cut_off_or_stood_still_learns_that_an_alert_went_on() {
 
 #[test]
 fn an_alert_may_fire_again_when_only_some_nodes_remember_it() {
-    for asked in 0..NODES {
+    for posted_to in 0..NODES {
         let mut nodes = TestCluster::new();
         while nodes.now < 1700 {
             match nodes.now {
                 now @ (20..100 | 1200..) if now % 20 == 0 => {
-                    nodes.post(asked, if now < 100 { 20 } else { 1200 }, now + 80)
+                    nodes.post(posted_to, if now < 100 { 20 } else { 1200 }, now + 80)
                 }
-                100 => nodes.post(asked, 20, 100),
+                100 => nodes.post(posted_to, 20, 100),
                 1100 => {
-                    let ctx = nodes.context(asked);
-                    nodes.nodes[asked].forget_outdated(&ctx);
+                    let ctx = nodes.context(posted_to);
+                    nodes.nodes[posted_to].forget_outdated(&ctx);
                 }
                 _ => {}
             }
             nodes.pass_a_second();
         }
-        assert_eq!(nodes.notified, [FIRST, "1210 db/webhook: b firing,  resolved (first notification)"], "{asked}");
+        assert_eq!(nodes.notified, [FIRST, "1210 db/webhook: b firing,  resolved (first notification)"], "{posted_to}");
     }
 }
 
 #[test]
 fn a_group_that_others_knew_first_goes_by_its_route() {
     for late in 0..NODES {
-        let (asked, mut nodes) = (usize::from(late == 0), TestCluster::new());
+        let (posted_to, mut nodes) = (usize::from(late == 0), TestCluster::new());
         while nodes.now < 1500 {
             match nodes.now {
                 400 => nodes.cut_off = Some(late),
@@ -174,9 +174,9 @@ fn a_group_that_others_knew_first_goes_by_its_route() {
                 _ => {}
             }
             match nodes.now {
-                now @ 20..100 if now % 20 == 0 => nodes.post(asked, 20, now + 80),
-                100 => nodes.post(asked, 20, 100),
-                now @ 420.. if now % 20 == 0 => nodes.post(asked, 420, now + 400),
+                now @ 20..100 if now % 20 == 0 => nodes.post(posted_to, 20, now + 80),
+                100 => nodes.post(posted_to, 20, 100),
+                now @ 420.. if now % 20 == 0 => nodes.post(posted_to, 420, now + 400),
                 _ => {}
             }
             nodes.pass_a_second();

@@ -79,7 +79,7 @@ async fn the_server_says_how_to_log_in() {
 }
 
 #[tokio::test]
-async fn secrets_are_told_to_nobody_else() {
+async fn secrets_are_sent_only_to_a_verified_server_and_are_masked_in_errors() {
     let (received, send_result) = converse(Manners::default(), USER).await;
     assert_eq!(received, "EHLO localhost");
     assert!(send_result.failure().unwrap().message.contains("does not offer STARTTLS"), "{send_result:?}");
@@ -191,7 +191,7 @@ async fn a_silent_server_has_one_limit() {
 }
 
 #[tokio::test]
-async fn without_an_address_no_server_is_asked() {
+async fn no_server_is_contacted_without_an_address() {
     let server = MailServer::start(Manners::default()).await;
     for (from, to, text) in [
         ("a@example.org", "nobody", "parse 'to' addresses: \"nobody\" is not a valid email address"),

@@ -97,7 +97,7 @@ async fn a_redirect_loop_is_not_retried() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_asks_for_time_gets_it() {
+async fn the_delay_that_a_receiver_requests_is_honored() {
     let server = TestServer::start(|_| {
         let mut response = respond(429, "text/plain", "slowly");
         response.headers_mut().insert("retry-after", "17".parse().unwrap());
@@ -138,7 +138,7 @@ async fn a_message_is_written_aside_of_other_tasks() {
 }
 
 #[tokio::test]
-async fn an_endless_answer_is_read_to_its_limit() {
+async fn an_endless_response_is_read_to_its_limit() {
     let server = TestServer::start(|_| {
         let letters = Bytes::from(vec![b'a'; 1000]);
         streamed("text/plain", futures::stream::repeat(letters))
@@ -206,7 +206,7 @@ impl Service for Silent {
 }
 
 #[tokio::test]
-async fn a_service_without_a_question_has_no_objection() {
+async fn a_service_that_sends_no_request_succeeds() {
     let options = test_context().options;
     let context = SenderContext::new("webhook", &Default::default(), &options);
     let client = client(None, &options).unwrap();

@@ -25,7 +25,7 @@ async fn an_issue_is_written_where_there_is_none() {
     let sent = test_context()
         .send_to(&receiver(API, ", fields: {customfield_1: 7}"), &message(1), &[NONE, (201, r#"{"key": "OPS-1"}"#)])
         .await;
-    assert_eq!(sent.asked, [format!("POST {API}/search"), format!("POST {API}/issue")]);
+    assert_eq!(sent.requested, [format!("POST {API}/search"), format!("POST {API}/issue")]);
     let query = format!(
         "(resolutiondate is EMPTY OR resolutiondate >= -60m) and project=\"OPS\" and labels=\"{LABEL}\" order by status ASC,resolutiondate DESC"
     );
@@ -41,7 +41,7 @@ async fn an_issue_is_written_where_there_is_none() {
 #[tokio::test]
 async fn an_issue_follows_its_alerts() {
     let (update, transitions) = ("PUT issue/OPS-1", ["GET issue/OPS-1/transitions", "POST issue/OPS-1/transitions"]);
-    for (firing, found, asked, id) in [
+    for (firing, found, requested, id) in [
         (1, OPEN, vec![update], None),
         (1, DONE, vec![update, transitions[0], transitions[1]], Some("11")),
         (0, OPEN, vec![update, transitions[0], transitions[1]], Some("41")),
@@ -50,8 +50,9 @@ async fn an_issue_follows_its_alerts() {
         let sent = test_context()
             .send_to(&receiver(API, ""), &message(firing), &[found, (204, ""), TRANSITIONS, (204, "")])
             .await;
-        let paths: Vec<_> = sent.asked[1..].iter().map(|asked| asked.replace(&format!("{API}/"), "")).collect();
-        assert_eq!(paths, asked);
+        let paths: Vec<_> =
+            sent.requested[1..].iter().map(|requested| requested.replace(&format!("{API}/"), "")).collect();
+        assert_eq!(paths, requested);
         let moved = sent.bodies.last().filter(|_| id.is_some()).map(|body| body["transition"]["id"].as_str().unwrap());
         assert_eq!(moved, id);
         assert_eq!(sent.send_result, SendResult::accepted());
@@ -77,7 +78,7 @@ async fn the_cloud_has_another_search_and_takes_documents() {
         ("https://jira.example.org/rest/api/3/", ", api_type: cloud", "https://jira.example.org/rest/api/3/search/jql"),
     ] {
         let sent = test_context().send_to(&receiver(api, more), &message(1), &[NONE, (201, "")]).await;
-        assert_eq!(sent.asked[0], format!("POST {search}"));
+        assert_eq!(sent.requested[0], format!("POST {search}"));
         let description = &sent.bodies[1]["fields"]["description"];
         if api.ends_with("/3/") {
             assert_eq!(description["content"][0]["content"][0]["text"], "D");
@@ -93,7 +94,7 @@ async fn the_cloud_has_another_search_and_takes_documents() {
 async fn failures_end_the_attempt() {
     let sent = test_context().send_to(&receiver(API, ""), &message(1), &[(429, "")]).await;
     assert!(matches!(sent.send_result, SendResult::Later { .. }), "{:?}", sent.send_result);
-    assert_eq!(sent.asked.len(), 1);
+    assert_eq!(sent.requested.len(), 1);
     let sent = test_context()
         .send_to(&receiver(API, ""), &message(0), &[OPEN, (204, ""), (200, r#"{"transitions": []}"#)])
         .await;

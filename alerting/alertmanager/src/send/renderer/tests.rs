@@ -47,7 +47,7 @@ fn the_rest_of_a_value_stays_when_a_part_fails() {
 }
 
 #[test]
-fn a_secret_never_falls_back_and_its_template_is_not_told() {
+fn a_secret_never_falls_back_and_its_template_is_not_revealed() {
     renderer(|renderer| {
         let send_result = renderer.secret_text("routing_key", "{{ template \"R1\" . }}", "").unwrap_err();
         assert_eq!(send_result, SendResult::rejected(FailureReason::Other, "the template in routing_key fails"));

@@ -12,7 +12,7 @@ async fn a_message_is_one_attachment() {
                 actions: [{type: button, text: Go, url: 'http://go'}]";
     let receiver = format!("slack_configs: [{{api_url: '{HOOK}', {keys}}}]");
     let sent = test_context().send_to(&receiver, &message(1), &[(200, "ok")]).await;
-    assert_eq!(sent.asked, [format!("POST {HOOK}")]);
+    assert_eq!(sent.requested, [format!("POST {HOOK}")]);
     let attachment = json!({
         "title": "T", "title_link": "L", "pretext": "P", "text": "X", "fallback": "F", "callback_id": "I",
         "footer": "", "color": "good", "mrkdwn_in": ["fallback", "pretext", "text"],
@@ -31,11 +31,11 @@ async fn a_message_is_one_attachment() {
 async fn an_app_shows_its_token() {
     let sent =
         test_context().send_to("slack_configs: [{app_token: xoxb-1, channel: c}]", &message(1), &[(200, "{}")]).await;
-    assert_eq!((&*sent.asked[0], sent.header(0, "authorization")), (&*format!("POST {API}"), "Bearer xoxb-1"));
+    assert_eq!((&*sent.requested[0], sent.header(0, "authorization")), (&*format!("POST {API}"), "Bearer xoxb-1"));
 }
 
 #[tokio::test]
-async fn answers_may_say_no_though_their_status_is_200() {
+async fn a_response_with_status_200_can_report_an_error() {
     let receiver = format!("slack_configs: [{{api_url: '{HOOK}'}}]");
     for (status, body, expected) in [
         (200, "ok", "accepted"),
@@ -69,12 +69,12 @@ async fn a_message_is_changed_until_the_group_begins_anew() {
     let sent = (200, r#"{"ok": true, "channel": "C1", "ts": "5.6"}"#);
     let mut message = message(1);
     let first = test_context().send_to(&receiver, &message, &[sent]).await;
-    assert_eq!((&*first.asked[0], &first.bodies[0]["channel"]), (&*format!("POST {API}"), &json!("#c")));
+    assert_eq!((&*first.requested[0], &first.bodies[0]["channel"]), (&*format!("POST {API}"), &json!("#c")));
     let SendResult::Accepted { receiver_data } = first.send_result else { panic!("{:?}", first.send_result) };
 
     (message.reason, message.receiver_data) = (Reason::NewAlerts, receiver_data);
     let second = test_context().send_to(&receiver, &message, &[sent]).await;
-    assert_eq!(second.asked, [format!("POST {UPDATE}")]);
+    assert_eq!(second.requested, [format!("POST {UPDATE}")]);
     assert_eq!((&second.bodies[0]["channel"], &second.bodies[0]["ts"]), (&json!("C1"), &json!("5.6")));
     assert_eq!(second.send_result, SendResult::Accepted { receiver_data: message.receiver_data.clone() });
 
@@ -82,11 +82,11 @@ async fn a_message_is_changed_until_the_group_begins_anew() {
     let third = test_context()
         .send_to(&receiver, &message, &[gone, (200, r#"{"ok": true, "channel": "C1", "ts": "7"}"#)])
         .await;
-    assert_eq!(third.asked, [format!("POST {UPDATE}"), format!("POST {API}")]);
+    assert_eq!(third.requested, [format!("POST {UPDATE}"), format!("POST {API}")]);
     let SendResult::Accepted { receiver_data } = third.send_result else { panic!("{:?}", third.send_result) };
     assert_eq!(receiver_data[MESSAGE], "7", "somebody had deleted it");
 
     message.reason = Reason::First;
     let fourth = test_context().send_to(&receiver, &message, &[sent]).await;
-    assert_eq!(fourth.asked, [format!("POST {API}")]);
+    assert_eq!(fourth.requested, [format!("POST {API}")]);
 }

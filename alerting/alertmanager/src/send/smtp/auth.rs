@@ -60,12 +60,12 @@ impl Mechanism {
 
     /// Returns the response to the server's challenge with index `number`, counted from 0. Returns `None` if the
     /// mechanism has no further response.
-    pub(super) fn response(self, number: usize, question: &str, credentials: &Credentials) -> Option<String> {
+    pub(super) fn response(self, number: usize, challenge: &str, credentials: &Credentials) -> Option<String> {
         let username = &credentials.username;
         let text = match (self, number) {
             (Self::CramMd5, 0) => {
-                let question = BASE64_STANDARD.decode(question.trim()).ok()?;
-                let proof = hmac_md5(credentials.secret.expose().as_bytes(), &question);
+                let challenge = BASE64_STANDARD.decode(challenge.trim()).ok()?;
+                let proof = hmac_md5(credentials.secret.expose().as_bytes(), &challenge);
                 let proof: String = proof.iter().map(|byte| format!("{byte:02x}")).collect();
                 format!("{username} {proof}")
             }
@@ -132,13 +132,13 @@ mod tests {
     #[test]
     fn cram_md5_proves_the_secret() {
         let credentials = credentials("", "tanstaaftanstaaf");
-        let question = BASE64_STANDARD.encode("<1896.697170952@postoffice.reston.mci.net>");
+        let challenge = BASE64_STANDARD.encode("<1896.697170952@postoffice.reston.mci.net>");
         assert_eq!(
-            Mechanism::CramMd5.response(0, &question, &credentials).unwrap(),
+            Mechanism::CramMd5.response(0, &challenge, &credentials).unwrap(),
             "dGltIGI5MTNhNjAyYzdlZGE3YTQ5NWI0ZTZlNzMzNGQzODkw"
         );
         assert_eq!(Mechanism::CramMd5.response(0, "no base64", &credentials), None);
-        assert_eq!(Mechanism::CramMd5.response(1, &question, &credentials), None);
+        assert_eq!(Mechanism::CramMd5.response(1, &challenge, &credentials), None);
     }
 
     /// Test case 6 of RFC 2202: a key longer than a block.

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_one_code_and_any_number_of_lines() {
+    fn replies_have_one_code_and_any_number_of_lines() {
         let reply = read(&["250-mx.example.org hello\r\n", "250-STARTTLS\r\n", "250 AUTH PLAIN LOGIN\r\n"]).unwrap();
         assert_eq!(reply.to_string(), "250 mx.example.org hello STARTTLS AUTH PLAIN LOGIN");
         let extensions = Extensions::of(&reply);

@@ -32,11 +32,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     pub(super) async fn hello(&mut self, name: &str) -> Result<Extensions, SmtpError> {
-        let reply = self.ask(&format!("EHLO {name}")).await?;
+        let reply = self.request(&format!("EHLO {name}")).await?;
         if reply.is_positive() {
             return Ok(Extensions::of(&reply));
         }
-        accepted("HELO", self.ask(&format!("HELO {name}")).await?)?;
+        accepted("HELO", self.request(&format!("HELO {name}")).await?)?;
         Ok(Extensions::default())
     }
 
@@ -45,7 +45,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if extensions.get("STARTTLS").is_none() {
             return Err(SmtpError::NoStartTls);
         }
-        accepted("STARTTLS", self.ask("STARTTLS").await?)?;
+        accepted("STARTTLS", self.request("STARTTLS").await?)?;
         // Data received before the handshake may have been injected, and would be mistaken for replies to later
         // commands.
         if !self.stream.buffer().is_empty() {
@@ -68,7 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             return Err(SmtpError::NotEncrypted);
         }
         let mut client_line = mechanism.command(credentials);
-        let mut reply = self.ask(&client_line).await?;
+        let mut reply = self.request(&client_line).await?;
         for number in 0.. {
             if reply.code != CONTINUE {
                 break;
@@ -76,7 +76,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             // A single `*` cancels the authentication.
             client_line =
                 mechanism.response(number, &reply.lines.join(""), credentials).unwrap_or_else(|| "*".to_owned());
-            reply = self.ask(&client_line).await?;
+            reply = self.request(&client_line).await?;
         }
         if reply.is_positive() { Ok(()) } else { Err(SmtpError::Login(reply.without(&client_line))) }
     }
@@ -90,10 +90,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     ) -> Result<Delivered, SmtpError> {
         let is_ascii = envelope.from.is_ascii() && envelope.to.iter().all(|to| to.is_ascii());
         let parameters = if is_ascii || extensions.get("SMTPUTF8").is_none() { "" } else { " SMTPUTF8" };
-        accepted("MAIL", self.ask(&format!("MAIL FROM:<{}>{parameters}", envelope.from)).await?)?;
+        accepted("MAIL", self.request(&format!("MAIL FROM:<{}>{parameters}", envelope.from)).await?)?;
         let mut rejected = Vec::new();
         for to in &envelope.to {
-            let reply = self.ask(&format!("RCPT TO:<{to}>")).await?;
+            let reply = self.request(&format!("RCPT TO:<{to}>")).await?;
             if reply.code == 421 {
                 return Err(SmtpError::Rejected("RCPT", reply));
             }
@@ -107,11 +107,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             let (_, reply) = rejected.swap_remove(transient.unwrap_or(0));
             return Err(SmtpError::Rejected("RCPT", reply));
         }
-        accepted("DATA", self.ask("DATA").await?)?;
+        accepted("DATA", self.request("DATA").await?)?;
         self.stream.write_all(data(&envelope.text).as_bytes()).await?;
         self.stream.flush().await?;
         *in_doubt = true;
-        let reply = self.ask(".").await?;
+        let reply = self.request(".").await?;
         *in_doubt = false;
         accepted("DATA", reply)?;
         Ok(Delivered { rejected })
@@ -122,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let _ = self.send_line("QUIT").now_or_never();
     }
 
-    async fn ask(&mut self, command: &str) -> Result<Reply, SmtpError> {
+    async fn request(&mut self, command: &str) -> Result<Reply, SmtpError> {
         self.send_line(command).await?;
         self.read_reply().await
     }

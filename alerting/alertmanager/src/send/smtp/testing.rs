@@ -86,7 +86,7 @@ impl Host {
         if greets {
             stream.write_all(b"220 mail.test ESMTP\r\n").await.ok()?;
         }
-        let (mut questions, mut has_letter) = (VecDeque::new(), false);
+        let (mut challenges, mut has_letter) = (VecDeque::new(), false);
         loop {
             let mut line = String::new();
             stream.read_line(&mut line).await.ok().filter(|bytes| *bytes > 0)?;
@@ -102,15 +102,15 @@ impl Host {
                 (None, Some("EHLO")) => self.extensions(),
                 (None, Some("DATA")) => "354 go on".to_owned(),
                 (None, Some("AUTH")) => {
-                    questions = match line.split(' ').nth(1) {
+                    challenges = match line.split(' ').nth(1) {
                         Some("LOGIN") => VecDeque::from(["334 VXNlcm5hbWU6", "334 UGFzc3dvcmQ6"]),
                         Some("CRAM-MD5") => VecDeque::from(["334 PDFAbWFpbC50ZXN0Pg=="]),
                         _ => VecDeque::new(),
                     };
-                    questions.pop_front().unwrap_or("235 welcome").to_owned()
+                    challenges.pop_front().unwrap_or("235 welcome").to_owned()
                 }
                 (None, Some("MAIL" | "RCPT" | "STARTTLS" | "QUIT" | ".")) => "250 fine".to_owned(),
-                _ => questions.pop_front().unwrap_or("235 welcome").to_owned(),
+                _ => challenges.pop_front().unwrap_or("235 welcome").to_owned(),
             };
             match &*response {
                 CLOSE => return None,

@@ -57,7 +57,7 @@ async fn a_topic_gets_a_signed_message() {
     let receiver =
         format!("sns_configs: [{{{KEYS}}}, topic_arn: '{ARN}', subject: S, message: M, attributes: {{a: b}}}}]");
     let sent = test_context().send_to(&receiver, &message(1), &[ACCEPTED]).await;
-    assert_eq!(sent.asked, ["POST https://sns.eu-west-1.amazonaws.com/"]);
+    assert_eq!(sent.requested, ["POST https://sns.eu-west-1.amazonaws.com/"]);
     assert_eq!(signer(&sent, 0), "AK");
     let fields = [
         ("Action", "Publish"),
@@ -138,7 +138,7 @@ async fn a_notification_without_credentials_is_retried() {
     let receiver = format!("sns_configs: [{{sigv4: {{region: eu-west-1}}, topic_arn: '{ARN}'}}]");
     let test_context = with_environment(&aws().await, &[("AWS_EC2_METADATA_DISABLED", "true")]);
     let sent = test_context.send_to(&receiver, &message(1), &[ACCEPTED]).await;
-    assert!(sent.asked.is_empty() && matches!(sent.send_result, SendResult::Later { .. }), "{sent:?}");
+    assert!(sent.requested.is_empty() && matches!(sent.send_result, SendResult::Later { .. }), "{sent:?}");
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn keys_are_found_where_other_tools_find_them() {
         test_context.files.write("/h/.aws/credentials", profiles);
         let sent = test_context.send_to(&receiver(sigv4), &message(1), &[ACCEPTED]).await;
         assert_eq!(signer(&sent, 0), signer_name);
-        assert_eq!(sent.asked, ["POST https://sns.cn-north-1.amazonaws.com.cn/"]);
+        assert_eq!(sent.requested, ["POST https://sns.cn-north-1.amazonaws.com.cn/"]);
     }
 }
 

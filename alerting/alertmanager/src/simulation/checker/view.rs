@@ -78,7 +78,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns whether a node has attempted within `times` to send `alert` as firing, and does not know the outcome.
-    pub(super) fn is_unanswered(&self, alert: usize, times: Range<Ms>) -> bool {
+    pub(super) fn has_unknown_outcome(&self, alert: usize, times: Range<Ms>) -> bool {
         let send_attempts =
             self.cluster.send_attempts.iter().filter(|it| it.receiver == self.receiver && times.contains(&it.begun_at));
         send_attempts.filter(|it| !it.has_failed && !it.is_acknowledged).any(|it| it.firing.contains(&alert))

@@ -43,7 +43,7 @@ async fn a_group_whose_first_state_was_cut_off_goes_on_with_its_series() {
     let rule = |at| format!("{{alert: A{at}, expr: up, for: 55s, annotations: {{a: {text}}}}}");
     bench.apply(&(0..20).map(rule).collect::<Vec<_>>().join(", ")).await;
     bench.pass(30).await;
-    log.fail_after(1, WriteError::Unanswered("no majority".to_owned()));
+    log.fail_after(1, WriteError::UnknownOutcome("no majority".to_owned()));
     log.enable(true);
     pass_slot(&bench).await;
     assert!(log.known("f.yml", "g").is_some(), "one record of two is there");
@@ -80,11 +80,11 @@ async fn a_reload_while_a_group_is_restored_leaves_no_hole_in_its_series() {
     bench.pass(20).await;
     bench.set_leader(false);
     bench.pass(40).await;
-    bench.store.answer(Duration::from_secs(30), None);
+    bench.store.respond(Duration::from_secs(30), None);
     bench.set_leader(true);
     bench.pass(1).await;
     bench.apply("{record: r, expr: up}, {record: s, expr: up}").await;
-    bench.store.answer(Duration::ZERO, None);
+    bench.store.respond(Duration::ZERO, None);
     bench.pass(50).await;
     let written = bench.store.written("r").remove(0);
     let times: Vec<i64> = written[written.find('}').unwrap() + 2..]
@@ -203,7 +203,7 @@ async fn no_alert_is_resolved_before_the_first_evaluation_after_a_long_outage() 
     bench.pass(2 * 3600).await;
     bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
     let before = bench.notified.0.lock().len();
-    bench.store.answer(Duration::from_secs(25), None);
+    bench.store.respond(Duration::from_secs(25), None);
     bench.set_leader(true);
     bench.pass(60).await;
     let notified = bench.notified.0.lock()[before..].to_vec();
@@ -217,7 +217,7 @@ async fn notifiers_get_alerts_while_series_cannot_be_read() {
     pass_slot(&bench).await;
     bench.set_leader(false);
     pass_slot(&bench).await;
-    bench.store.answer(Duration::from_secs(3600), None);
+    bench.store.respond(Duration::from_secs(3600), None);
     let before = bench.notified.0.lock().len();
     bench.set_leader(true);
     bench.pass(100).await;

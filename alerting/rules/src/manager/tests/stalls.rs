@@ -26,12 +26,12 @@ async fn a_rule_is_stale_while_its_evaluations_fail_or_hang() {
         let bench = Bench::new();
         bench.apply("{alert: A, expr: up}").await;
         bench.pass(100).await;
-        bench.store.answer(Duration::from_secs(takes), failure);
+        bench.store.respond(Duration::from_secs(takes), failure);
         bench.pass(60).await;
         assert_eq!(bench.manager.stale_rules(), BTreeMap::new());
         bench.pass(40).await;
         assert_eq!(bench.manager.stale_rules(), [("f.yml;g".to_owned(), ["A".to_owned()].into())].into());
-        bench.store.answer(Duration::ZERO, None);
+        bench.store.respond(Duration::ZERO, None);
         bench.pass(120).await;
         assert_eq!(bench.manager.stale_rules(), BTreeMap::new());
     }

@@ -5,7 +5,7 @@ After each request, the status, `/metrics` and the groups in the API must be equ
 after its response. Error messages are not compared, because the Pushgateway reports an arbitrary one of several
 problems.
 
-After a difference, both servers are wiped. The difference is a failure unless docs/manual/pushgateway.md documents it.
+After a difference, both servers are wiped. The difference is a failure unless docs/format/pushed-metrics.md documents it.
 """
 
 import argparse
@@ -120,7 +120,7 @@ def has_empty_family_of_other_type(ours: Outcome, refusal: str) -> bool:
 
 
 def documented(theirs: Outcome, ours: Outcome) -> str | None:
-    """Returns the difference documented in the manual that explains the outcomes, or None."""
+    """Returns the difference documented in docs/format/pushed-metrics.md that explains the outcomes, or None."""
     if ours.status == theirs.status and sorted(ours.state) == sorted(theirs.state) and without_names(ours) == without_names(theirs):
         return "series with equal values of labels in another order"
     if ours.status == theirs.status and theirs.state[-1:] == ["the API answers 0"]:

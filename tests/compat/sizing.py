@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the requests to the object store and the local disk space that the manual's sizing formulas use.
+"""Measures the requests to the object store and the local disk space that ADR 37 and docs/format/chunk.md report.
 
 Three nodes ship current samples. Three others first idle, and then seal, compact and downsample a day of samples. It
 takes about eight minutes, and needs `pip install cramjam`.

@@ -58,8 +58,7 @@ fn the_history_has_what_was_sent_and_silenced_and_survives_a_crash() {
         rows(a, "SELECT matchers, ends_at FROM alert_silences"),
         json!([["{alertname=\"Down\"}", "2099-01-01T00:00:00Z"]])
     );
-    let documented =
-        include_str!("../../docs/manual/alert-history.md").split("```").find_map(|it| it.strip_prefix("sql"));
+    let documented = include_str!("../../docs/manual/alerting.md").split("```").find_map(|it| it.strip_prefix("sql"));
     assert_eq!(rows(a, &documented.unwrap().replace("< 6", "< 24")), json!([["team", "Down", 2]]));
     for table in ["alert_changes", "alert_notifications", "alert_silences"] {
         assert_eq!(rows(Tenant(&node, "b"), &format!("SELECT count(*) FROM {table}")), json!([[0]]));

@@ -1,7 +1,7 @@
 //! The day benchmark, which queries one day of a high-cardinality counter from data files: `sum by (x) (rate(m[5m]))`
 //! at a step of one minute.
 //!
-//! Only Pharos is measured. The results are in `docs/measurements.md`.
+//! Only Pharos is measured.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

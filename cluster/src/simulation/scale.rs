@@ -1,5 +1,5 @@
 //! Grows a simulated cluster to eight partitions per node, and counts the calls between nodes that its writes and reads
-//! cause. `PHAROS_SIM_NODES` sets the number of nodes. `docs/scale.md` has the results.
+//! cause. `PHAROS_SIM_NODES` sets the number of nodes. ADR 3 has the results.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The accuracy of each function on downsampled data, compared with raw samples. `docs/manual/downsampling.md` has the
+//! The accuracy of each function on downsampled data, compared with raw samples. `docs/manual/storage.md` has the
 //! same table, and tests check both against the functions' behavior.
 
 use pharos_promql::Function;

@@ -490,7 +490,7 @@ fn a_resolution_is_named_as_in_thanos_too() {
 /// Checks that the manual has a row for each accuracy that lists all of its functions.
 #[test]
 fn the_manual_has_the_table() {
-    let page = include_str!("../../../docs/manual/downsampling.md");
+    let page = include_str!("../../../docs/manual/storage.md");
     let beginnings = ["| exact |", "| exact where", "| exact for counters", "| near", "| needs all samples |"];
     let all: Vec<_> = table().into_iter().flat_map(|(_, functions)| functions).collect();
     for ((accuracy, functions), beginning) in table().into_iter().zip(beginnings) {

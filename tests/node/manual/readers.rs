@@ -20,7 +20,7 @@ for name, ts, value in rows:
 
 /// Returns the Python block in the manual that contains `text`.
 fn documented(text: &str) -> String {
-    let page = std::fs::read_to_string(root().join("docs/manual/store.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("docs/manual/storage.md")).unwrap();
     let mut blocks = page.split("```python\n").skip(1).filter_map(|rest| rest.split("```").next());
     blocks.find(|block| block.contains(text)).expect("the manual has it").to_owned()
 }

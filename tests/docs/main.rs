@@ -4,6 +4,7 @@
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 
 mod built_pages;
+mod commands;
 mod deploy;
 mod links;
 mod page;

@@ -8,3 +8,4 @@ mod page;
 mod readers;
 #[path = "../docs/sources.rs"]
 mod sources;
+mod walkthroughs;

@@ -2,7 +2,8 @@
 //!
 //! Commands that read files or query a node are executed, in a directory with the files that they name and with a test
 //! node in place of `localhost:9090`. For commands that start servers or remove nodes, only the flags are checked, by
-//! making the binary parse them and print its help.
+//! making the binary parse them and print its help. A YAML block whose first line is a comment with a path becomes that
+//! file for its page.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +12,7 @@ use std::process::Command;
 use pharos_test_skip::installed;
 
 use super::sources::{files, root};
+use super::walkthroughs;
 use crate::harness::{BINARY, Node};
 use crate::import::import;
 
@@ -29,6 +31,9 @@ const READ_ONLY: [&str; 12] = [
     "--version",
     "node-1",
 ];
+
+/// The pages of the manual that need no command of their own: the index, the runbooks and two generated tables.
+const WITHOUT_TASK: [&str; 4] = ["README.md", "alerts.md", "flags.md", "metrics.md"];
 
 const CONFIG: &str = "rule_files: [rules/*.yml]\nscrape_configs: [{job_name: node, static_configs: []}]\n";
 const FILES: [(&str, &str); 10] = [
@@ -63,7 +68,7 @@ fn commands(page: &str) -> Vec<String> {
     commands
 }
 
-fn prepare(folder: &Path) {
+fn prepare(folder: &Path, page: &str) {
     for name in ["rules", "tests", "deploy"] {
         fs::create_dir(folder.join(name)).unwrap();
     }
@@ -73,6 +78,10 @@ fn prepare(folder: &Path) {
     fs::copy(root().join("deploy/rules.yml"), folder.join("rules/demo.yml")).unwrap();
     for name in ["deploy/pharos-alerts.yml", "deploy/pharos-alerts.test.yml"] {
         fs::copy(root().join(name), folder.join(name)).unwrap();
+    }
+    for block in page.split("```yaml\n# ").skip(1).filter_map(|rest| rest.split("```").next()) {
+        let (name, text) = block.split_once('\n').expect("the comment ends");
+        fs::write(folder.join(name), text).unwrap();
     }
     let block = folder.join("prometheus/01HF8Q2ZZZ000000000000TEST");
     fs::create_dir_all(block.join("chunks")).unwrap();
@@ -109,7 +118,7 @@ fn runnable(command: &str, node: &Node) -> Option<String> {
 #[test]
 fn commands_of_the_manual_work() {
     let folder = tempfile::tempdir().unwrap();
-    prepare(folder.path());
+    prepare(folder.path(), "");
     let alertmanager = format!("--alertmanager.config.file={}", folder.path().join("alertmanager.yml").display());
     // A command writes a current sample, after which the default retention would delete the imported block.
     let retention = "--storage.tsdb.retention.time=100y";
@@ -122,7 +131,16 @@ fn commands_of_the_manual_work() {
     let (mut count, mut failed) = (0, String::new());
     for page in [vec![root().join("README.md")], files(&root().join("docs/manual"), "md")].concat() {
         let text = fs::read_to_string(&page).unwrap();
-        for command in commands(&text).iter().filter(|command| has_curl || !command.starts_with("curl ")) {
+        let name = page.file_name().and_then(|name| name.to_str()).unwrap();
+        let is_walkthrough = walkthroughs::PAGES.contains(&name);
+        let commands = commands(&if is_walkthrough { walkthroughs::split(&text).1 } else { text.clone() });
+        let is_executed = |command: &String| runnable(command, &node).is_some_and(|typed| !typed.ends_with(" --help"));
+        if !is_walkthrough && !WITHOUT_TASK.contains(&name) && !commands.iter().any(is_executed) {
+            failed.push_str(&format!("{}: no command of this page is executed\n", page.display()));
+        }
+        let folder = tempfile::tempdir().unwrap();
+        prepare(folder.path(), &text);
+        for command in commands.iter().filter(|command| has_curl || !command.starts_with("curl ")) {
             let Some(typed) = runnable(command, &node) else { continue };
             let output = Command::new("sh")
                 .args(["-c", &typed])

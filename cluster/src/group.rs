@@ -176,7 +176,7 @@ impl Group {
     /// Starts to receive a Raft snapshot alongside the current state.
     pub(crate) async fn begin_snapshot_import(&self, state: AppliedState) -> Result<IncomingSnapshot, CheckpointError> {
         let machine = Arc::clone(&self.machine);
-        let begun = crate::blocking::spawn(move || machine.begin_snapshot_import(state)).await;
+        let begun = pharos_blocking::spawn(move || machine.begin_snapshot_import(state)).await;
         begun.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 

@@ -40,7 +40,6 @@ pub mod tenant_ids;
 
 pub mod service;
 
-mod blocking;
 mod call_batcher;
 mod group_messages;
 mod method;
@@ -50,6 +49,8 @@ pub mod raft;
 pub mod checkpoint;
 pub mod metrics;
 
+#[cfg(any(test, feature = "simulation"))]
+pub mod determinism;
 #[cfg(test)]
 mod memory_network;
 #[cfg(test)]

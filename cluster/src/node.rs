@@ -511,5 +511,5 @@ impl RaftNode {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, NodeError> {
-    crate::blocking::spawn(work).await.map_err(|error| NodeError::Task { reason: error.to_string() })
+    pharos_blocking::spawn(work).await.map_err(|error| NodeError::Task { reason: error.to_string() })
 }

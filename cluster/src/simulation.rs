@@ -6,15 +6,12 @@
 //! ```
 //!
 //! The members, openraft, HTTP/2 and the WAL are the real code. Time, the network (without TLS) and the disks
-//! ([`pharos_fs::sim`]) are simulated. The layers in `src/` are not included.
+//! ([`pharos_fs::sim`]) are simulated. The layers above are in `tests/simulation`.
 //!
-//! **Determinism.** In a build with `--cfg tokio_unstable` (`make simulate`), the seed determines everything: the plan,
-//! the network, the disks, the clients, the election timeouts ([`random`]) and tokio's own randomness (the polling
-//! order of `select!` and the wake order of `watch`), which can be seeded only in such a build. Threads take turns with
-//! the tasks that wait for them ([`pharos_wal::thread_scheduler`], [`crate::blocking`]). Each seed runs in its own
-//! process, because tokio numbers tasks per process. One use of real time remains: HTTP/2 forgets the streams that it
-//! has reset after a second. In other builds tokio seeds itself, so two runs of a seed have the same plan but different
-//! outcomes.
+//! **Determinism.** The seed determines everything: the plan, the network, the disks, the clients, the election timeouts
+//! and tokio's own randomness (the polling order of `select!` and the wake order of `watch`). Threads take turns with the
+//! tasks that wait for them ([`crate::determinism`]). Each seed runs in its own process, because tokio numbers tasks per
+//! process. One use of real time remains: HTTP/2 forgets the streams that it has reset after a second.
 //!
 //! `PHAROS_SIM_SEED` runs one seed and prints its events; `PHAROS_SIM_LOG=info` adds the nodes' logs.
 //! `PHAROS_SIM_SEEDS` sets the number of seeds to run, and `PHAROS_SIM_FIRST` the first seed.
@@ -29,10 +26,7 @@ mod history;
 mod host;
 mod network;
 mod quiescence;
-pub(crate) mod random;
 mod run;
 mod scale;
 mod store;
 mod tests;
-
-pub(crate) use random::is_running;

@@ -79,7 +79,7 @@ impl DiskCache {
             let cache = Arc::clone(self);
             let read =
                 move || known.into_iter().map(|known| known.and_then(|(piece, len)| cache.read(piece, len))).collect();
-            found = tokio::task::spawn_blocking(read).await.unwrap_or(found);
+            found = pharos_blocking::spawn(read).await.unwrap_or(found);
         }
         pieces.iter().zip(&found).for_each(|(piece, bytes)| self.metrics.count(*piece, bytes.is_some()));
         found
@@ -93,7 +93,7 @@ impl DiskCache {
     /// Writes a piece, evicting others if necessary.
     pub(crate) async fn put(self: &Arc<Self>, piece: Piece, bytes: Bytes) {
         let cache = Arc::clone(self);
-        let _ = tokio::task::spawn_blocking(move || cache.write(piece, &bytes)).await;
+        let _ = pharos_blocking::spawn(move || cache.write(piece, &bytes)).await;
     }
 
     /// Writes the pieces that pass the admission policy, in the background.
@@ -106,7 +106,7 @@ impl DiskCache {
             Ok(_) if pieces.is_empty() => {}
             Ok(permit) => {
                 let cache = Arc::clone(self);
-                tokio::task::spawn_blocking(move || {
+                pharos_blocking::spawn(move || {
                     pieces.iter().for_each(|(piece, bytes)| cache.write(*piece, bytes));
                     drop(permit);
                 });

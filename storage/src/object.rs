@@ -337,7 +337,7 @@ impl Bucket {
                 .take_while(|folder| folder.starts_with(&dir))
                 .try_for_each(|folder| files.sync_dir(folder))
         };
-        let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
+        let done = pharos_blocking::spawn(work).await.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
         done.map_err(|source| ObjectError::Sync { key: key.to_owned(), source })
     }
 

@@ -10,7 +10,7 @@ use pharos_model::{FloatHistogram, Matcher, PartitionId, TenantId, TimeRange};
 
 use crate::start_timestamps;
 
-pub(crate) use blocking::{CancelCheck, run_blocking, run_blocking_cancellable};
+pub(crate) use blocking::{CancelCheck, run_blocking, run_blocking_cancellable, run_blocking_with_waits};
 
 /// The request of a query leaf to one partition.
 #[derive(Clone, Debug)]

@@ -12,7 +12,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::{AgreedClock, SavedClock};
-use crate::blocking;
 
 const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
@@ -79,7 +78,7 @@ impl ClockFile {
             let now = self.clock.monotonic();
             if kept_at.is_none_or(|kept_at| now.saturating_sub(kept_at) >= SAVE_INTERVAL) {
                 let clock_file = self.clone();
-                match blocking::spawn(move || clock_file.save()).await {
+                match pharos_blocking::spawn(move || clock_file.save()).await {
                     Ok(Ok(())) => kept_at = Some(now),
                     Ok(Err(error)) => {
                         warn!(path = %self.path.display(), %error, "cannot save the clock state, retrying")

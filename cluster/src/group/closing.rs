@@ -51,7 +51,7 @@ impl Group {
         }
         stop_core(&self.raft).await;
         let machine = Arc::clone(&self.machine);
-        if crate::blocking::spawn(move || machine.close()).await.is_err() {
+        if pharos_blocking::spawn(move || machine.close()).await.is_err() {
             error!(group = %self.id, "closing the data of a replica panicked");
         }
         self.metrics.groups.dec();
@@ -92,7 +92,7 @@ pub(crate) async fn stop(groups: &[Arc<Group>], log: &Arc<Log>, drain_max: Durat
 
 pub(super) async fn stop_log(log: &Arc<Log>) {
     let log = Arc::clone(log);
-    if crate::blocking::spawn(move || log.stop()).await.is_err() {
+    if pharos_blocking::spawn(move || log.stop()).await.is_err() {
         error!("closing the write-ahead log panicked");
     }
 }

@@ -68,7 +68,7 @@ impl Group {
 
     async fn save_checkpoint(&self) -> Result<Option<RaftLogId>, CheckpointError> {
         let machine = Arc::clone(&self.machine);
-        let done = crate::blocking::spawn(move || machine.checkpoint()).await;
+        let done = pharos_blocking::spawn(move || machine.checkpoint()).await;
         done.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 

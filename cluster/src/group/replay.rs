@@ -44,7 +44,7 @@ pub(super) async fn replay(
     }
     let _permit = context.replays.acquire().await;
     let (log, replaying) = (log.clone(), Arc::clone(&machine));
-    let replayed = crate::blocking::spawn(move || replay_range(&log, &replaying, from, committed)).await;
+    let replayed = pharos_blocking::spawn(move || replay_range(&log, &replaying, from, committed)).await;
     let entries = replayed.map_err(|panicked| GroupError::Apply { group, reason: panicked.to_string() })??;
     context.metrics.replayed_entries.inc_by(entries);
     Ok(machine)
@@ -63,7 +63,7 @@ async fn skip_lost_entries(
         StateMachineDriver::new(restored.machine, Some(state), context.metrics.clone(), Arc::clone(&context.clock));
     let saving = Arc::clone(&machine);
     // Without this checkpoint, the next start would also skip the entries that are written from here on.
-    let saved = crate::blocking::spawn(move || saving.checkpoint()).await;
+    let saved = pharos_blocking::spawn(move || saving.checkpoint()).await;
     let saved = saved.map_err(|panicked| GroupError::Apply { group, reason: panicked.to_string() })?;
     saved.map(|_| machine).map_err(|error| GroupError::Apply { group, reason: error.to_string() })
 }

@@ -87,7 +87,7 @@ async fn remove_stores(options: &MemberOptions) -> Result<(), NodeError> {
     // The cluster may have grown since it was created.
     for partition in (0..PARTITIONS_MAX).map(PartitionId) {
         let remove = Arc::clone(&options.node.cluster.remove);
-        let removed = crate::blocking::spawn(move || remove(partition)).await;
+        let removed = pharos_blocking::spawn(move || remove(partition)).await;
         let removed = removed.map_err(|error| NodeError::Task { reason: error.to_string() })?;
         removed.map_err(|source| NodeError::RemoveStore { partition, source })?;
     }

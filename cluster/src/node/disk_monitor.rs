@@ -65,7 +65,7 @@ impl DiskMonitor {
         loop {
             sleep(SPACE_INTERVAL).await;
             let check = self.log.free_space_check();
-            if let Ok(low_space) = crate::blocking::spawn(check).await {
+            if let Ok(low_space) = pharos_blocking::spawn(check).await {
                 self.health.lock().low_space = low_space;
             }
         }

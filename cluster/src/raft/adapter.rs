@@ -38,7 +38,7 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
             return Ok(self.0.apply(entries));
         }
         let machine = Arc::clone(&self.0);
-        let applied = crate::blocking::spawn(move || machine.apply(entries)).await;
+        let applied = pharos_blocking::spawn(move || machine.apply(entries)).await;
         applied.map_err(|error| StorageIOError::write_state_machine(&error).into())
     }
 
@@ -53,7 +53,7 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
     async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<SnapshotData>) -> Result<()> {
         let (machine, meta) = (Arc::clone(&self.0), meta.clone());
         let signature = meta.signature();
-        let installed = crate::blocking::spawn(move || machine.install(&meta, snapshot.into_arrival(&machine)?)).await;
+        let installed = pharos_blocking::spawn(move || machine.install(&meta, snapshot.into_arrival(&machine)?)).await;
         let failed = |error: openraft::AnyError| {
             self.0.set_failed(error.to_string());
             StorageError::from(StorageIOError::write_snapshot(Some(signature.clone()), error))
@@ -77,7 +77,7 @@ impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
         if !self.0.has_unreported_checkpoint() {
             let machine = Arc::clone(&self.0);
             let failed = |error| StorageError::from(StorageIOError::write_snapshot(None, error));
-            match crate::blocking::spawn(move || machine.checkpoint()).await {
+            match pharos_blocking::spawn(move || machine.checkpoint()).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Err(failed(openraft::AnyError::new(&error))),
                 Err(panicked) => return Err(failed(openraft::AnyError::new(&panicked))),

@@ -24,7 +24,7 @@ impl IncomingSnapshot {
         mut self,
         work: impl FnOnce(&mut dyn Import) -> Result<(), CheckpointError> + Send + 'static,
     ) -> Result<Self, CheckpointError> {
-        let done = crate::blocking::spawn(move || self.work(work).map(|()| self));
+        let done = pharos_blocking::spawn(move || self.work(work).map(|()| self));
         done.await.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 
@@ -49,7 +49,7 @@ impl Drop for IncomingSnapshot {
         if let Some(import) = self.import.take()
             && Handle::try_current().is_ok()
         {
-            drop(crate::blocking::spawn(move || drop(import)));
+            drop(pharos_blocking::spawn(move || drop(import)));
         }
     }
 }

@@ -140,7 +140,7 @@ impl GroupNetwork {
     async fn send_snapshot(&mut self, vote: Vote<NodeId>, snapshot: SnapshotData) -> Result<Vote<NodeId>, LinkError> {
         let node = self.to;
         let failed = |reason: String| LinkError::Copy { node, reason };
-        let copied = crate::blocking::spawn(move || snapshot.into_snapshot()).await;
+        let copied = pharos_blocking::spawn(move || snapshot.into_snapshot()).await;
         let copied = copied.map_err(|panicked| failed(panicked.to_string()))?;
         let SnapshotCopy { state, export } = copied.map_err(|error| failed(error.to_string()))?;
         let any_size = Feature::LargeSnapshots.is_in(self.network.protocol.load(Ordering::Relaxed));

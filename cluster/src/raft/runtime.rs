@@ -53,10 +53,10 @@ impl AsyncRuntime for Runtime {
     type Instant = Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    #[cfg(not(test))]
+    #[cfg(not(any(test, feature = "simulation")))]
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    #[cfg(test)]
-    type ThreadLocalRng = crate::simulation::random::Draws;
+    #[cfg(any(test, feature = "simulation"))]
+    type ThreadLocalRng = crate::determinism::Draws;
     type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
     type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
     type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;

@@ -31,7 +31,7 @@ pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<
     let (mut bytes, mut crc) = (0, crc32fast::Hasher::new());
     for number in 0.. {
         let export = Arc::clone(export);
-        let read = crate::blocking::spawn(move || {
+        let read = pharos_blocking::spawn(move || {
             let piece = export.piece(number)?;
             piece.iter().for_each(|piece| crc.update(piece));
             Ok::<_, CheckpointError>((piece.map(|piece| piece.len() as u64), crc))
@@ -88,7 +88,7 @@ pub(super) fn pieces(export: Arc<dyn Export>, moved: watch::Sender<()>) -> ByteS
 
 async fn read(export: &Arc<dyn Export>, number: usize) -> Result<Option<Bytes>, CheckpointError> {
     let export = Arc::clone(export);
-    crate::blocking::spawn(move || export.piece(number)).await.map_err(panicked)?
+    pharos_blocking::spawn(move || export.piece(number)).await.map_err(panicked)?
 }
 
 fn panicked(error: tokio::task::JoinError) -> CheckpointError {

@@ -11,7 +11,7 @@ use super::cluster::SimCluster;
 use super::faults::{Change, Host, Plan, PlanPhase};
 use super::host::{Ended, SimHost};
 use super::quiescence::all_apply;
-use super::random::Running;
+use crate::determinism::Running;
 use crate::member::Member;
 use crate::meta::{MemberChange, MemberState, Topology};
 

@@ -13,7 +13,7 @@ use pharos_model::PartitionId;
 
 use super::cluster::SimCluster;
 use super::host::SimHost;
-use super::random::Running;
+use crate::determinism::Running;
 use crate::leader_router::{OnUnknownOutcome, SendOptions};
 use crate::member::Member;
 

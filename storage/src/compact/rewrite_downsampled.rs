@@ -33,7 +33,7 @@ pub(super) fn rewrite(
         caller.check()?;
         let missing = reader.missing(&rows[at..rows.len().min(at + AHEAD_ROWS_MAX)], 1, AHEAD_BYTES_MAX);
         if !missing.is_empty() {
-            reader.fetch_pages(runtime.block_on(copy.file.fetch(bucket, missing))?);
+            reader.fetch_pages(pharos_blocking::wait(runtime, copy.file.fetch(bucket, missing))?);
         }
         index.label_bytes(row, &mut label_bytes);
         let labels = LabelSet::from_canonical_trusted(&label_bytes);

@@ -7,12 +7,13 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use futures::future::join_all;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::FileSummary;
 use crate::keys::index_key;
 use crate::object::{Bucket, ObjectError, Upload};
-use crate::read::{CancelCheck, ReadError, run_blocking_cancellable};
+use crate::read::{CancelCheck, ReadError, run_blocking_with_waits};
 
 /// Maximum number of pieces that are queued for upload.
 const QUEUE_PIECES: usize = 4;
@@ -52,7 +53,7 @@ where
             (UploadWriter { pieces, piece: Vec::new() }, queue)
         })
         .unzip();
-    let encoding = run_blocking_cancellable(move |caller| Ok(encode(sinks, caller)));
+    let encoding = run_blocking_with_waits(move |caller| Ok(encode(sinks, caller)));
     let sending = uploads.iter_mut().zip(queues).map(|(upload, queue)| send_all(queue, upload));
     let (encoded, uploaded) = tokio::join!(encoding, join_all(sending));
     let uploaded = uploaded.into_iter().collect::<Result<(), _>>();
@@ -88,7 +89,8 @@ pub(crate) struct UploadWriter {
 impl UploadWriter {
     fn send(&mut self) -> io::Result<()> {
         let piece = std::mem::take(&mut self.piece);
-        self.pieces.blocking_send(piece).map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the upload has ended"))
+        pharos_blocking::wait(&Handle::current(), self.pieces.send(piece))
+            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the upload has ended"))
     }
 }
 

@@ -11,7 +11,7 @@ impl Bucket {
     pub async fn remove_empty_directories(&self, folder: &str) {
         if let (Some(root), Ok(relative)) = (&self.local, self.path(folder)) {
             let dir = root.dir.join(relative.as_ref());
-            let _ = tokio::task::spawn_blocking(move || remove_if_empty(&dir)).await;
+            let _ = pharos_blocking::spawn(move || remove_if_empty(&dir)).await;
         }
     }
 }

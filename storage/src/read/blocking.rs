@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tokio::task::JoinHandle;
+
 use super::ReadError;
 
 /// A cancellation token for work on another thread. A thread cannot be stopped from outside, so long-running work
@@ -49,12 +51,28 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 pub(crate) async fn run_blocking_cancellable<T: Send + 'static>(
     work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
+    run(pharos_blocking::spawn, work).await
+}
+
+/// Runs work like [`run_blocking_cancellable`], and lets it wait for tasks with [`pharos_blocking::wait`].
+pub(crate) async fn run_blocking_with_waits<T: Send + 'static>(
+    work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, ReadError> {
+    run(pharos_blocking::spawn_waiting, work).await
+}
+
+type Work<T> = Box<dyn FnOnce() -> Result<T, ReadError> + Send>;
+
+async fn run<T: Send + 'static>(
+    spawn: fn(Work<T>) -> JoinHandle<Result<T, ReadError>>,
+    work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, ReadError> {
     let caller = CancelCheck::default();
     let _waiting = CancelOnDrop(caller.clone());
-    let done = tokio::task::spawn_blocking(move || {
+    let done = spawn(Box::new(move || {
         caller.check()?;
         work(&caller)
-    });
+    }));
     done.await.unwrap_or_else(|error| Err(ReadError::Stopped(error.to_string())))
 }
 

@@ -133,7 +133,7 @@ impl SeriesInOrder {
         if fetches.is_empty() {
             return Ok(());
         }
-        for (at, pages) in self.runtime.block_on(try_join_all(fetches))? {
+        for (at, pages) in pharos_blocking::wait(&self.runtime, try_join_all(fetches))? {
             self.inputs[at].reader.fetch_pages(pages);
         }
         Ok(())

@@ -23,7 +23,7 @@ use super::load::{LoadError, Loaded, load};
 use super::names::protection_key;
 use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
-use crate::read::{ReadError, run_blocking};
+use crate::read::{ReadError, run_blocking, run_blocking_with_waits};
 use crate::record::{AppendResponse, RecordError};
 
 /// The reason why a replay failed. Repeating it is safe.
@@ -132,7 +132,7 @@ impl Replay {
         }
         let mut replayed = Replayed { until_ms: Some(loaded.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);
-        let encoding = run_blocking(move || records::send_all(&loaded.heads, &from_ms, &sender));
+        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, &from_ms, &sender));
         let proposing = async move {
             while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
                 let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;

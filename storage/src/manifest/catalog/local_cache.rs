@@ -56,9 +56,7 @@ impl LocalCache {
             cache.fs.create_dir_all(&cache.dir)?;
             cache.fs.create(&path)?.write_all_at(&bytes, 0)
         };
-        if let Err(error) =
-            tokio::task::spawn_blocking(write).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
-        {
+        if let Err(error) = pharos_blocking::spawn(write).await.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
             warn!(%error, tenant, "cannot cache a manifest on disk: after a restart, queries need the object store");
         }
     }
@@ -70,7 +68,7 @@ impl LocalCache {
             let _writing = cache.writing.lock();
             cache.fs.rename(&proposed, &current)
         };
-        let _ = tokio::task::spawn_blocking(rename).await;
+        let _ = pharos_blocking::spawn(rename).await;
     }
 
     /// Returns the bytes of the manifest that `pointer` refers to, if it is cached.
@@ -80,7 +78,7 @@ impl LocalCache {
             let _writing = cache.writing.lock();
             paths.iter().filter_map(|path| cache.fs.read(path).ok()).find(|bytes| crc32fast::hash(bytes) == checksum)
         };
-        tokio::task::spawn_blocking(read).await.ok()?.map(Bytes::from)
+        pharos_blocking::spawn(read).await.ok()?.map(Bytes::from)
     }
 
     /// Removes the tenant's manifests unless they are newer than `version`. A file that remains is never used.
@@ -93,7 +91,7 @@ impl LocalCache {
                 let is_newer = Manifest::decode(&bytes, crc32fast::hash(&bytes)).is_ok_and(|it| it.version > version);
                 if is_newer { io::Result::Ok(()) } else { cache.fs.remove_file(&path) }
             };
-            let _ = tokio::task::spawn_blocking(remove).await;
+            let _ = pharos_blocking::spawn(remove).await;
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, TenantId, TimeRange, TimestampMs};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::partition::Partition;
@@ -118,6 +119,7 @@ impl RecordWriter<'_> {
             return Ok(());
         }
         let record = Record { tenant: self.tenant.clone(), samples: full.fresh_len(), command: full.finish() };
-        self.sender.blocking_send(record).map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
+        pharos_blocking::wait(&Handle::current(), self.sender.send(record))
+            .map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
     }
 }

@@ -1,7 +1,8 @@
-//! Randomness in a simulation. All of it comes from the seed, including the numbers that openraft draws.
+//! Makes a simulation deterministic: openraft draws its numbers from the seed, and threads take turns with tasks.
 
 use std::cell::RefCell;
 
+use pharos_blocking::simulation::set_running;
 use pharos_wal::thread_scheduler::set_simulated;
 use rand::RngCore;
 
@@ -12,12 +13,13 @@ thread_local! {
 
 /// A guard that marks this thread as running a simulation.
 #[derive(Debug)]
-pub(crate) struct Running(());
+pub struct Running(());
 
 impl Running {
-    pub(crate) fn with_seed(seed: u64) -> Self {
+    pub fn with_seed(seed: u64) -> Self {
         RANDOM.set(Some(fastrand::Rng::with_seed(seed)));
         set_simulated(true);
+        set_running(true);
         Self(())
     }
 }
@@ -26,12 +28,8 @@ impl Drop for Running {
     fn drop(&mut self) {
         RANDOM.set(None);
         set_simulated(false);
+        set_running(false);
     }
-}
-
-/// Returns whether a simulation is running on this thread.
-pub(crate) fn is_running() -> bool {
-    RANDOM.with_borrow(Option::is_some)
 }
 
 /// Draws from the simulation's generator, or from the thread's outside of a simulation.

@@ -15,6 +15,7 @@ const LAYERS: [&[&str]; 6] =
 const ALLOWED: &[(&str, &[&str])] = &[
     ("common/model", &[]),
     ("common/memory", &[]),
+    ("common/blocking", &[]),
     ("common/append", &["model"]),
     ("common/fs", &["model"]),
     ("common/yaml", &["model"]),
@@ -25,14 +26,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster/wal", &["fs", "model"]),
     ("cluster/rpc", &["model"]),
     ("cluster/gossip", &["model", "rpc"]),
-    ("cluster", &["fs", "gossip", "model", "rpc", "wal"]),
+    ("cluster", &["blocking", "fs", "gossip", "model", "rpc", "wal"]),
     ("ingest/discovery", &["config", "fs", "http-client", "model"]),
     ("ingest/pushgateway", &["model"]),
     ("ingest", &["append", "config", "discovery", "fs", "http-client", "model"]),
     ("storage/tsdb-block", &["model"]),
     ("storage/remote-read", &["config", "http-client", "model", "tsdb-block"]),
     ("storage/remote-write", &["config", "http-client", "model"]),
-    ("storage", &["append", "fs", "http-client", "model"]),
+    ("storage", &["append", "blocking", "fs", "http-client", "model"]),
     ("query/promql", &["model"]),
     ("query", &["memory", "model", "promql", "storage"]),
     ("alerting/template", &["model"]),
@@ -42,12 +43,26 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("node/auth", &["cluster", "config", "fs", "http-client", "model", "promql"]),
     (
         "node/replica",
-        &["cluster", "fs", "ingest", "memory", "model", "pushgateway", "remote-write", "rpc", "rules", "storage"],
+        &[
+            "blocking",
+            "cluster",
+            "fs",
+            "ingest",
+            "memory",
+            "model",
+            "pushgateway",
+            "remote-write",
+            "rpc",
+            "rules",
+            "storage",
+            "wal",
+        ],
     ),
     (
         "node/write",
         &[
             "append",
+            "blocking",
             "cluster",
             "config",
             "http-client",
@@ -65,6 +80,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "node/maintenance",
         &[
             "auth",
+            "blocking",
             "cluster",
             "config",
             "fs",
@@ -152,6 +168,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "node",
             "promql",
             "query",
+            "replica",
             "rules",
             "storage",
             "template",
@@ -221,6 +238,21 @@ fn the_crates_below_node_build_without_the_query_engine() {
     for (folder, allowed) in ALLOWED.iter().filter(|(folder, _)| folder.starts_with("node/")) {
         assert!(!allowed.contains(&"query") && !allowed.contains(&"node"), "{folder}");
     }
+}
+
+#[test]
+fn simulated_crates_leave_blocking_threads_to_pharos_blocking() {
+    let crates = ["cluster/src", "storage/src", "node/replica/src", "node/write/src", "node/maintenance/src"];
+    let mut search = std::process::Command::new("grep");
+    search.args([
+        "--recursive",
+        "--files-with-matches",
+        "--exclude=*tests.rs",
+        "--exclude-dir=tests",
+        "spawn_blocking",
+    ]);
+    let found = search.args(crates).current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert_eq!((String::from_utf8_lossy(&found.stdout).as_ref(), found.status.code()), ("", Some(1)));
 }
 
 #[test]

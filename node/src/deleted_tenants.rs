@@ -20,7 +20,8 @@ use prometheus::{IntGauge, Registry};
 use crate::Node;
 
 /// The background work of deletions.
-pub(crate) struct DeletionTasks {
+#[derive(Debug)]
+pub struct DeletionTasks {
     pub node: Arc<Node>,
     pub engine: Arc<Engine>,
     pub metadata: Arc<MetadataStore>,
@@ -29,7 +30,7 @@ pub(crate) struct DeletionTasks {
 
 impl DeletionTasks {
     /// Starts the work. A step that is cut short is repeated later.
-    pub(crate) fn start(self, tasks: &Tasks, registry: &Registry) -> prometheus::Result<()> {
+    pub fn start(self, tasks: &Tasks, registry: &Registry) -> prometheus::Result<()> {
         let Self { node, engine, metadata, delete_delay } = self;
         let deleting = metrics::gauge(registry, "pharos_tenant_deletions", "Tenants whose deletion has not finished.")?;
         let caches = Caches { node, engine, metadata, deleting };

@@ -80,6 +80,7 @@ use alerting::rules::Rules;
 pub use alerting::rules::elements;
 pub use alerting::{backfill, backtest, cluster_move, silences, tenants};
 pub use config::Config;
+pub use deleted_tenants::DeletionTasks;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use memory_budget::MemoryShares;
 pub use open::NodeContext;

@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
 use pharos_cluster::member::Phase;
 use pharos_cluster::node::{NodeDir, RaftNode};
-use pharos_fs::Disk;
+use pharos_fs::FileSystem;
 use pharos_maintenance::Admin;
 use pharos_maintenance::adoption::Adopter;
 use pharos_maintenance::eras::Eras;
-use pharos_maintenance::open_error::{OpenError, random_bytes};
+use pharos_maintenance::open_error::OpenError;
 use pharos_maintenance::restore::{self, Restore};
 use pharos_maintenance::retention::Retention;
 use pharos_maintenance::snapshot::SnapshotDir;
@@ -27,6 +27,7 @@ use pharos_query::distributed::{Worker, WorkerContext};
 use pharos_query::source::{Local, SeriesSource};
 use pharos_replica::catalogs::{Catalogs, Fallback};
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR, NodeConfig};
+use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_replica::peers::Handlers;
@@ -53,6 +54,7 @@ use tokio::sync::watch;
 
 use crate::Node;
 use crate::memory_budget::MemoryShares;
+use crate::peers::formation::is_empty;
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::read::all_partitions::ClusterPartitions;
@@ -66,6 +68,7 @@ const SNAPSHOTS_DIR: &str = "snapshots";
 /// The resources that a node shares with the rest of the process.
 #[derive(Clone, Debug)]
 pub struct NodeContext {
+    pub host: Arc<dyn Host>,
     /// The clock of the process. The node compares it with the clocks of its peers.
     pub clock: Arc<AgreedClock>,
     pub registry: Registry,
@@ -88,24 +91,25 @@ impl Node {
     /// write that was ever acknowledged can be queried.
     pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
         let clock: Arc<dyn Clock> = context.clock.clone();
-        let handlers = Arc::new(Handlers::default());
+        let (host, handlers) = (context.host.clone(), Arc::new(Handlers::default()));
         pharos_maintenance::import::serve_probes(&handlers);
         let object_metrics = ObjectMetrics::register(&context.registry)?;
-        if config.restore_from.is_some() && !config.storage_path.join(CLUSTER_DIR).exists() {
-            Box::pin(restore::check_flags(config, &open_bucket(config, object_metrics.clone())?)).await?;
+        if config.restore_from.is_some() && is_empty(&*host.files(), &config.storage_path.join(CLUSTER_DIR)) {
+            Box::pin(restore::check_flags(config, &open_bucket(config, &*host, object_metrics.clone())?)).await?;
         }
-        let cluster_dir = cluster_dir(config)?;
+        let cluster_dir = cluster_dir(config, host.files())?;
         let (stores, opened) = open_groups(config, &cluster_dir, &context, &handlers).await?;
-        let clock_file = ClockFile::new(Arc::new(Disk), &cluster_dir, context.clock.clone());
+        let clock_file = ClockFile::new(host.files(), &cluster_dir, context.clock.clone());
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
         let state_backup = StateBackup::new(config, opened.cluster.clone(), clock.clone(), &context.registry)?;
         let adopter = Adopter {
             cluster: opened.cluster.clone(),
-            bucket: open_bucket(config, object_metrics.clone())?,
+            bucket: open_bucket(config, &*host, object_metrics.clone())?,
             log: Arc::new(RaftHeadLog(opened.cluster.clone())),
             clock: clock.clone(),
             block_ms: config.seal_interval.as_millis() as i64,
+            host: host.clone(),
             storage_path: config.storage_path.clone(),
         };
         Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
@@ -190,7 +194,7 @@ impl Node {
             retention,
             downsampling: config.downsampling,
             seal_interval: config.seal_interval,
-            snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
+            snapshots: SnapshotDir::new(host, config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
         };
         Ok(Arc::new(Self {
             eras,
@@ -216,18 +220,18 @@ impl Node {
 
 /// Returns the directory of the Raft groups. A query node joins as a new member at each start, so that the cluster can
 /// forget it at any time.
-fn cluster_dir(config: &NodeConfig) -> Result<PathBuf, OpenError> {
+fn cluster_dir(config: &NodeConfig, files: Arc<dyn FileSystem>) -> Result<PathBuf, OpenError> {
     let of_storage_node = config.storage_path.join(CLUSTER_DIR);
     if !config.is_query_node() {
         return Ok(of_storage_node);
     }
-    if of_storage_node.exists() {
+    if !is_empty(&*files, &of_storage_node) {
         return Err(OpenError::NotQueryNode);
     }
     let dir = config.storage_path.join(QUERY_CLUSTER_DIR);
     // The lock fails if another process is using the directory.
-    let _lock = NodeDir::lock(Arc::new(Disk), &dir)?;
-    std::fs::remove_dir_all(&dir).map_err(|source| OpenError::Path { path: dir.display().to_string(), source })?;
+    let _lock = NodeDir::lock(files.clone(), &dir)?;
+    files.remove_dir_all(&dir).map_err(|source| OpenError::Path { path: dir.display().to_string(), source })?;
     Ok(dir)
 }
 
@@ -240,14 +244,16 @@ async fn open_groups(
 ) -> Result<(Arc<Stores>, OpenedCluster), OpenError> {
     let head_metrics = partition::Metrics::register(&context.registry)?;
     let stores = Arc::new(Stores::new(StoreOptions {
+        files: context.host.files(),
         root: config.storage_path.join(HEAD_DIR),
         metrics: head_metrics.clone(),
         copies: context.shares.copy_budget(&context.memory, &context.registry)?,
-        hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
+        hash_seed: context.host.random_u64()?,
     }));
     pushgateway::register_metrics(&context.registry, &stores)?;
     disk_space::register_metrics(&context.registry, &config.storage_path)?;
     let opener = ClusterOpener {
+        host: &*context.host,
         config,
         dir,
         stores: &stores,
@@ -268,7 +274,7 @@ async fn open_groups(
 
 fn local_partitions(
     config: &NodeConfig,
-    NodeContext { registry, shares, clock, .. }: &NodeContext,
+    NodeContext { host, registry, shares, clock, .. }: &NodeContext,
     stores: &Arc<Stores>,
     OpenedCluster { cluster, member }: &OpenedCluster,
     bucket: &Bucket,
@@ -277,10 +283,12 @@ fn local_partitions(
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
     let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
     let locator = PartitionLocator::of(cluster, member.as_ref());
-    let fallback = config
-        .has_bucket()
-        .then(|| Fallback { cache_dir: config.storage_path.join(MANIFESTS_DIR), peers: Arc::new(locator.clone()) });
-    let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
+    let fallback = config.has_bucket().then(|| Fallback {
+        files: host.files(),
+        cache_dir: config.storage_path.join(MANIFESTS_DIR),
+        peers: Arc::new(locator.clone()),
+    });
+    let disk_cache = disk_cache::open(config, host.files(), DiskCacheMetrics::register(registry)?);
     let shipping = ShippingContext::new(config.ship_interval, shares.shipping_buffer, clock.clone(), registry)?;
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
@@ -307,5 +315,5 @@ fn worker(source: &Arc<dyn SeriesSource>, cluster: &Arc<RaftNode>, context: &Nod
         memory: context.memory.clone(),
         protocol: Box::new(move || cluster.protocol()),
     };
-    Ok(Worker::at(worker_context, random_bytes::<8>().map(u64::from_le_bytes)?))
+    Ok(Worker::at(worker_context, context.host.random_u64()?))
 }

@@ -24,6 +24,7 @@ use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
 use pharos_remote_write::manager::{Origin, RemoteWrite};
 use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics};
 use pharos_replica::applied_version::AppliedVersion;
+use pharos_replica::host::RealHost;
 use pharos_replica::tasks::Tasks;
 use pharos_write::ha_log::HomePartitions;
 use pharos_write::remote_write::LedPartitions;
@@ -109,6 +110,7 @@ pub async fn open(
     registry.register(Box::new(budget.metrics().clone()))?;
     let lookups = LookupGate::new(flags.query_concurrency_max, &registry)?;
     let context = NodeContext {
+        host: Arc::new(RealHost),
         clock: agreed_clock,
         registry: registry.clone(),
         supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep)?,

@@ -69,6 +69,7 @@ impl Survivor {
     pub async fn open(
         fs: Arc<dyn FileSystem>,
         path: &Path,
+        wal: LogOptions,
         clock: Arc<dyn Clock>,
         metrics: Metrics,
     ) -> Result<Self, SurvivorError> {
@@ -83,8 +84,7 @@ impl Survivor {
         })?;
         // Opening a WAL that is missing would create one, and hide the loss from the node's next start.
         let node_id = dir.stored_node_id().filter(|_| dir.has_log()).ok_or_else(no_metadata)?;
-        let opened =
-            Log::open(Arc::clone(&fs), &dir.log_dir(), LogOptions::default(), Arc::clone(&clock), metrics.log.clone());
+        let opened = Log::open(Arc::clone(&fs), &dir.log_dir(), wal, Arc::clone(&clock), metrics.log.clone());
         let log = Arc::new(opened.map_err(NodeError::Log)?.0);
 
         let opened = MetaStateMachine::open(fs, &dir.meta_dir(), metrics.meta.clone());

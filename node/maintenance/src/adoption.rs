@@ -12,6 +12,7 @@ use pharos_cluster::node::RaftNode;
 use pharos_model::causes::with_causes;
 use pharos_model::{Clock, PartitionId, TenantId};
 use pharos_replica::deletion_markers;
+use pharos_replica::host::Host;
 use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
@@ -42,6 +43,7 @@ pub struct Adopter {
     pub clock: Arc<dyn Clock>,
     /// The width of a sealed block.
     pub block_ms: i64,
+    pub host: Arc<dyn Host>,
     pub storage_path: PathBuf,
 }
 
@@ -85,7 +87,8 @@ impl Adopter {
     }
 
     pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
-        Box::pin(replay_shipped(&self.cluster, Arc::new(self.catalog(partition)), &self.storage_path)).await?;
+        let catalog = Arc::new(self.catalog(partition));
+        Box::pin(replay_shipped(&self.cluster, catalog, self.host.files(), &self.storage_path)).await?;
         Ok(())
     }
 

@@ -5,11 +5,14 @@
 //! be higher only if the disk has been rolled back. Layout: `docs/format/state.md`.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use pharos_fs::Disk;
-use pharos_model::NodeId;
+use pharos_fs::FileSystem;
+use pharos_replica::off_thread;
 use pharos_storage::object::{Bucket, ObjectError};
 use serde::{Deserialize, Serialize};
+
+use crate::adoption::Adopter;
 
 /// The name of the file in the storage path.
 const FILE: &str = "counter.json";
@@ -25,14 +28,16 @@ struct Encoded {
 
 #[derive(Clone, Debug)]
 pub(super) struct DiskCounter {
+    files: Arc<dyn FileSystem>,
     path: PathBuf,
     key: String,
     bucket: Bucket,
 }
 
 impl DiskCounter {
-    pub(super) fn new(storage_path: PathBuf, cluster: &str, node: NodeId, bucket: Bucket) -> Self {
-        Self { path: storage_path.join(FILE), key: format!("state/nodes/{cluster}-{}.json", node.0), bucket }
+    pub(super) fn new(Adopter { cluster, bucket, host, storage_path, .. }: &Adopter) -> Self {
+        let key = format!("state/nodes/{}-{}.json", cluster.cluster().id, cluster.node_id().0);
+        Self { files: host.files(), path: storage_path.join(FILE), key, bucket: bucket.clone() }
     }
 
     /// Returns whether the disk is older than the store. A counter that is missing or corrupt proves nothing.
@@ -46,15 +51,16 @@ impl DiskCounter {
         let count = self.in_store().await?.max(self.on_disk().await).unwrap_or_default().saturating_add(1);
         let bytes = serde_json::to_vec(&Encoded { format: FORMAT, count, complement: !count });
         let bytes = bytes.expect("a counter is plain data");
-        let (path, content) = (self.path.clone(), bytes.clone());
-        let written = tokio::task::spawn_blocking(move || pharos_fs::replace(&Disk, &path, &content)).await;
+        let (files, path, content) = (self.files.clone(), self.path.clone(), bytes.clone());
+        let written = pharos_blocking::spawn(move || pharos_fs::replace(&*files, &path, &content)).await;
         let written = written.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
         written.map_err(|source| ObjectError::Sync { key: self.key.clone(), source })?;
         self.bucket.put(&self.key, bytes.into()).await
     }
 
     async fn on_disk(&self) -> Option<u64> {
-        decode(&tokio::fs::read(&self.path).await.ok()?)
+        let (files, path) = (self.files.clone(), self.path.clone());
+        decode(&off_thread(move || files.read(&path)).await.ok()?)
     }
 
     async fn in_store(&self) -> Result<Option<u64>, ObjectError> {

@@ -213,7 +213,7 @@ async fn run(local: &Arc<LocalPartitions>, request: &ImportRequest, part: Bytes)
 }
 
 async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportResponse {
-    let decoded = tokio::task::spawn_blocking(move || Part::decode(part)).await;
+    let decoded = pharos_blocking::spawn(move || Part::decode(part)).await;
     let part = match decoded {
         Ok(Ok(part)) => part,
         Ok(Err(error)) => return ImportResponse::Failed(unreadable(&error)),

@@ -40,9 +40,15 @@ pub enum OpenError {
     Metrics(#[from] prometheus::Error),
 }
 
+impl From<getrandom::Error> for OpenError {
+    fn from(error: getrandom::Error) -> Self {
+        Self::Entropy(error)
+    }
+}
+
 /// Returns random bytes from the operating system.
 pub fn random_bytes<const N: usize>() -> Result<[u8; N], OpenError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(OpenError::Entropy)?;
+    getrandom::fill(&mut bytes)?;
     Ok(bytes)
 }

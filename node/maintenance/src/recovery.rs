@@ -11,9 +11,9 @@ use std::sync::Arc;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{NodeError, Survivor, SurvivorError};
-use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR};
+use pharos_replica::host::Host;
 use pharos_replica::stores::{StoreOptions, Stores};
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::CommitError;
@@ -21,7 +21,7 @@ use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics};
 use pharos_storage::partition;
 use prometheus::Registry;
 
-use crate::open_error::{OpenError, random_bytes};
+use crate::open_error::OpenError;
 use crate::restart::CatchUp;
 use crate::state_backup::SavedState;
 use crate::store_monitor::default_object_store_url;
@@ -54,6 +54,7 @@ pub enum RecoveryError {
 /// A stopped node and the object store of its cluster.
 #[derive(Debug)]
 pub struct Recovery {
+    host: Arc<dyn Host>,
     survivor: Survivor,
     storage_path: PathBuf,
     bucket: Bucket,
@@ -62,17 +63,21 @@ pub struct Recovery {
 
 impl Recovery {
     /// Locks the storage path, and checks that the object store belongs to the node's cluster.
-    pub async fn open(storage_path: &Path, object_store: Option<&str>) -> Result<Self, RecoveryError> {
+    pub async fn open(
+        host: Arc<dyn Host>,
+        storage_path: &Path,
+        object_store: Option<&str>,
+    ) -> Result<Self, RecoveryError> {
         let registry = Registry::new();
         let (dir, clock) = (storage_path.join(CLUSTER_DIR), Arc::new(SystemClock::default()));
         let metrics = Metrics::register(&registry).map_err(OpenError::from)?;
-        let survivor = Survivor::open(Arc::new(Disk), &dir, clock, metrics).await?;
+        let survivor = Survivor::open(host.files(), &dir, host.wal_options(), clock, metrics).await?;
 
         let url = object_store.map_or_else(|| default_object_store_url(storage_path), |url| Ok(url.to_owned()))?;
         let metrics = ObjectMetrics::register(&registry).map_err(OpenError::from)?;
-        let bucket = Bucket::open(&url, std::env::vars(), Arc::new(Disk), metrics).map_err(OpenError::from)?;
+        let bucket = host.open_bucket(&url, metrics).map_err(OpenError::from)?;
         let claim = check_claim(&survivor, bucket.read_claim().await?, url)?;
-        Ok(Self { survivor, storage_path: storage_path.to_owned(), bucket, claim })
+        Ok(Self { host, survivor, storage_path: storage_path.to_owned(), bucket, claim })
     }
 
     pub fn survivor(&self) -> &Survivor {
@@ -86,7 +91,7 @@ impl Recovery {
 
     /// Makes the node a cluster of one, and returns the id of that cluster.
     pub async fn run(mut self) -> Result<String, RecoveryError> {
-        let cluster_id = self.survivor.begin(random_bytes().map(u64::from_le_bytes)?)?;
+        let cluster_id = self.survivor.begin(self.host.random_u64().map_err(OpenError::from)?)?;
         let claim = Claim::new(&cluster_id, &self.claim.mark, self.claim.restoring_from.clone());
         self.bucket.replace_claim(&claim).await.map_err(ClaimError::from)?;
 
@@ -113,10 +118,11 @@ impl Recovery {
 
     fn stores(&self) -> Result<Arc<Stores>, OpenError> {
         Ok(Arc::new(Stores::new(StoreOptions {
+            files: self.host.files(),
             root: self.storage_path.join(HEAD_DIR),
             metrics: partition::Metrics::register(&Registry::new())?,
             copies: CopyBudget::default(),
-            hash_seed: random_bytes().map(u64::from_le_bytes)?,
+            hash_seed: self.host.random_u64()?,
         })))
     }
 }

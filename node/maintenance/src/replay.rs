@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
-use pharos_fs::Disk;
+use pharos_fs::FileSystem;
 use pharos_replica::dropped_tenants::ignore_refusal;
 use pharos_replica::fence;
 use pharos_replica::stores::SCRATCH_DIR;
@@ -27,14 +27,11 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn replay_shipped(
     cluster: &RaftNode,
     catalog: Arc<Catalog>,
+    files: Arc<dyn FileSystem>,
     storage_path: &Path,
 ) -> Result<Replayed, ReplayError> {
     let partition = catalog.partition();
-    let replay = Replay {
-        catalog,
-        files: Arc::new(Disk),
-        scratch: storage_path.join(SCRATCH_DIR).join(partition.0.to_string()),
-    };
+    let replay = Replay { catalog, files, scratch: storage_path.join(SCRATCH_DIR).join(partition.0.to_string()) };
     let propose = |command| async move {
         // A record that is applied twice stores its samples once.
         let sending =

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::StateMachine;
 use pharos_cluster::node::BoxError;
-use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
 use pharos_model::{Feature, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -58,7 +57,7 @@ impl CatchUp {
         let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
         let floors = seal_floors(&catalog).await?;
         let scratch = stores.scratch_dir(catalog.partition());
-        Ok(Self { deletions, floors, replay: Replay { catalog, files: Arc::new(Disk), scratch } })
+        Ok(Self { deletions, floors, replay: Replay { catalog, files: Arc::clone(stores.files()), scratch } })
     }
 
     /// Closes the sealed blocks and adds the shipped samples. A surviving replica needs them too, because it may have
@@ -78,7 +77,7 @@ impl CatchUp {
 async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
     // The command reaches no other node, so the protocol version of the cluster does not matter.
     let command = fence::exempt(Feature::Layouts.since(), command);
-    let applied = tokio::task::spawn_blocking(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
+    let applied = pharos_blocking::spawn(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
     applied.map(dropped_tenants::ignore_refusal).map_err(|panicked| panicked.to_string())
 }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use chrono::DateTime;
-use pharos_fs::Disk;
 use pharos_model::PartitionId;
+use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::manifest::{PointerError, WriterTerm};
 use pharos_storage::object::{Bucket, Claim, ObjectError, ObjectMetrics, UrlError};
@@ -15,7 +15,6 @@ use pharos_storage::select::{ReadError, Readers as _};
 use pharos_storage::snapshot::DataSnapshot;
 
 use crate::Admin;
-use crate::open_error::random_bytes;
 use crate::restore_error::RestoreError;
 use crate::state_backup::StateBackup;
 use crate::tasks::tenants;
@@ -53,20 +52,21 @@ pub enum SnapshotError {
 /// The directory that holds the snapshots.
 #[derive(Debug)]
 pub struct SnapshotDir {
+    host: Arc<dyn Host>,
     path: PathBuf,
     metrics: ObjectMetrics,
     state: StateBackup,
 }
 
 impl SnapshotDir {
-    pub fn new(path: PathBuf, metrics: ObjectMetrics, state: StateBackup) -> Self {
-        Self { path, metrics, state }
+    pub fn new(host: Arc<dyn Host>, path: PathBuf, metrics: ObjectMetrics, state: StateBackup) -> Self {
+        Self { host, path, metrics, state }
     }
 
     fn create(&self, name: &str) -> Result<Bucket, SnapshotError> {
         let path = std::path::absolute(self.path.join(name))?;
         let url = format!("file://{}", path.display());
-        Ok(Bucket::open(&url, [], Arc::new(Disk), self.metrics.clone())?)
+        Ok(self.host.open_bucket(&url, self.metrics.clone())?)
     }
 }
 
@@ -74,9 +74,9 @@ impl Admin {
     /// Copies all data, including the head unless `skip_head` is set. Returns the name of the new directory, which
     /// consists of the time and a random number as in Prometheus.
     pub async fn snapshot(&self, skip_head: bool) -> Result<String, SnapshotError> {
-        let number = random_bytes::<8>().map_err(|error| SnapshotError::Name(error.to_string()))?;
+        let number = self.snapshots.host.random_u64().map_err(|error| SnapshotError::Name(error.to_string()))?;
         let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
-        let name = format!("{}-{:016x}", time.format("%Y%m%dT%H%M%SZ"), u64::from_le_bytes(number));
+        let name = format!("{}-{number:016x}", time.format("%Y%m%dT%H%M%SZ"));
         let partitions = || LocalPartitions::partitions(&self.local);
         if let Some(partition) = partitions().find(|partition| self.local.stores.get(*partition).is_none()) {
             return Err(SnapshotError::NoLocalReplica(partition));

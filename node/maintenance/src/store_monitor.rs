@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pharos_cluster::node::RaftNode;
-use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_replica::config::NodeConfig;
+use pharos_replica::host::Host;
 use pharos_replica::tasks::Tasks;
 use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics, UnverifiedBucket};
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use super::disk_counter::DiskCounter;
 use super::state_backup::{SavedState, restore_eras};
 use crate::adoption::{Adopter, Outdated};
-use crate::open_error::{OpenError, random_bytes};
+use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
 
 /// The default store, below the storage path.
@@ -68,10 +68,8 @@ impl StoreMonitor {
             may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
             is_compared: Arc::default(),
             evidence: watch::Sender::new(None),
-            counter: (config.object_store.is_some() && !config.is_only_alertmanager).then(|| {
-                let (path, bucket) = (config.storage_path.clone(), adopter.bucket.clone());
-                DiskCounter::new(path, &cluster.cluster().id, cluster.node_id(), bucket)
-            }),
+            counter: (config.object_store.is_some() && !config.is_only_alertmanager)
+                .then(|| DiskCounter::new(&adopter)),
             cluster,
             adopter,
         };
@@ -150,7 +148,7 @@ impl StoreMonitor {
 
     async fn verify_claim(&self, timeout: Duration) -> Result<(), OpenError> {
         let id = &self.cluster.cluster().id;
-        let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
+        let fresh_mark = format!("{:016x}", self.adopter.host.random_u64()?);
         let mark = match (self.store.claim(id, &fresh_mark, timeout).await, self.cluster.meta().store()) {
             // The metadata says that the restore has ended, so a delayed write of a former leader has undone its end.
             (Err(ClaimError::Restoring), Some(mark)) => {
@@ -298,8 +296,8 @@ async fn has_succeeded(attempt: Result<(), RestoreError>) -> Result<bool, Restor
 }
 
 /// Opens the store without any check.
-pub fn open_bucket(config: &NodeConfig, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
-    Ok(Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?)
+pub fn open_bucket(config: &NodeConfig, host: &dyn Host, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
+    Ok(host.open_bucket(&object_store_url(config)?, metrics)?)
 }
 
 /// Returns the URL from the flag, or that of a folder below the storage path.

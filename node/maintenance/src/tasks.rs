@@ -79,7 +79,7 @@ fn look_pause(seal_interval: Duration) -> Duration {
 }
 
 async fn save_clock(clock_file: ClockFile) {
-    match tokio::task::spawn_blocking(move || clock_file.save()).await {
+    match pharos_blocking::spawn(move || clock_file.save()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => warn!(%error, "cannot persist the clock state"),
         Err(error) => warn!(%error, "the task that persists the clock state failed"),
@@ -100,7 +100,7 @@ async fn flush_loop(maintenance: Arc<Maintenance>) {
         tokio::time::sleep(FLUSH_RETRY).await;
         let stores = maintenance.local.stores.all();
         for (_, partition) in stores.into_iter().filter(|(_, partition)| partition.check_writable().is_err()) {
-            match tokio::task::spawn_blocking(move || partition.flush()).await {
+            match pharos_blocking::spawn(move || partition.flush()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => debug!(%error, "cannot write chunks yet, they stay in memory"),
                 Err(error) => warn!(%error, "writing chunks failed"),

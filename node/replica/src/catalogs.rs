@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use pharos_fs::Disk;
+use pharos_fs::FileSystem;
 use pharos_model::PartitionId;
 use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_storage::manifest::{Catalog, ManifestPeers, PointerStore};
@@ -22,6 +22,7 @@ pub struct Catalogs {
 /// Where manifests are found while a remote object store is unavailable.
 #[derive(Debug)]
 pub struct Fallback {
+    pub files: Arc<dyn FileSystem>,
     /// The parent of the directories in which this node caches them.
     pub cache_dir: PathBuf,
     pub peers: Arc<dyn ManifestPeers>,
@@ -48,8 +49,8 @@ impl Catalogs {
         self.created[usize::from(id.0)].get_or_init(|| {
             let catalog = Catalog::new(id, self.bucket.clone(), Arc::clone(&self.pointers), self.retired_grace_ms);
             Arc::new(match &self.fallback {
-                Some(Fallback { cache_dir, peers }) => catalog
-                    .with_local_cache(Arc::new(Disk), cache_dir.join(id.0.to_string()))
+                Some(Fallback { files, cache_dir, peers }) => catalog
+                    .with_local_cache(Arc::clone(files), cache_dir.join(id.0.to_string()))
                     .with_peers(Arc::clone(peers)),
                 None => catalog,
             })

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_fs::Disk;
+use pharos_fs::FileSystem;
 use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
 use pharos_storage::manifest::CommitError;
 use pharos_storage::select::ReadError;
@@ -22,7 +22,7 @@ const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 
 /// Opens the cache. Returns `None` if the data files are in a directory, or if the cache cannot be opened, in which
 /// case the node runs without it.
-pub fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
+pub fn open(config: &NodeConfig, files: Arc<dyn FileSystem>, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
     if !config.has_bucket() {
         return None;
     }
@@ -30,7 +30,7 @@ pub fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCa
     let bytes_max = |cached| {
         config.cache_bytes.unwrap_or_else(|| default_bytes(DiskSpace::of(&dir).map(|disk| disk.free_bytes), cached))
     };
-    let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
+    let opened = DiskCache::open(&dir, files, bytes_max, metrics);
     let opened = opened.inspect_err(|error| {
         warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read directly from the bucket, and no data is lost");
     });

@@ -20,6 +20,7 @@ pub mod config;
 pub mod disk_cache;
 pub mod disk_space;
 pub mod file_sizes;
+pub mod host;
 mod off_thread;
 mod peer_handlers;
 pub mod peers;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use pharos_cluster::group::RestoredStateMachine;
 use pharos_cluster::node::{OpenPartition, RemovePartition};
-use pharos_fs::Disk;
+use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
@@ -25,6 +25,7 @@ pub const SCRATCH_DIR: &str = "replay";
 /// The options for opening stores.
 #[derive(Debug)]
 pub struct StoreOptions {
+    pub files: Arc<dyn FileSystem>,
     /// The parent of each partition's directory.
     pub root: PathBuf,
     pub metrics: partition::Metrics,
@@ -53,6 +54,10 @@ struct Replica {
 impl Stores {
     pub fn new(options: StoreOptions) -> Self {
         Self { options, open: RwLock::default() }
+    }
+
+    pub fn files(&self) -> &Arc<dyn FileSystem> {
+        &self.options.files
     }
 
     pub fn metrics(&self) -> &partition::Metrics {
@@ -99,7 +104,7 @@ impl Stores {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {
             let options = PartitionOptions { hash_seed: stores.options.hash_seed, ..PartitionOptions::default() };
-            let (dir, files) = (stores.dir(id), Arc::new(Disk));
+            let (dir, files) = (stores.dir(id), Arc::clone(stores.files()));
             let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
             let store = Arc::new(opened.partition.with_copy_budget(stores.options.copies.clone()));
             let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
@@ -117,7 +122,7 @@ impl Stores {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {
             stores.open.write().remove(&id);
-            match std::fs::remove_dir_all(stores.dir(id)) {
+            match stores.files().remove_dir_all(&stores.dir(id)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
                 _ => Ok(()),
             }

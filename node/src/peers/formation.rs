@@ -5,12 +5,14 @@
 //! applying to an established cluster that is temporarily short of replicas.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::member::Phase;
 use pharos_cluster::meta::{MemberState, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::placement::replication_factor;
+use pharos_fs::FileSystem;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -18,21 +20,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The wait of a node that has never served.
 pub(crate) struct Formation {
+    files: Arc<dyn FileSystem>,
     marker: PathBuf,
     replicas: usize,
 }
 
 impl Formation {
     /// Returns the wait that applies to this start, if any. Call it before `cluster_dir` is created.
-    pub(crate) fn begin(cluster_dir: &Path, initial_nodes: usize) -> Option<Self> {
+    pub(crate) fn begin(files: Arc<dyn FileSystem>, cluster_dir: &Path, initial_nodes: usize) -> Option<Self> {
         let (marker, replicas) = (cluster_dir.with_extension("forming"), replication_factor(initial_nodes));
-        if replicas < 2 || cluster_dir.exists() && !marker.exists() {
+        if replicas < 2 || !is_empty(&*files, cluster_dir) && files.read(&marker).is_err() {
             return None;
         }
         // If the storage path cannot be written, opening the node fails next, with a better message.
         let parent = marker.parent().unwrap_or(Path::new("."));
-        let _ = std::fs::create_dir_all(parent).and_then(|()| std::fs::write(&marker, b""));
-        Some(Self { marker, replicas })
+        let _ = files.create_dir_all(parent).and_then(|()| files.create(&marker)).and_then(|_| files.sync_dir(parent));
+        Some(Self { files, marker, replicas })
     }
 
     /// Returns when the cluster is complete, however long that takes.
@@ -50,10 +53,15 @@ impl Formation {
             }
             phase.send_replace(Phase::Member);
         }
-        if let Err(error) = std::fs::remove_file(&self.marker) {
+        if let Err(error) = self.files.remove_file(&self.marker) {
             warn!(%error, path = %self.marker.display(), "cannot remove the marker of a new cluster");
         }
     }
+}
+
+/// Returns whether a directory is missing or empty.
+pub(crate) fn is_empty(files: &dyn FileSystem, dir: &Path) -> bool {
+    files.list(dir).unwrap_or_default().is_empty()
 }
 
 fn is_formed(topology: &Topology, meta_voters: usize, replicas: usize) -> bool {

@@ -14,22 +14,20 @@ use pharos_cluster::member::{Member, MemberOptions, MemberTimes, Phase};
 use pharos_cluster::metrics::{ControllerMetrics, Metrics};
 use pharos_cluster::node::{self as cluster, ClusterOptions, NewIds, NodeDir, NodeOptions, OpenPartition};
 use pharos_cluster::proposer::ProposerOptions;
-use pharos_fs::Disk;
 use pharos_gossip::metrics::GossipMetrics;
 use pharos_gossip::{GossipOptions, GossipTimes, ReadLoad, Secrets};
-use pharos_maintenance::open_error::{OpenError, random_bytes};
+use pharos_maintenance::open_error::OpenError;
 use pharos_model::{NodeId, Supervisor};
 use pharos_replica::config::{ClusterConfig, NodeConfig, TlsFiles};
+use pharos_replica::host::Host;
 use pharos_replica::stores::Stores;
 use pharos_rpc::ReadTls;
 use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
 use pharos_rpc::peers::Service;
 use pharos_rpc::tls::{Security, TlsOptions};
-use pharos_rpc::transport::Tcp;
 use pharos_wal::LogOptions;
 use prometheus::Registry;
-use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -39,11 +37,14 @@ use crate::peers::formation::Formation;
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Maximum time to wait on shutdown for commands that were already accepted.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// The part of a WAL record that is kept free for the framing of an entry.
+const RECORD_OVERHEAD_BYTES: u64 = 64 << 10;
 /// Maximum number of TCP ports that are tried in search of one whose UDP port is free too.
 const PORT_ATTEMPTS_MAX: usize = 10;
 
 /// The inputs for opening a node's Raft groups.
 pub(crate) struct ClusterOpener<'a> {
+    pub host: &'a dyn Host,
     pub config: &'a NodeConfig,
     /// The directory of the Raft groups.
     pub dir: &'a Path,
@@ -74,7 +75,7 @@ impl ClusterOpener<'_> {
     pub(crate) async fn open(self) -> Result<OpenedCluster, OpenError> {
         let open: OpenPartition = self.stores.opener();
         let Some(of_cluster) = &self.config.cluster else {
-            let dir = NodeDir::lock(Arc::new(Disk), self.dir)?;
+            let dir = NodeDir::lock(self.host.files(), self.dir)?;
             let cluster = Arc::new(cluster::RaftNode::open(dir, self.node_options()?, open).await?);
             return Ok(OpenedCluster { cluster, member: None });
         };
@@ -82,8 +83,8 @@ impl ClusterOpener<'_> {
         let options = self.member_options(of_cluster)?;
         // A node that is only an Alertmanager stores no samples, and must work without the peers that it lists.
         let initial_nodes = if self.config.is_only_alertmanager { 1 } else { of_cluster.initial_nodes.len() };
-        let formation = Formation::begin(self.dir, initial_nodes);
-        let member = Member::start(Arc::new(Disk), self.dir, open, options).await?;
+        let formation = Formation::begin(self.host.files(), self.dir, initial_nodes);
+        let member = Member::start(self.host.files(), self.dir, open, options).await?;
         if let Some(formation) = formation {
             formation.wait(member.node(), &self.phase).await;
         }
@@ -91,17 +92,16 @@ impl ClusterOpener<'_> {
     }
 
     fn node_options(&self) -> Result<NodeOptions, OpenError> {
+        let wal = self.host.wal_options();
+        let entry_bytes_max = wal.record_bytes_max.saturating_sub(RECORD_OVERHEAD_BYTES) as usize;
         Ok(NodeOptions {
             partitions: self.config.partitions,
             fresh: NewIds {
-                node: NodeId(random_bytes::<8>().map(u64::from_le_bytes)?),
-                cluster: random_bytes::<16>().map(u128::from_le_bytes)?,
+                node: NodeId(self.host.random_u64()?),
+                cluster: u128::from(self.host.random_u64()?) << 64 | u128::from(self.host.random_u64()?),
             },
-            log: LogOptions {
-                cache_bytes_max: self.wal_cache_bytes as u64 / u64::from(self.config.partitions),
-                ..LogOptions::default()
-            },
-            proposer: ProposerOptions::default(),
+            log: LogOptions { cache_bytes_max: self.wal_cache_bytes as u64 / u64::from(self.config.partitions), ..wal },
+            proposer: ProposerOptions { entry_bytes_max, ..ProposerOptions::default() },
             checkpoints: CheckpointPolicy {
                 age_max: self.config.checkpoint_interval,
                 replay_bytes_max: self.replay_bytes,
@@ -117,14 +117,14 @@ impl ClusterOpener<'_> {
     }
 
     fn member_options(&self, of_cluster: &ClusterConfig) -> Result<MemberOptions, OpenError> {
-        let seed = random_bytes::<8>().map(u64::from_le_bytes)?;
+        let seed = self.host.random_u64()?;
         Ok(MemberOptions {
             flags: BootstrapFlags {
                 name: of_cluster.name.clone(),
                 address: of_cluster.advertise.clone(),
                 initial_nodes: of_cluster.initial_nodes.clone(),
                 join: of_cluster.join.clone(),
-                process: random_bytes::<8>().map(u64::from_le_bytes)?,
+                process: self.host.random_u64()?,
             },
             listen: of_cluster.listen.clone(),
             http: of_cluster.http(self.web),
@@ -136,27 +136,30 @@ impl ClusterOpener<'_> {
             times: MemberTimes { alone_after: self.config.alone_after, ..MemberTimes::default() },
             security: security(of_cluster)?,
             certificates: of_cluster.tls.clone().map(reader),
-            transport: Arc::new(Tcp),
+            transport: self.host.transport(),
             rpc: RpcOptions { upload_bytes_per_second: of_cluster.snapshot_rate, ..RpcOptions::default() },
             rpc_metrics: RpcMetrics::register(self.registry)?,
             metrics: ControllerMetrics::register(self.registry)?,
-            gossip: Some(self.gossip(of_cluster)?),
+            gossip: self.gossip(of_cluster)?,
             embedder: Arc::clone(&self.application),
             seed,
             start_phase: self.phase.clone(),
         })
     }
 
-    fn gossip(&self, of_cluster: &ClusterConfig) -> Result<GossipOptions, OpenError> {
+    fn gossip(&self, of_cluster: &ClusterConfig) -> Result<Option<GossipOptions>, OpenError> {
         let (secrets, again) = (gossip_secrets(of_cluster)?, of_cluster.clone());
         if of_cluster.gossip_secret.is_none() && of_cluster.allow_plaintext {
             warn!(
                 "gossip between nodes is not encrypted: anyone who can reach the port can read and forge it. Set the same --cluster.gossip-secret-file on all nodes"
             );
         }
-        let socket = udp(&of_cluster.listen)
+        let socket = self
+            .host
+            .bind_gossip(&of_cluster.listen)
             .map_err(|source| OpenError::Gossip { address: of_cluster.listen.clone(), source })?;
-        Ok(GossipOptions {
+        let Some(socket) = socket else { return Ok(None) };
+        Ok(Some(GossipOptions {
             socket: Arc::new(socket),
             secrets,
             read_secrets: Arc::new(move || {
@@ -169,7 +172,7 @@ impl ClusterOpener<'_> {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             read_load: Arc::clone(&self.read_load),
             metrics: GossipMetrics::register(self.registry)?,
-        })
+        }))
     }
 }
 
@@ -191,12 +194,6 @@ fn with_free_port(of_cluster: &ClusterConfig) -> Result<ClusterConfig, OpenError
         initial_nodes: of_cluster.initial_nodes.iter().map(with_port).collect(),
         ..of_cluster.clone()
     })
-}
-
-fn udp(address: &str) -> io::Result<UdpSocket> {
-    let socket = std::net::UdpSocket::bind(address)?;
-    socket.set_nonblocking(true)?;
-    UdpSocket::from_std(socket)
 }
 
 /// Reads the secrets that encrypt gossip. Returns no secrets if no file is configured.

@@ -123,8 +123,7 @@ impl Source for LedPartitions {
         Box::pin(async move {
             let Some(store) = self.local.stores.get(partition) else { return Vec::new() };
             let tenant = tenant.clone();
-            let found =
-                tokio::task::spawn_blocking(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
+            let found = pharos_blocking::spawn(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
             let found = found.unwrap_or_default().into_iter();
             found.map(|of| SeriesExemplars { labels: of.labels.as_bytes().to_vec(), exemplars: of.exemplars }).collect()
         })

@@ -328,7 +328,7 @@ async fn scan_batch<T: Send + 'static>(
         return Ok(work(batch, routing));
     }
     let (batch, routing) = (Arc::clone(batch), Arc::clone(routing));
-    let result = tokio::task::spawn_blocking(move || work(&batch, &routing)).await;
+    let result = pharos_blocking::spawn(move || work(&batch, &routing)).await;
     result.map_err(|panicked| unavailable(panicked.to_string()))
 }
 

@@ -40,7 +40,7 @@ impl Maintenance {
             due
         };
         let (mut has_failed, mut has_succeeded) = (false, false);
-        for (reader, owner, (tenant, generation)) in tokio::task::spawn_blocking(find).await.unwrap_or_default() {
+        for (reader, owner, (tenant, generation)) in pharos_blocking::spawn(find).await.unwrap_or_default() {
             let partition = reader.catalog().partition();
             // Check leadership again, because the previous flush may have outlasted it.
             if self.local.owner(partition) != Some(owner) {

@@ -21,6 +21,7 @@ use pharos_promql::series::{SequenceValue, SeriesDescription};
 use pharos_promql::{ParserOptions, parse_series_description};
 use pharos_query::source::{SampleColumns, SelectRequest, UnitSet};
 use pharos_query::{Engine, EngineOptions};
+use pharos_replica::host::RealHost;
 use pharos_rules::check::{UnknownKeys, read_groups};
 use pharos_rules::evaluate::EvaluationContext;
 use pharos_rules::group::Group;
@@ -162,6 +163,7 @@ impl Bench {
         let threads = QueryThreads::start().unwrap();
         let memory = MemoryBudget::new(1 << 30);
         let context = crate::NodeContext {
+            host: Arc::new(RealHost),
             clock: agreed.clone(),
             registry: registry.clone(),
             supervisor: Supervisor::register(&registry, agreed.clone(), tokio::time::sleep).unwrap(),

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use pharos_model::{Feature, NodeId};
 use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
 
 use super::report::Report;
@@ -30,7 +30,7 @@ impl MemoryGuard {
         loop {
             self.rounds.send_modify(|rounds| rounds.begun += 1);
             let (guard, reports) = (Arc::clone(&self), self.fetch_reports().await);
-            spawn_blocking(move || guard.measure(reports)).await?;
+            pharos_blocking::spawn(move || guard.measure(reports)).await?;
             self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
             sleep(PAUSE_MIN).await;
             let _elapsed = timeout(PAUSE_MAX - PAUSE_MIN, self.wanted.notified()).await;
@@ -40,7 +40,9 @@ impl MemoryGuard {
     /// Starts serving reports, lookups and counts of series to other nodes.
     pub(crate) fn serve_peers(self: &Arc<Self>, handlers: &Handlers) {
         handlers.serve_call(self, |guard, ReportRequest| async move {
-            spawn_blocking(move || guard.measure(Vec::new())).await.map_err(|panicked| rejected(panicked.to_string()))
+            pharos_blocking::spawn(move || guard.measure(Vec::new()))
+                .await
+                .map_err(|panicked| rejected(panicked.to_string()))
         });
         counts::serve_peers(handlers, &self.local);
         existing::serve_peers(handlers, &self.local);

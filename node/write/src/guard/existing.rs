@@ -95,7 +95,7 @@ async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallE
     let malformed = |error: Malformed| rejected(error.to_string());
     let partition = decode_request(&request).map_err(malformed)?.partition;
     let readers = local.readers(&[partition]).await.map_err(|error| rejected(error.to_string()))?;
-    let found = tokio::task::spawn_blocking(move || {
+    let found = pharos_blocking::spawn(move || {
         let Request { tenant, series, .. } = decode_request(&request).map_err(malformed)?;
         let exist = readers[0].partition().has_series(&tenant, series.into_iter());
         Ok(exist.into_iter().map(u8::from).collect())

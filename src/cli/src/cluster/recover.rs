@@ -3,12 +3,14 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use pharos_cluster::node::{ReplicaCondition, Survivor};
 use pharos_maintenance::recovery::Recovery;
 use pharos_node::log;
+use pharos_replica::host::RealHost;
 
 use super::super::print_line;
 use super::super::server::install_crypto;
@@ -45,7 +47,8 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     // Damage that is found on the disk is reported in the log.
     log::init("warn", log::Format::Logfmt);
     let storage_path = matches.get_one::<PathBuf>("storage.path").expect("clap requires it");
-    let recovery = Recovery::open(storage_path, matches.get_one::<String>("object-store").map(String::as_str)).await?;
+    let object_store = matches.get_one::<String>("object-store").map(String::as_str);
+    let recovery = Recovery::open(Arc::new(RealHost), storage_path, object_store).await?;
     print_line(describe(recovery.survivor(), recovery.newer_manifests().await?))?;
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);

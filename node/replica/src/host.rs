@@ -1,0 +1,57 @@
+//! The machine that a node runs on, as far as its storage uses it.
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use pharos_fs::{Disk, FileSystem};
+use pharos_rpc::transport::{Tcp, Transport};
+use pharos_storage::object::{Bucket, ObjectMetrics, UrlError};
+use pharos_wal::LogOptions;
+use tokio::net::UdpSocket;
+
+/// Everything outside the process that a node's storage touches, other than the clock. It is either [`RealHost`] or a
+/// machine of the simulation in `tests/simulation`.
+pub trait Host: fmt::Debug + Send + Sync {
+    /// Returns the file system of the storage path.
+    fn files(&self) -> Arc<dyn FileSystem>;
+    /// Returns the sizes of WAL files that suit this file system.
+    fn wal_options(&self) -> LogOptions;
+    fn open_bucket(&self, url: &str, metrics: ObjectMetrics) -> Result<Bucket, UrlError>;
+    /// Returns the transport to other nodes.
+    fn transport(&self) -> Arc<dyn Transport>;
+    /// Binds the socket for gossip. Returns `None` if the host has no UDP.
+    fn bind_gossip(&self, address: &str) -> io::Result<Option<UdpSocket>>;
+    fn random_u64(&self) -> Result<u64, getrandom::Error>;
+}
+
+/// The real disk, network and object stores.
+#[derive(Clone, Copy, Debug)]
+pub struct RealHost;
+
+impl Host for RealHost {
+    fn files(&self) -> Arc<dyn FileSystem> {
+        Arc::new(Disk)
+    }
+
+    fn wal_options(&self) -> LogOptions {
+        LogOptions::default()
+    }
+
+    fn open_bucket(&self, url: &str, metrics: ObjectMetrics) -> Result<Bucket, UrlError> {
+        Bucket::open(url, std::env::vars(), self.files(), metrics)
+    }
+
+    fn transport(&self) -> Arc<dyn Transport> {
+        Arc::new(Tcp)
+    }
+
+    fn bind_gossip(&self, address: &str) -> io::Result<Option<UdpSocket>> {
+        let socket = std::net::UdpSocket::bind(address)?;
+        socket.set_nonblocking(true)?;
+        UdpSocket::from_std(socket).map(Some)
+    }
+
+    fn random_u64(&self) -> Result<u64, getrandom::Error> {
+        getrandom::u64()
+    }
+}

@@ -35,6 +35,8 @@
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
 #                         SEED=7 runs one cluster and prints its events.
 #   make simulate-alerts  Simulates alerts and notifications, with the same variables. FROM=1000 SEEDS=500 starts at seed 1000.
+#   make simulate-nodes   Simulates whole nodes through writes, growth, restores and faults, with the same variables. A failure prints
+#                         the shortest history that still fails.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
@@ -75,7 +77,7 @@ export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
 run: debug
@@ -197,6 +199,10 @@ differential:
 simulate:
 	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture \
 		simulation $(if $(SEED),,controller::model)
+
+simulate-nodes:
+	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) PHAROS_SIM_FIRST=$(or $(FROM),1) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
+		$(CARGO) test -p pharos -p pharos-simulation --lib -- --nocapture nodes_keep_their_promises
 
 simulate-scale:
 	PHAROS_SIM_NODES=$(or $(NODES),100) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture simulation::scale

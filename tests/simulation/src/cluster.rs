@@ -1,0 +1,208 @@
+//! The machines of a run: starts, stops and breaks their processes, and waits for the cluster to reach a state.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use pharos_cluster::status::PartitionState;
+use pharos_fs::sim::Sim;
+use pharos_node::flags::{self, ServerFlags};
+use tokio::time::{sleep, timeout};
+
+use crate::host::{SimHost, World};
+use crate::network::Link;
+use crate::plan::{Crash, Plan, Settings};
+use crate::process::{Process, Server};
+
+pub(crate) const STORAGE_PATH: &str = "/data";
+pub(crate) const STORE_URL: &str = "s3://metrics";
+/// Simulated time within which anything that the cluster can do must have happened.
+const PATIENCE: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// An out-of-order window that covers every history.
+const WINDOW: Duration = Duration::from_secs(72 * 3600);
+/// The flag allows no less than 15 minutes, which no run lasts.
+const DELETE_DELAY: Duration = Duration::from_secs(8);
+
+/// A broken promise, which ends the run.
+pub(crate) type Violation = String;
+
+pub(crate) struct Cluster {
+    pub world: World,
+    pub machines: Vec<Machine>,
+    /// The value of `--object-store.restore-from` for the processes that start from now on.
+    pub restore_from: Option<String>,
+    partitions: u16,
+    window: Duration,
+}
+
+pub(crate) struct Machine {
+    pub disk: Sim,
+    pub settings: Settings,
+    process: Option<Process>,
+}
+
+impl Cluster {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let machine = |_| Machine { disk: Sim::new(), settings: plan.settings, process: None };
+        Self {
+            world: World::new(plan.seed),
+            machines: (0..plan.machines).map(machine).collect(),
+            restore_from: None,
+            partitions: plan.partitions,
+            window: if plan.has_window { WINDOW } else { Duration::ZERO },
+        }
+    }
+
+    /// Starts the process of a machine, unless it runs.
+    pub(crate) fn start(&mut self, machine: usize) {
+        if self.machines[machine].process.is_none() {
+            let host = SimHost::new(&self.world, &self.machines[machine].disk);
+            self.machines[machine].process = Some(Process::start(host, self.flags(machine), self.window));
+        }
+    }
+
+    pub(crate) fn start_all(&mut self) {
+        (0..self.machines.len()).for_each(|machine| self.start(machine));
+    }
+
+    pub(crate) async fn stop(&mut self, machine: usize) -> Result<(), Violation> {
+        if let Some(process) = self.machines[machine].process.take() {
+            within("a shutdown", process.stop()).await?;
+        }
+        self.crash(Crash { machine, loses_power: false });
+        Ok(())
+    }
+
+    pub(crate) fn crash(&mut self, Crash { machine, loses_power }: Crash) {
+        let Machine { disk, process, .. } = &mut self.machines[machine];
+        *disk = if loses_power { disk.reboot(self.world.draw()) } else { disk.kill() };
+        process.take().into_iter().for_each(Process::kill);
+    }
+
+    pub(crate) fn crash_all(&mut self, loses_power: bool) {
+        (0..self.machines.len()).for_each(|machine| self.crash(Crash { machine, loses_power }));
+    }
+
+    pub(crate) fn lose_disk(&mut self, machine: usize) {
+        self.crash(Crash { machine, loses_power: false });
+        self.machines[machine].disk = Sim::new();
+    }
+
+    pub(crate) fn set_link(&self, machine: usize, link: Link) {
+        self.machines[machine].process.iter().for_each(|process| process.host.link.send_modify(|it| *it = link));
+    }
+
+    pub(crate) fn is_store_down(&self) -> bool {
+        self.world.stores.is_down.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_store_down(&self, is_down: bool) {
+        self.world.stores.is_down.store(is_down, Ordering::Relaxed);
+    }
+
+    /// Returns whether a machine is down or isolated.
+    pub(crate) fn is_impaired(&self, machine: usize) -> bool {
+        self.machines[machine].process.as_ref().is_none_or(|process| *process.host.link.borrow() != Link::Up)
+    }
+
+    /// Returns the server of a machine that is ready and not impaired. Fails if its process has exited.
+    pub(crate) fn server(&self, machine: usize) -> Result<Option<Arc<Server>>, Violation> {
+        let Some(process) = &self.machines[machine].process else { return Ok(None) };
+        let server = process.server().map_err(|reason| format!("machine {machine} has exited: {reason}"))?;
+        Ok(server.filter(|_| !self.is_impaired(machine)))
+    }
+
+    pub(crate) fn servers(&self) -> Result<Vec<Arc<Server>>, Violation> {
+        (0..self.machines.len()).filter_map(|machine| self.server(machine).transpose()).collect()
+    }
+
+    /// Returns a random server, as a load balancer would.
+    pub(crate) fn any_server(&self) -> Result<Option<Arc<Server>>, Violation> {
+        let servers = self.servers()?;
+        Ok(self.world.random.lock().choice(servers))
+    }
+
+    /// Ends all faults, and returns a server once all are ready.
+    pub(crate) async fn heal(&mut self) -> Result<Arc<Server>, Violation> {
+        self.set_store_down(false);
+        self.start_all();
+        (0..self.machines.len()).for_each(|machine| self.set_link(machine, Link::Up));
+        until("all nodes are ready", async || Ok(self.servers()?.len() == self.machines.len())).await?;
+        Ok(self.any_server()?.expect("all are ready"))
+    }
+
+    /// Ends all faults, and waits until the status says that the cluster can lose a node again.
+    pub(crate) async fn heal_fully(&mut self) -> Result<(), Violation> {
+        let (server, machines) = (self.heal().await?, self.machines.len());
+        let is_whole = async || {
+            let status = server.node.cluster_status().await;
+            let mut partitions = status.partitions.iter();
+            let are_replicated =
+                partitions.all(|it| it.state == PartitionState::Ok && it.replicas.len() >= machines.min(3));
+            Ok(are_replicated && status.nodes.len() == machines && status.metadata.voters.len() >= machines.min(3))
+        };
+        until("all partitions are replicated", is_whole).await
+    }
+
+    fn flags(&self, machine: usize) -> ServerFlags {
+        let Settings { block_minutes, ship_seconds, checkpoint_seconds, retention_hours } =
+            self.machines[machine].settings;
+        let mut line = format!(
+            "server --memory.limit=1GB --storage.path={STORAGE_PATH} --storage.cache.size=1MB \
+             --storage.seal-interval={block_minutes}m --storage.checkpoint-interval={checkpoint_seconds}s \
+             --storage.tsdb.retention.time={retention_hours}h --cluster.partitions={} \
+             --object-store={STORE_URL} --object-store.ship-interval={ship_seconds}s",
+            self.partitions
+        );
+        if self.machines.len() > 1 {
+            let address = |machine| format!("node-{machine}:9094");
+            let (own, all) = (address(machine), Vec::from_iter((0..self.machines.len()).map(address)).join(","));
+            line += &format!(
+                " --cluster.listen-address={own} --cluster.advertise-address={own} --cluster.initial-nodes={all} \
+                 --cluster.name=simulated --cluster.allow-plaintext"
+            );
+        }
+        line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
+        let matches = flags::command().try_get_matches_from(line.split(' ')).expect("the flags exist");
+        let mut flags = ServerFlags::from_matches(&matches).expect("the flags are valid");
+        flags.node.object_delete_delay = DELETE_DELAY;
+        flags
+    }
+}
+
+/// Polls a condition until it holds.
+pub(crate) async fn until(
+    condition: &str,
+    mut holds: impl AsyncFnMut() -> Result<bool, Violation>,
+) -> Result<(), Violation> {
+    let polling = async {
+        while !holds().await? {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    within(&format!("the wait until {condition}"), polling).await?
+}
+
+/// Repeats a request until it succeeds, as a client or an operator would.
+pub(crate) async fn retry<T>(
+    request: &str,
+    mut attempt: impl AsyncFnMut() -> Result<T, String>,
+) -> Result<T, Violation> {
+    let mut last_error = String::new();
+    let attempts = async {
+        loop {
+            match attempt().await {
+                Ok(done) => return done,
+                Err(error) => last_error = error,
+            }
+            sleep(POLL_INTERVAL * 5).await;
+        }
+    };
+    within(request, attempts).await.map_err(|violation| format!("{violation}: {last_error}"))
+}
+
+pub(crate) async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Violation> {
+    timeout(PATIENCE, Box::pin(work)).await.map_err(|_| format!("{what} does not end within {PATIENCE:?}"))
+}

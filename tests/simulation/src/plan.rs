@@ -1,0 +1,247 @@
+//! The steps of a history, and how a seed chooses them.
+//!
+//! A step never depends on an earlier one: if it does not apply, it is skipped. Any subset of a history is therefore a
+//! history too, which is what makes shrinking simple.
+
+use fastrand::Rng;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const TENANTS: [&str; 2] = ["anonymous", "shop"];
+const JOBS: u8 = 2;
+const STEPS_MAX: usize = 16;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// Determines what the steps leave open, such as latencies and election timeouts.
+    pub seed: u64,
+    pub machines: usize,
+    pub partitions: u16,
+    /// Whether samples of any age are accepted. Otherwise the out-of-order window is off.
+    pub has_window: bool,
+    pub settings: Settings,
+    pub steps: Vec<Step>,
+}
+
+/// The flags that a restart may change.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub block_minutes: u8,
+    pub ship_seconds: u8,
+    pub checkpoint_seconds: u8,
+    pub retention_hours: u16,
+}
+
+/// A client that writes the series of one job. Each has its own position in time, so some lag behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Sender {
+    /// An index into [`TENANTS`].
+    pub tenant: usize,
+    pub job: u8,
+}
+
+/// Where in time a write begins.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Pace {
+    /// After the sender's previous write.
+    Steady,
+    /// Just before the newest sample of any sender.
+    CatchUp,
+    /// So far after the newest sample that all blocks before it are sealed.
+    Jump,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Crash {
+    pub machine: usize,
+    pub loses_power: bool,
+}
+
+/// Fields named `back` choose an earlier write, and 0 is the latest.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Step {
+    Write {
+        sender: Sender,
+        pace: Pace,
+        samples: u8,
+    },
+    /// Repeats a write, `offset_ms` later. Its block may be sealed by now, or its samples deleted.
+    Rewrite {
+        back: usize,
+        offset_ms: i64,
+    },
+    /// Repeats a write with new timestamps, and crashes a machine while it is in flight.
+    CrashDuringWrite {
+        crash: Crash,
+        after_ms: u64,
+    },
+    Delete {
+        back: usize,
+        is_one_series: bool,
+    },
+    DeleteTenant,
+    /// Sets the number of partitions that the second tenant gets when it is next registered.
+    SetShardSize(u16),
+    Grow {
+        added: u16,
+    },
+    Spread(Sender),
+    Wait {
+        seconds: u64,
+    },
+    /// Waits until the cluster reports that it has shipped everything.
+    Ship,
+
+    Crash(Crash),
+    Isolate {
+        machine: usize,
+    },
+    StoreOutage,
+    /// Ends all faults.
+    Heal,
+    /// All machines lose power, and start again.
+    Blackout,
+    Restart {
+        machine: usize,
+        settings: Settings,
+    },
+    /// A machine loses its disk, and starts again with an empty one.
+    Replace {
+        machine: usize,
+    },
+
+    /// All disks are lost, and a new cluster restores from the store. All its nodes may crash once on the way.
+    Restore {
+        crash_after_ms: Option<u64>,
+    },
+    /// All disks but one are lost, and the cluster is recovered from that one.
+    Recover {
+        survivor: usize,
+    },
+    TakeSnapshot,
+    RestoreSnapshot,
+    CopyDisks,
+    /// All nodes start from the copies of their disks, and take over what is newer in the store.
+    StartFromCopies,
+}
+
+/// The kinds of steps. Each seed uses only some, so that combinations of few kinds are frequent.
+#[derive(Clone, Copy)]
+enum Kind {
+    Write,
+    Late,
+    Delete,
+    Tenants,
+    Eras,
+    Wait,
+    Fault,
+    Restart,
+    Replace,
+    Restore,
+    Recover,
+    Snapshot,
+    OldDisks,
+}
+
+const OPTIONAL_KINDS: [Kind; 12] = {
+    use Kind::*;
+    [Late, Delete, Tenants, Eras, Wait, Fault, Restart, Replace, Restore, Recover, Snapshot, OldDisks]
+};
+
+impl Plan {
+    pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut kinds = OPTIONAL_KINDS.to_vec();
+        random.shuffle(&mut kinds);
+        kinds.truncate(random.usize(3..=6));
+        kinds.extend([Kind::Write; 2]);
+        let (machines, tenants) = (pick(&mut random, &[1, 1, 3, 3, 3, 3, 3, 4]), random.usize(1..=TENANTS.len()));
+        let mut planner = Planner { random, machines, tenants, steps: Vec::new() };
+        planner.add(Kind::Write);
+        let length = planner.random.usize(STEPS_MAX / 2..=STEPS_MAX);
+        while planner.steps.len() < length {
+            let kind = pick(&mut planner.random, &kinds);
+            planner.add(kind);
+        }
+        let Planner { mut random, steps, .. } = planner;
+        let (partitions, has_window) = (random.u16(1..=3), random.u8(..8) > 0);
+        Self { seed, machines, partitions, has_window, settings: Settings::random(&mut random), steps }
+    }
+}
+
+impl Settings {
+    fn random(random: &mut Rng) -> Self {
+        Self {
+            block_minutes: pick(random, &[1, 2, 2, 4]),
+            ship_seconds: pick(random, &[1, 5]),
+            checkpoint_seconds: pick(random, &[3, 120]),
+            retention_hours: pick(random, &[2, 720, 720, 720]),
+        }
+    }
+}
+
+struct Planner {
+    random: Rng,
+    machines: usize,
+    tenants: usize,
+    steps: Vec<Step>,
+}
+
+impl Planner {
+    fn add(&mut self, kind: Kind) {
+        let (machine, back) = (self.random.usize(..self.machines), pick(&mut self.random, &[0, 0, 1, 2, 4]));
+        let (sender, crash) = (self.sender(), Crash { machine, loses_power: self.random.bool() });
+        let (write, random) = (self.write(), &mut self.random);
+        let has_pending = |is_begin: fn(&Step) -> bool| self.steps.iter().any(is_begin);
+        let steps = match kind {
+            Kind::Write => vec![write],
+            Kind::Late => {
+                let late = Step::Rewrite { back: back + 1, offset_ms: random.i64(1..10) };
+                vec![Step::Write { sender, pace: Pace::Jump, samples: 1 }, Step::Wait { seconds: 5 }, late]
+            }
+            Kind::Delete if random.bool() => vec![Step::Delete { back, is_one_series: random.bool() }],
+            Kind::Delete => vec![Step::Delete { back, is_one_series: false }, Step::Rewrite { back, offset_ms: 0 }],
+            Kind::Tenants => vec![pick(random, &[Step::DeleteTenant, Step::SetShardSize(1), Step::SetShardSize(2)])],
+            Kind::Eras if random.bool() => vec![Step::Spread(sender)],
+            Kind::Eras => vec![Step::Grow { added: random.u16(1..=3) }],
+            Kind::Wait => vec![Step::Wait { seconds: pick(random, &[1, 5, 20]) }],
+            Kind::Fault => {
+                let during = Step::CrashDuringWrite { crash, after_ms: random.u64(..12) };
+                let faults = [Step::Crash(crash), during, Step::Isolate { machine }, Step::StoreOutage];
+                vec![pick(random, &[&faults[..], &[Step::Blackout, Step::Heal]].concat())]
+            }
+            Kind::Restart => vec![Step::Restart { machine, settings: Settings::random(random) }],
+            Kind::Replace => vec![write, Step::Replace { machine }],
+            Kind::Restore => {
+                let crash_after_ms = (random.u8(..4) == 0).then(|| random.u64(..5_000));
+                after_shipping(random, Step::Restore { crash_after_ms })
+            }
+            Kind::Recover => vec![Step::Recover { survivor: machine }],
+            Kind::Snapshot if has_pending(|step| matches!(step, Step::TakeSnapshot)) => vec![Step::RestoreSnapshot],
+            Kind::Snapshot if random.bool() => vec![Step::TakeSnapshot, Step::RestoreSnapshot],
+            Kind::Snapshot => vec![Step::TakeSnapshot],
+            Kind::OldDisks if has_pending(|step| matches!(step, Step::CopyDisks)) => {
+                after_shipping(random, Step::StartFromCopies)
+            }
+            Kind::OldDisks => vec![Step::CopyDisks],
+        };
+        self.steps.extend(steps);
+    }
+
+    fn sender(&mut self) -> Sender {
+        Sender { tenant: TENANTS.len() - 1 - self.random.usize(..self.tenants), job: self.random.u8(..JOBS) }
+    }
+
+    fn write(&mut self) -> Step {
+        let pace = pick(&mut self.random, &[Pace::Steady, Pace::Steady, Pace::CatchUp, Pace::CatchUp, Pace::Jump]);
+        Step::Write { sender: self.sender(), pace, samples: self.random.u8(1..=6) }
+    }
+}
+
+/// Usually lets a disaster strike only once everything is shipped, because only then is any loss a fault.
+fn after_shipping(random: &mut Rng, disaster: Step) -> Vec<Step> {
+    if random.u8(..4) == 0 { vec![disaster] } else { vec![Step::Ship, disaster] }
+}
+
+fn pick<T: Copy>(random: &mut Rng, choices: &[T]) -> T {
+    choices[random.usize(..choices.len())]
+}

@@ -1,0 +1,163 @@
+//! Runs the steps of a plan, and compares a query with the model after each.
+
+mod disasters;
+mod operations;
+mod reads;
+mod writes;
+
+use std::time::Duration;
+
+use pharos_cluster::determinism::Running;
+use pharos_model::{Clock, TenantId};
+use tokio::runtime::{Builder, RngSeed};
+use tokio::task::LocalSet;
+use tokio::time::sleep;
+use tracing::info;
+
+use self::disasters::{DiskCopies, Snapshot};
+use self::writes::Senders;
+use crate::cluster::{Cluster, Violation};
+use crate::model::Model;
+use crate::network::Link;
+use crate::plan::{Crash, Plan, Step, TENANTS};
+
+/// Time for the background work that the last step has caused.
+const FINAL_WAIT: Duration = Duration::from_secs(5);
+
+/// The summary of a run without a violation.
+#[derive(Debug)]
+#[expect(dead_code, reason = "it is printed")]
+pub(crate) struct Summary {
+    lasted: Duration,
+    /// The number of required samples that queries have returned.
+    verified_samples: usize,
+    /// The last random number, which differs between two runs if anything has.
+    digest: u64,
+}
+
+struct Run {
+    cluster: Cluster,
+    model: Model,
+    senders: Senders,
+    has_window: bool,
+    /// The shortest retention time that any node has had.
+    retention_hours: u16,
+    /// Whether a disk was lost since the operator last saw all partitions replicated.
+    lacks_replicas: bool,
+    snapshot: Option<Snapshot>,
+    disk_copies: Option<DiskCopies>,
+    verified_samples: usize,
+}
+
+pub(crate) fn run(plan: &Plan) -> Result<Summary, Violation> {
+    let _running = Running::with_seed(plan.seed);
+    fastrand::seed(plan.seed);
+    let mut builder = Builder::new_current_thread();
+    builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&plan.seed.to_le_bytes()));
+    let runtime = builder.build().expect("a runtime without I/O can be built");
+    let processes = LocalSet::new();
+    let outcome = processes.block_on(&runtime, Box::pin(async { Run::new(plan).play(&plan.steps).await }));
+    // Dropping them would shut the nodes down outside of simulated time. The process ends soon.
+    std::mem::forget((processes, runtime));
+    outcome
+}
+
+fn tenant_id(tenant: usize) -> TenantId {
+    TenantId::new(TENANTS[tenant]).expect("the names are valid")
+}
+
+impl Run {
+    fn new(plan: &Plan) -> Self {
+        Self {
+            cluster: Cluster::new(plan),
+            model: Model::default(),
+            senders: Senders::default(),
+            has_window: plan.has_window,
+            retention_hours: plan.settings.retention_hours,
+            lacks_replicas: false,
+            snapshot: None,
+            disk_copies: None,
+            verified_samples: 0,
+        }
+    }
+
+    async fn play(&mut self, steps: &[Step]) -> Result<Summary, Violation> {
+        self.cluster.heal().await?;
+        for (number, step) in steps.iter().enumerate() {
+            info!(number, ?step, "step");
+            let checked = async {
+                Box::pin(self.step(*step)).await?;
+                Box::pin(self.check_any()).await
+            };
+            checked.await.map_err(|violation| format!("step {number}, {step:?}: {violation}"))?;
+        }
+        self.cluster.heal().await?;
+        sleep(FINAL_WAIT).await;
+        for server in self.cluster.servers()? {
+            self.check(&server).await.map_err(|violation| format!("at the end: {violation}"))?;
+        }
+        let world = &self.cluster.world;
+        Ok(Summary { lasted: world.clock.monotonic(), verified_samples: self.verified_samples, digest: world.draw() })
+    }
+
+    async fn step(&mut self, step: Step) -> Result<(), Violation> {
+        match step {
+            Step::Write { sender, pace, samples } => self.write_next(sender, pace, samples).await?,
+            Step::Rewrite { back, offset_ms } => self.rewrite(back, offset_ms, None).await?,
+            Step::CrashDuringWrite { crash, after_ms } => {
+                self.spare(crash.machine).await?;
+                self.rewrite(0, 10 + after_ms as i64, Some((crash, Duration::from_millis(after_ms)))).await?;
+            }
+            Step::Delete { back, is_one_series } => self.delete(back, is_one_series).await?,
+            Step::DeleteTenant => self.delete_tenant().await?,
+            Step::SetShardSize(size) => self.set_shard_size(size).await?,
+            Step::Grow { added } => self.grow(added).await?,
+            Step::Spread(sender) => self.spread(sender).await?,
+            Step::Wait { seconds } => sleep(Duration::from_secs(seconds)).await,
+            Step::Ship => self.ship().await?,
+            Step::Crash(crash) => {
+                self.spare(crash.machine).await?;
+                self.cluster.crash(crash);
+            }
+            Step::Isolate { machine } => {
+                self.spare(machine).await?;
+                self.cluster.set_link(machine, Link::Isolated);
+            }
+            Step::StoreOutage => self.cluster.set_store_down(true),
+            Step::Heal => drop(self.cluster.heal().await?),
+            Step::Blackout => {
+                self.cluster.crash_all(true);
+                self.cluster.heal().await?;
+            }
+            Step::Restart { machine, settings } => {
+                self.spare(machine).await?;
+                self.cluster.stop(machine).await?;
+                self.cluster.machines[machine].settings = settings;
+                self.retention_hours = self.retention_hours.min(settings.retention_hours);
+                self.cluster.heal().await?;
+            }
+            Step::Replace { machine } => self.replace(machine).await?,
+            Step::Restore { crash_after_ms } => self.restore(crash_after_ms.map(Duration::from_millis)).await?,
+            Step::Recover { survivor } => self.recover(survivor).await?,
+            Step::TakeSnapshot => self.take_snapshot().await?,
+            Step::RestoreSnapshot => self.restore_snapshot().await?,
+            Step::CopyDisks => self.copy_disks().await?,
+            Step::StartFromCopies => self.start_from_copies().await?,
+        }
+        Ok(())
+    }
+
+    /// Brings the cluster into a state in which it promises to work without this machine.
+    async fn spare(&mut self, machine: usize) -> Result<(), Violation> {
+        let mut others = (0..self.cluster.machines.len()).filter(|other| *other != machine);
+        if std::mem::take(&mut self.lacks_replicas) {
+            self.cluster.heal_fully().await?;
+        } else if others.any(|other| self.cluster.is_impaired(other)) {
+            self.cluster.heal().await?;
+        }
+        Ok(())
+    }
+}
+
+/// A crash, and its delay from the start of a request.
+type TimedCrash = (Crash, Duration);

@@ -1,0 +1,107 @@
+//! What an operator does to a working cluster: deletions, changes of tenants and of the partitions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_maintenance::eras::{EraRequest, Reshape};
+use pharos_model::causes::with_causes;
+use pharos_model::{Clock, Matcher, SpreadTarget};
+use pharos_write::tenant_limits::LIMITS_DOCUMENT;
+
+use super::writes::Write;
+use super::{Run, tenant_id};
+use crate::cluster::{Violation, retry, until};
+use crate::plan::{Sender, TENANTS};
+use crate::process::Server;
+
+/// The tenant that can be deleted and sharded.
+const SHOP: usize = 1;
+
+impl Run {
+    pub(super) async fn delete(&mut self, back: usize, is_one_series: bool) -> Result<(), Violation> {
+        let Some(Write { sender, range }) = self.senders.earlier(back) else { return Ok(()) };
+        let (server, tenant) = (self.server_with_store().await?, tenant_id(sender.tenant));
+        let mut matchers = vec![Matcher::equal("job", sender.job.to_string())];
+        matchers.extend(is_one_series.then(|| Matcher::equal("instance", "0")));
+        let delete = async || server.node.admin().delete_series(&tenant, &matchers, range).await;
+        retry("a deletion", async || delete().await.map_err(|error| with_causes(&error))).await?;
+        self.model
+            .delete(|key| key.sender == sender && range.contains(key.ts) && (key.instance == 0 || !is_one_series));
+        Ok(())
+    }
+
+    pub(super) async fn delete_tenant(&mut self) -> Result<(), Violation> {
+        let (server, tenant) = (self.server_with_store().await?, tenant_id(SHOP));
+        let delete = async || server.node.admin().delete_tenant(&tenant).await.map_err(|error| with_causes(&error));
+        retry("the deletion of a tenant", delete).await?;
+        let is_finished = async || {
+            let deletions = server.node.meta().read_deletions().await;
+            Ok(deletions.is_ok_and(|deletions| !deletions.is_deleting(tenant.as_str())))
+        };
+        until("the tenant is deleted", is_finished).await?;
+        self.model.delete(|key| key.sender.tenant == SHOP);
+        Ok(())
+    }
+
+    pub(super) async fn set_shard_size(&mut self, size: u16) -> Result<(), Violation> {
+        let server = self.server_with_store().await?;
+        let (meta, now_ms) = (server.node.meta(), self.cluster.world.clock.now_ms());
+        let limits = format!("tenants: {{{}: {{ingestion_tenant_shard_size: {size}}}}}", TENANTS[SHOP]);
+        let push = async || {
+            let documents = meta.read_documents().await.map_err(|error| with_causes(&error))?;
+            let version = documents.get(LIMITS_DOCUMENT).map_or(0, |document| document.current().version);
+            meta.put_document(LIMITS_DOCUMENT, version, limits.clone(), now_ms)
+                .await
+                .map_err(|error| with_causes(&error))
+        };
+        retry("a push of limits", push).await.map(drop)
+    }
+
+    pub(super) async fn grow(&mut self, added: u16) -> Result<(), Violation> {
+        let partitions = self.cluster.heal().await?.node.meta().schedule().partitions() + added;
+        self.begin_era(Reshape::Grow { partitions }).await
+    }
+
+    pub(super) async fn spread(&mut self, Sender { tenant, job }: Sender) -> Result<(), Violation> {
+        let target = SpreadTarget { job: job.to_string(), instance: None };
+        self.begin_era(Reshape::Spread { tenant: tenant_id(tenant), target }).await
+    }
+
+    /// Starts an era at the first block boundary after all samples and all earlier eras.
+    async fn begin_era(&mut self, change: Reshape) -> Result<(), Violation> {
+        let server = self.cluster.heal().await?;
+        let meta = server.node.meta();
+        let request = async || {
+            let topology = meta.read_topology().await.map_err(|error| with_causes(&error))?;
+            let after_ms = topology.eras.iter().map(|era| era.from_ms).fold(self.senders.newest_ms(), i64::max);
+            let request = EraRequest { changes: vec![change.clone()], from_ms: Some(after_ms + 1), force: true };
+            server.node.eras().request(&request).await.map_err(|error| with_causes(&error))
+        };
+        let era = retry("a request for an era", request).await?;
+        until("the era is active", async || Ok(meta.schedule().newest_era() >= era)).await
+    }
+
+    /// Waits until the leader of each partition reports that nothing is unshipped, and takes it at its word.
+    pub(super) async fn ship(&mut self) -> Result<(), Violation> {
+        let server = self.server_with_store().await?;
+        let is_shipped = async || {
+            let reports = server.node.admin().shipping().await.merged;
+            let partitions = reports.iter().flat_map(|(_, report)| &report.partitions);
+            let reported: BTreeSet<u16> = partitions.clone().map(|it| it.partition).collect();
+            let are_all = (0..server.node.meta().schedule().partitions()).all(|id| reported.contains(&id));
+            Ok(are_all && partitions.into_iter().all(|it| it.unshipped_age_seconds == 0.0 && it.error.is_none()))
+        };
+        until("everything is shipped", is_shipped).await?;
+        self.model.mark_shipped();
+        Ok(())
+    }
+
+    /// Returns a server for a request that needs the store. A machine that is impaired stays so, if there are others.
+    pub(super) async fn server_with_store(&mut self) -> Result<Arc<Server>, Violation> {
+        self.cluster.set_store_down(false);
+        match self.cluster.any_server()? {
+            Some(server) => Ok(server),
+            None => self.cluster.heal().await,
+        }
+    }
+}

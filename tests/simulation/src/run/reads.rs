@@ -1,0 +1,49 @@
+//! Queries all samples through a node's engine, and compares them with the model.
+
+use pharos_model::Clock;
+use pharos_model::causes::with_causes;
+use pharos_query::{QueryOptions, Value};
+
+use super::writes::METRIC;
+use super::{Run, tenant_id};
+use crate::cluster::{Violation, retry, within};
+use crate::model::Key;
+use crate::plan::{Sender, TENANTS};
+use crate::process::Server;
+
+impl Run {
+    pub(super) async fn check_any(&mut self) -> Result<(), Violation> {
+        let Some(server) = self.cluster.any_server()? else { return Ok(()) };
+        self.check(&server).await
+    }
+
+    /// A query may fail while the store is down, and for a while after any other fault. It may never be wrong.
+    pub(super) async fn check(&mut self, server: &Server) -> Result<(), Violation> {
+        let expired_until_ms = self.senders.newest_ms() - i64::from(self.retention_hours) * 3_600_000;
+        self.model.allow_loss(|key| key.ts < expired_until_ms);
+        for tenant in 0..TENANTS.len() {
+            let found = if self.cluster.is_store_down() {
+                let Ok(found) = within("a query", self.query(server, tenant)).await? else { continue };
+                found
+            } else {
+                retry("a query", async || self.query(server, tenant).await).await?
+            };
+            self.verified_samples += self.model.compare(tenant, &found)?;
+        }
+        Ok(())
+    }
+
+    async fn query(&self, server: &Server, tenant: usize) -> Result<Vec<(Key, f64)>, String> {
+        let (id, text, now_ms) = (tenant_id(tenant), format!("{METRIC}[5d]"), self.cluster.world.clock.now_ms());
+        let outcome = Box::pin(server.engine.instant(&id, &text, now_ms, QueryOptions::default())).await;
+        let outcome = outcome.map_err(|error| with_causes(&error))?;
+        let Value::Matrix(matrix) = outcome.value else { panic!("a range selector returns {:?}", outcome.value) };
+        let mut found = Vec::new();
+        for series in matrix {
+            let number = |name| series.labels.get(name).and_then(|value| value.parse().ok()).expect("it was written");
+            let (sender, instance) = (Sender { tenant, job: number("job") }, number("instance"));
+            found.extend(series.samples.iter().map(|sample| (Key { sender, instance, ts: sample.ts }, sample.value)));
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,144 @@
+//! The senders, and their writes through a node's router.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_append::{AppendError, FreshSample, KnownSample, RejectReason, SampleBatch, SamplePosition, Sink};
+use pharos_model::{LabelSet, Sample, TimeRange, TimestampMs};
+use tokio::time::sleep;
+
+use super::{Run, TimedCrash, tenant_id};
+use crate::cluster::{Violation, within};
+use crate::host::BEGAN_MS;
+use crate::model::Key;
+use crate::plan::{Pace, Sender};
+use crate::process::Server;
+
+pub(super) const METRIC: &str = "m";
+/// Each instance of a job has one series. Instances are hashed to partitions separately.
+const INSTANCES: u8 = 3;
+/// Samples are days behind the clock, so that hours of them can be written and sealed within seconds.
+const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
+const INTERVAL_MS: i64 = 20_000;
+/// A block is sealed once its head has a sample that is 65 minutes newer.
+const JUMP_MS: i64 = 72 * 60_000;
+
+/// The timestamps of one write, for every instance of a sender.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    pub sender: Sender,
+    pub range: TimeRange,
+}
+
+#[derive(Default)]
+pub(super) struct Senders {
+    /// The writes so far, without their repetitions.
+    writes: Vec<Write>,
+    newest_ms: Option<TimestampMs>,
+    last_value: u64,
+}
+
+impl Senders {
+    /// Returns the newest timestamp that was sent.
+    pub(super) fn newest_ms(&self) -> TimestampMs {
+        self.newest_ms.unwrap_or(FIRST_MS)
+    }
+
+    pub(super) fn earlier(&self, back: usize) -> Option<Write> {
+        self.writes.get(self.writes.len().saturating_sub(back + 1)).copied()
+    }
+}
+
+impl Write {
+    fn keys(self) -> impl Iterator<Item = Key> {
+        let times = (self.range.start_ms..=self.range.end_ms).step_by(INTERVAL_MS as usize);
+        (0..INSTANCES).flat_map(move |instance| times.clone().map(move |ts| Key { sender: self.sender, instance, ts }))
+    }
+}
+
+impl Run {
+    pub(super) async fn write_next(&mut self, sender: Sender, pace: Pace, samples: u8) -> Result<(), Violation> {
+        let previous = self.senders.writes.iter().rfind(|write| write.sender == sender);
+        let next_ms = previous.map_or(FIRST_MS, |write| write.range.end_ms + INTERVAL_MS);
+        let start_ms = match pace {
+            Pace::Steady => next_ms,
+            Pace::CatchUp => next_ms.max(self.senders.newest_ms() - INTERVAL_MS),
+            Pace::Jump => self.senders.newest_ms() + JUMP_MS,
+        };
+        let write = Write { sender, range: TimeRange::new(start_ms, start_ms + i64::from(samples - 1) * INTERVAL_MS) };
+        self.senders.writes.push(write);
+        self.send(write, None).await
+    }
+
+    pub(super) async fn rewrite(
+        &mut self,
+        back: usize,
+        by_ms: i64,
+        crash: Option<TimedCrash>,
+    ) -> Result<(), Violation> {
+        let Some(Write { sender, range }) = self.senders.earlier(back) else { return Ok(()) };
+        self.send(Write { sender, range: TimeRange::new(range.start_ms + by_ms, range.end_ms + by_ms) }, crash).await
+    }
+
+    async fn send(&mut self, write: Write, crash: Option<TimedCrash>) -> Result<(), Violation> {
+        let Some(server) = self.cluster.any_server()? else { return Ok(()) };
+        self.senders.last_value += 1;
+        self.senders.newest_ms = self.senders.newest_ms.max(Some(write.range.end_ms));
+        let samples: BTreeMap<Key, u64> =
+            write.keys().map(|key| (key, self.model.send(key, self.senders.last_value))).collect();
+        let crashing = async {
+            if let Some((crash, delay)) = crash {
+                sleep(delay).await;
+                self.cluster.crash(crash);
+            }
+        };
+        let (response, ()) = tokio::join!(within("a write", append(&server, &samples)), crashing);
+        // The response of a process that was killed reaches nobody.
+        let is_alive = self.cluster.servers()?.iter().any(|alive| Arc::ptr_eq(alive, &server));
+        let Some(rejected) = response?.ok().filter(|_| is_alive) else {
+            samples.keys().for_each(|key| self.model.leave_in_flight(*key));
+            return Ok(());
+        };
+        samples.keys().filter(|key| !rejected.contains_key(key)).for_each(|key| self.model.acknowledge(*key));
+        match rejected.first_key_value().filter(|_| self.has_window) {
+            Some((key, reason)) => Err(format!("{key:?} is within the out-of-order window, but is rejected: {reason}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Sends samples with the handles that the node has returned before, and again with their labels if a handle is stale.
+/// Returns the rejected ones.
+async fn append(server: &Server, samples: &BTreeMap<Key, u64>) -> Result<BTreeMap<Key, RejectReason>, AppendError> {
+    let (mut unsent, mut rejected): (Vec<Key>, _) = (samples.keys().copied().collect(), BTreeMap::new());
+    while let Some(first) = unsent.first() {
+        let mut batch = SampleBatch { tenant: tenant_id(first.sender.tenant), ..SampleBatch::default() };
+        let mut handles = server.handles.lock().clone();
+        let (known, fresh): (Vec<Key>, _) = unsent.iter().partition(|key| handles.contains_key(&series_of(key)));
+        let sample = |key: &Key| Sample { ts: key.ts, value: samples[key] as f64 };
+        let with_handle = |key| KnownSample { series: handles[&series_of(key)], ts: key.ts, value: sample(key).value };
+        batch.known = known.iter().map(with_handle).collect();
+        batch.fresh = fresh.iter().map(|key| FreshSample { labels: labels(key), sample: sample(key) }).collect();
+
+        let outcome = server.node.router().append(Arc::new(batch)).await?;
+        rejected.extend(outcome.rejected.iter().map(|(position, reason)| match *position {
+            SamplePosition::Known(at) => (known[at], *reason),
+            SamplePosition::Fresh(at) => (fresh[at], *reason),
+        }));
+        handles.extend(fresh.iter().zip(outcome.handles).filter_map(|(key, handle)| Some((series_of(key), handle?))));
+        unsent = outcome.unknown_handles.iter().map(|at| known[*at]).collect();
+        unsent.sort();
+        handles.retain(|series, _| unsent.iter().all(|key| series_of(key) != *series));
+        *server.handles.lock() = handles;
+    }
+    Ok(rejected)
+}
+
+fn series_of(key: &Key) -> (Sender, u8) {
+    (key.sender, key.instance)
+}
+
+fn labels(key: &Key) -> LabelSet {
+    let (job, instance) = (key.sender.job.to_string(), key.instance.to_string());
+    LabelSet::from_pairs([("__name__", METRIC), ("instance", &instance), ("job", &job)])
+}

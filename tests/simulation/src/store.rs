@@ -1,0 +1,113 @@
+//! The object stores: objects in memory, behind requests that take time and can fail.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::network::Link;
+
+const LATENCY_MS_MAX: u64 = 8;
+
+/// All stores, by URL. Snapshots are stores too.
+#[derive(Debug, Default)]
+pub(crate) struct Stores {
+    by_url: Mutex<BTreeMap<String, Arc<InMemory>>>,
+    pub is_down: AtomicBool,
+}
+
+impl Stores {
+    pub(crate) fn objects(&self, url: &str) -> Arc<InMemory> {
+        Arc::clone(self.by_url.lock().entry(url.to_owned()).or_default())
+    }
+
+    /// Replaces the store at `to` with a copy of that at `from`.
+    pub(crate) fn copy(&self, from: &str, to: &str) {
+        let copy = Arc::new(self.objects(from).fork());
+        self.by_url.lock().insert(to.to_owned(), copy);
+    }
+}
+
+/// One process's connection to a store.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    pub stores: Arc<Stores>,
+    pub objects: Arc<InMemory>,
+    pub link: watch::Receiver<Link>,
+    pub random: Arc<Mutex<fastrand::Rng>>,
+}
+
+impl Client {
+    /// Delays a request or a response. A request can take effect although its response is lost.
+    async fn transmit(&self) -> Result<()> {
+        let latency = Duration::from_millis(self.random.lock().u64(..=LATENCY_MS_MAX));
+        sleep(latency).await;
+        if *self.link.borrow() == Link::Dead || self.stores.is_down.load(Ordering::Relaxed) {
+            return Err(Error::Generic { store: "simulated", source: "the store cannot be reached".into() });
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("simulated store")
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Client {
+    async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.transmit().await?;
+        let response = self.objects.put_opts(location, payload, options).await;
+        self.transmit().await.and(response)
+    }
+
+    async fn put_multipart_opts(&self, location: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        panic!("{location} is larger than any object of the simulation should be")
+    }
+
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        self.transmit().await?;
+        self.objects.get_opts(location, options).await
+    }
+
+    fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let client = self.clone();
+        let transmit = move |location| {
+            let client = client.clone();
+            async move { client.transmit().await.map(|()| location) }
+        };
+        self.objects.delete_stream(locations.and_then(transmit).boxed())
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (client, prefix) = (self.clone(), prefix.cloned());
+        let listing = async move { client.transmit().await.map(|()| client.objects.list(prefix.as_ref())) };
+        stream::once(listing).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.transmit().await?;
+        self.objects.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.transmit().await?;
+        self.objects.copy_opts(from, to, options).await
+    }
+}

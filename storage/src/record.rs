@@ -14,8 +14,8 @@ pub use append::{
     AppendLimits, AppendRecord, AppendRecordBuilder, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar,
 };
 pub use control::{
-    DeleteCommand, MATCHERS_MAX, TooManyMatchers, delete_and_remove_series, delete_series, drop_covered, drop_late,
-    drop_tenant, freeze_late, read_reference_time, seal_floor,
+    DeleteCommand, MATCHERS_MAX, TooManyMatchers, close_head, delete_and_remove_series, delete_series, drop_covered,
+    drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 pub use response::{AppendResponse, RejectedSample, decode_delete_answer, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;

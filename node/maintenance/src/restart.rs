@@ -13,7 +13,7 @@ use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::stores::Stores;
 use pharos_replica::{deletion_markers, dropped_tenants, fence};
 use pharos_storage::manifest::{Catalog, CommitError};
-use pharos_storage::record::{self, AppendLimits, AppendRecordBuilder};
+use pharos_storage::record;
 use pharos_storage::shipping::{Replay, Replayed};
 use tracing::{info, warn};
 
@@ -92,10 +92,7 @@ async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
             manifest => manifest?.sealed_until_ms(),
         };
         let Some(until_ms) = until_ms else { continue };
-        // A floor applies only to a head that exists, and an append without samples creates one.
-        let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
-        commands.push(AppendRecordBuilder::new(tenant.clone(), limits).finish());
-        commands.push(record::seal_floor(&tenant, until_ms));
+        commands.extend(record::close_head(&tenant, until_ms));
     }
     Ok(commands)
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{MatchOp, Matcher, RecordKind, TenantId, TimeRange, TimestampMs};
 
-use super::{RecordError, begin};
+use super::{AppendLimits, AppendRecordBuilder, RecordError, begin};
 
 /// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
@@ -23,6 +23,13 @@ pub struct DeleteCommand {
 /// response is empty.
 pub fn seal_floor(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     floor(RecordKind::SealFloor, tenant, until_ms)
+}
+
+/// Encodes the commands that raise the seal floor of a head that may not exist yet.
+pub fn close_head(tenant: &TenantId, until_ms: TimestampMs) -> [Bytes; 2] {
+    // A floor applies only to a head that exists, and an append without samples creates one.
+    let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
+    [AppendRecordBuilder::new(tenant.clone(), limits).finish(), seal_floor(tenant, until_ms)]
 }
 
 /// Encodes a command that drops the tenant's samples before `until_ms` from the head, along with series that become

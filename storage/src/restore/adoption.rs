@@ -3,7 +3,7 @@
 use pharos_model::TimestampMs;
 
 use crate::manifest::Change;
-use crate::record::{self, AppendLimits, AppendRecordBuilder};
+use crate::record;
 use crate::seal::{HeadLog, SealError};
 
 /// The parameters of [`Change::adopt`].
@@ -30,9 +30,8 @@ impl Change<'_> {
         // Without this, the head would acknowledge samples in a block that has a file, and later drop them as sealed.
         if let Some(until_ms) = found.sealed_until_ms(block_ms) {
             let (tenant, partition) = self.subject();
-            // A floor applies only to a head that exists, and an append without samples creates one.
-            let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: until_ms, series_max: 0 };
-            log.propose(partition, AppendRecordBuilder::new(tenant.clone(), limits).finish()).await?;
+            let [create, _] = record::close_head(tenant, until_ms);
+            log.propose(partition, create).await?;
             log.propose(partition, record::drop_covered(tenant, until_ms)).await?;
         }
         Ok(self.commit_adopted(found, node, expected, now_ms).await?)

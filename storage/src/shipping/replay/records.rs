@@ -10,13 +10,13 @@ use tokio::sync::mpsc;
 
 use crate::partition::Partition;
 use crate::read::{ReadError, SampleColumns};
-use crate::record::{AppendLimits, AppendRecordBuilder, StartTimestampMode};
+use crate::record::{self, AppendLimits, AppendRecordBuilder, StartTimestampMode};
 
 /// Samples are proposed one window at a time, oldest first. A block is sealed only when the head has a sample that is
 /// over an hour past its end, so with windows of this width no block is sealed before it is complete.
 const WINDOW_MS: i64 = 3_600_000;
 
-/// An encoded append record.
+/// An encoded command.
 #[derive(Debug)]
 pub(super) struct Record {
     pub tenant: TenantId,
@@ -58,7 +58,15 @@ pub(super) fn send_all(
 /// Sends all late samples, because data files of their time do not imply that they were flushed.
 fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), ReadError> {
     let (tenant, mut samples) = (writer.tenant, SampleColumns::default());
-    for generation in heads.late_generations(tenant) {
+    let generations = heads.late_generations(tenant);
+    // A head from an old disk may not have closed their blocks yet. It would take them for ordinary samples, and drop
+    // them when it learns that data files cover these blocks.
+    if let Some(extent) = heads.extent(tenant).filter(|_| !generations.is_empty()) {
+        for command in record::close_head(tenant, extent.sealed_until_ms.max(extent.dropped_until_ms)) {
+            writer.send_command(command, 0)?;
+        }
+    }
+    for generation in generations {
         for window in heads.late_blocks(tenant, generation, WINDOW_MS) {
             let selection = heads.select_late_block(tenant, generation, window);
             for series in 0..selection.len() {
@@ -118,7 +126,12 @@ impl RecordWriter<'_> {
         if full.is_empty() {
             return Ok(());
         }
-        let record = Record { tenant: self.tenant.clone(), samples: full.fresh_len(), command: full.finish() };
+        let samples = full.fresh_len();
+        self.send_command(full.finish(), samples)
+    }
+
+    fn send_command(&self, command: Bytes, samples: usize) -> Result<(), ReadError> {
+        let record = Record { tenant: self.tenant.clone(), command, samples };
         pharos_blocking::wait(&Handle::current(), self.sender.send(record))
             .map_err(|_| ReadError::Stopped("the replay was cancelled".to_owned()))
     }

@@ -17,14 +17,6 @@ mod lost;
 mod pointer;
 mod totals;
 
-pub use crate::keys::{WriterTerm, data_key, index_key};
-pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
-pub use format::ManifestFormat;
-pub use imports::ImportPosition;
-pub(crate) use imports::imported_span;
-pub use lost::LostSamples;
-pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
-
 use std::collections::{BTreeMap, HashSet};
 
 use pharos_model::regex::RegexError;
@@ -32,6 +24,14 @@ use pharos_model::{BlockSpan, MatchOp, Matcher, PartitionId, TenantId, TimeRange
 use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
+use crate::head::SealRule;
+pub use crate::keys::{WriterTerm, data_key, index_key};
+pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
+pub use format::ManifestFormat;
+pub use imports::ImportPosition;
+pub(crate) use imports::imported_span;
+pub use lost::LostSamples;
+pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
 
 /// One version of the list of data files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -349,6 +349,13 @@ impl Manifest {
         self.all_files().filter(|file| !file.is_imported()).map(end_ms).max()
     }
 
+    /// Returns the time before which data files certainly have all samples of the head. Unlike
+    /// [`Self::sealed_until_ms`], it leaves out the files of a backup, whose blocks the head may since have added to.
+    pub(crate) fn complete_until_ms(&self) -> Option<TimestampMs> {
+        let is_complete = |file: &&FileEntry| self.leader.is_some() && !file.is_imported() && !file.may_be_narrowed();
+        self.all_files().filter(is_complete).map(|file| file.end_ms).max()
+    }
+
     /// Returns all files, including downsampled files.
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().chain(&self.downsampled)
@@ -411,6 +418,14 @@ impl FileEntry {
             return;
         }
         (self.start_ms, self.end_ms) = (self.min_ts, self.max_ts.saturating_add(1));
+    }
+
+    /// Returns whether the span may come from [`Self::narrow`]. The manifest does not record that, or the width of its
+    /// blocks, so a full block of another than the default width may be mistaken for one.
+    fn may_be_narrowed(&self) -> bool {
+        let block_ms = SealRule::default().block_ms;
+        let is_aligned = self.start_ms.rem_euclid(block_ms) == 0 && self.end_ms.rem_euclid(block_ms) == 0;
+        self.end_ms == self.max_ts.saturating_add(1) && !is_aligned
     }
 
     pub fn index_key(&self) -> String {

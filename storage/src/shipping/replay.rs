@@ -119,12 +119,12 @@ impl Replay {
     {
         let mut from_ms = BTreeMap::new();
         for tenant in loaded.heads.tenants() {
-            let sealed_until_ms = match self.catalog.current(&tenant).await {
+            let complete_until_ms = match self.catalog.current(&tenant).await {
                 // The manifest will be rebuilt or replaced, and reads merge the samples that are then stored twice.
                 Err(CommitError::Lost { .. }) => None,
-                manifest => manifest?.sealed_until_ms(),
+                manifest => manifest?.complete_until_ms(),
             };
-            from_ms.insert(tenant, sealed_until_ms.unwrap_or(TimestampMs::MIN));
+            from_ms.insert(tenant, complete_until_ms.unwrap_or(TimestampMs::MIN));
         }
         // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
         for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition()).await? {

@@ -92,6 +92,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "rpc",
             "storage",
             "tsdb-block",
+            "wal",
             "write",
         ],
     ),

@@ -22,7 +22,7 @@ mod plan;
 
 pub use context::ShippingContext;
 pub(crate) use deletions::deletions_of_tenant;
-pub use deletions::record_deletion;
+pub use deletions::{LogPosition, record_deletion};
 pub use load::LoadError;
 pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};

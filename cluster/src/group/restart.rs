@@ -53,6 +53,10 @@ impl StoppedReplica {
         self.driver.state_machine()
     }
 
+    pub(crate) fn applied(&self) -> Option<LogId> {
+        *self.driver.progress().borrow()
+    }
+
     /// Applies the rest of the Raft log, including the entries that are not known to be committed. A follower learns
     /// of a commit only after the write has been acknowledged.
     pub(crate) async fn apply_whole_log(&self) -> Result<(), GroupError> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_model::{Feature, NodeId, PartitionId};
-use pharos_wal::entry::group_of;
+use pharos_wal::entry::{LogId, group_of};
 use tracing::{info, warn};
 
 use super::{BoxError, NodeError, RaftNode, blocking};
@@ -23,7 +23,6 @@ use crate::meta::{MetaError, PlacementChange, PlacementError, Topology};
 use crate::method;
 use crate::state_machine::StateMachine;
 use plan::{LogEnd, LogEnds};
-
 pub use plan::{PartitionRestart, PlanError, RestartSource};
 
 /// Timeout of a request for the ends of a node's Raft logs.
@@ -118,11 +117,11 @@ impl RaftNode {
     }
 
     /// Restarts a partition that waits for it, from what this node has of it. `prepare` may apply commands to the state
-    /// machine before the group accepts any.
+    /// machine before the group accepts any, and also gets the last entry that the machine has applied.
     pub async fn restart_replica<F: Future<Output = Result<(), BoxError>>>(
         &self,
         partition: PartitionId,
-        prepare: impl FnOnce(Arc<dyn StateMachine>) -> F,
+        prepare: impl FnOnce(Arc<dyn StateMachine>, Option<LogId>) -> F,
     ) -> Result<(), NodeError> {
         let _turn = self.moving.lock().await;
         // The local metadata may be so old that the partition has since been restarted and moved to other nodes.
@@ -130,7 +129,7 @@ impl RaftNode {
         let Some(generation) = self.pending_generation(&topology, partition) else { return Ok(()) };
         let replica = self.stop_replica(partition).await?;
         replica.apply_whole_log().await?;
-        prepare(replica.machine()).await.map_err(|source| NodeError::Store { partition, source })?;
+        prepare(replica.machine(), replica.applied()).await.map_err(|source| NodeError::Store { partition, source })?;
         let restored = replica.restart(self.node_id, generation).await?;
 
         let (log, id) = (Arc::clone(&self.context.log), group_of(partition));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use pharos_fs::FileSystem;
 use pharos_model::{Clock, Era, NodeId, PartitionId};
-use pharos_wal::entry::{META_GROUP, group_of};
+use pharos_wal::entry::{LogId, META_GROUP, group_of};
 use pharos_wal::{Log, LogOptions};
 
 use super::{BoxError, NodeDir, NodeError, OpenPartition, RemovePartition, blocking};
@@ -196,7 +196,7 @@ impl Survivor {
         partition: PartitionId,
         generation: Generation,
         (open, remove): (OpenPartition, RemovePartition),
-        prepare: impl FnOnce(Arc<dyn StateMachine>) -> F,
+        prepare: impl FnOnce(Arc<dyn StateMachine>, Option<LogId>) -> F,
     ) -> Result<(), NodeError> {
         if self.replica(partition) == ReplicaCondition::Missing {
             // An interrupted drop may have left a part of a store.
@@ -208,7 +208,7 @@ impl Survivor {
         let log = self.log.group(group_of(partition));
         let replica = StoppedReplica::open(log, restored, self.metrics.raft.clone(), Arc::clone(&self.clock))?;
         replica.apply_whole_log().await?;
-        prepare(replica.machine()).await.map_err(|source| NodeError::Store { partition, source })?;
+        prepare(replica.machine(), replica.applied()).await.map_err(|source| NodeError::Store { partition, source })?;
         replica.restart(self.node_id, generation).await?;
         Ok(())
     }

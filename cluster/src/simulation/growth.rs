@@ -17,7 +17,7 @@ pub(super) async fn run(node: &RaftNode, wanted: &AtomicU16) {
         sleep(Duration::from_millis(300)).await;
         // Every step that fails is repeated in the next round.
         for partition in node.pending_restarts() {
-            drop(node.restart_replica(partition, |_| std::future::ready(Ok(()))).await);
+            drop(node.restart_replica(partition, |_, _| std::future::ready(Ok(()))).await);
         }
         let (topology, wanted) = (node.meta().topology().borrow().clone(), wanted.load(Ordering::SeqCst));
         if node.meta_group().status().is_leader && topology.partitions_in_use() < wanted {

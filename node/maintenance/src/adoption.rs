@@ -52,7 +52,7 @@ impl Adopter {
     /// so is not running yet.
     pub(crate) async fn create_partitions(&self) -> Result<(), RestoreError> {
         for partition in self.cluster.pending_restarts() {
-            let created = self.cluster.restart_replica(partition, |_| std::future::ready(Ok(()))).await;
+            let created = self.cluster.restart_replica(partition, |_, _| std::future::ready(Ok(()))).await;
             created.map_err(|error| RestoreError::Partition(with_causes(&error)))?;
         }
         Ok(())

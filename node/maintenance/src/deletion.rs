@@ -15,7 +15,7 @@ use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
 use pharos_storage::seal::HeadLogError;
-use pharos_storage::shipping::record_deletion;
+use pharos_storage::shipping::{LogPosition, record_deletion};
 use serde::{Deserialize, Serialize};
 
 use crate::Admin;
@@ -113,6 +113,8 @@ async fn run(
     if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
         return Some(Err(error));
     }
+    let applied = (*local.cluster.replica(partition)?.applied().borrow())?;
+    let position = LogPosition::new(&local.cluster.cluster().id, applied.term, applied.index);
     // Until the deletion is shipped, a restore would bring the series back.
     let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;
     // A node that was deposed meanwhile may not have shipped the deletion, so the new leader must repeat it.
@@ -123,7 +125,7 @@ async fn run(
     }
     // A recovery may start from a replica that has missed the deletion.
     Some(match reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some()) {
-        Some(extent) => record_deletion(reader.catalog(), deletion, extent.max_ts, now_ms).await,
+        Some(extent) => record_deletion(reader.catalog(), deletion, extent.max_ts, position, now_ms).await,
         None => Ok(()),
     })
 }

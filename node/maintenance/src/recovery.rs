@@ -107,7 +107,7 @@ impl Recovery {
             let stores = self.stores()?;
             let catalog = Arc::new(pointers.catalog(partition, &self.bucket).await?);
             let catch_up = CatchUp::read(catalog, &stores).await?;
-            let prepare = |machine| catch_up.apply(machine);
+            let prepare = |machine, applied| catch_up.apply(machine, &self.survivor.cluster().id, applied);
             self.survivor
                 .restart_partition(partition, generation, (stores.opener(), stores.remover()), prepare)
                 .await?;

@@ -31,7 +31,9 @@ pub(crate) async fn replay_shipped(
     storage_path: &Path,
 ) -> Result<Replayed, ReplayError> {
     let partition = catalog.partition();
-    let replay = Replay { catalog, files, scratch: storage_path.join(SCRATCH_DIR).join(partition.0.to_string()) };
+    let scratch = storage_path.join(SCRATCH_DIR).join(partition.0.to_string());
+    // A Raft log that continues from an old disk passes the positions of deletions without having them.
+    let replay = Replay { catalog, files, scratch, applied: None };
     let propose = |command| async move {
         // A record that is applied twice stores its samples once.
         let sending =

@@ -14,7 +14,8 @@ use pharos_replica::stores::Stores;
 use pharos_replica::{deletion_markers, dropped_tenants, fence};
 use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::record;
-use pharos_storage::shipping::{Replay, Replayed};
+use pharos_storage::shipping::{LogPosition, Replay, Replayed};
+use pharos_wal::entry::LogId;
 use tracing::{info, warn};
 
 /// Interval between checks for partitions to restart.
@@ -40,7 +41,10 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
     let catch_up = CatchUp::read(Arc::clone(local.catalogs.get(partition)), &local.stores).await?;
-    Ok(local.cluster.restart_replica(partition, |machine| catch_up.apply(machine)).await?)
+    Ok(local
+        .cluster
+        .restart_replica(partition, |machine, applied| catch_up.apply(machine, &local.cluster.cluster().id, applied))
+        .await?)
 }
 
 /// What the object store contributes to a replica that is being restarted.
@@ -57,13 +61,23 @@ impl CatchUp {
         let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
         let floors = seal_floors(&catalog).await?;
         let scratch = stores.scratch_dir(catalog.partition());
-        Ok(Self { deletions, floors, replay: Replay { catalog, files: Arc::clone(stores.files()), scratch } })
+        Ok(Self {
+            deletions,
+            floors,
+            replay: Replay { catalog, files: Arc::clone(stores.files()), scratch, applied: None },
+        })
     }
 
     /// Closes the sealed blocks and adds the shipped samples. A surviving replica needs them too, because it may have
     /// lagged, and its first upload as the leader replaces what was shipped.
-    pub(crate) async fn apply(self, machine: Arc<dyn StateMachine>) -> Result<(), BoxError> {
-        let Self { deletions, floors, replay } = self;
+    pub(crate) async fn apply(
+        self,
+        machine: Arc<dyn StateMachine>,
+        cluster_id: &str,
+        applied: Option<LogId>,
+    ) -> Result<(), BoxError> {
+        let Self { deletions, floors, mut replay } = self;
+        replay.applied = applied.map(|entry| LogPosition::new(cluster_id, entry.term, entry.index));
         for command in [deletions, floors, vec![fence::forget_end()]].concat() {
             apply_command(Arc::clone(&machine), command).await?;
         }

@@ -18,8 +18,28 @@ use crate::record;
 /// have late samples of sealed blocks, which it would write to data files after a recovery.
 pub(super) const RECORD_AGE_MIN_MS: i64 = 7 * 24 * 3_600_000;
 
+/// How far a replica has applied the Raft log of its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPosition {
+    /// A checksum of the cluster's ID, because a restore or a recovery starts new Raft logs.
+    cluster: u32,
+    term: u64,
+    index: u64,
+}
+
+impl LogPosition {
+    pub fn new(cluster_id: &str, term: u64, index: u64) -> Self {
+        Self { cluster: crc32fast::hash(cluster_id.as_bytes()), term, index }
+    }
+
+    /// A cluster applies the deletions of its predecessors before it accepts any sample.
+    fn includes(self, other: Self) -> bool {
+        self.cluster != other.cluster || (self.term, self.index) >= (other.term, other.index)
+    }
+}
+
 /// Records a deletion that has been applied and shipped, and deletes the tenant's records that are no longer needed.
-/// `newest_ms` is the newest timestamp of the tenant's head.
+/// `newest_ms` is the newest timestamp of the tenant's head, and `position` is at or after the deletion's command.
 ///
 /// The record ends at the newest stored time and at `now_ms`, because a replica may already have the deletion and later
 /// samples of the same series.
@@ -27,6 +47,7 @@ pub async fn record_deletion(
     catalog: &Catalog,
     deletion: Deletion<'_>,
     newest_ms: Option<TimestampMs>,
+    position: LogPosition,
     now_ms: TimestampMs,
 ) -> Result<(), DeleteError> {
     let Deletion { tenant, matchers, range } = deletion;
@@ -41,7 +62,8 @@ pub async fn record_deletion(
     let (bucket, folder) = (catalog.bucket(), deletions_of_tenant(catalog.partition(), tenant));
     if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
-        let key = format!("{folder}/{}_{now_ms}_{:08x}{SUFFIX}", range.end_ms, crc32fast::hash(&command));
+        let (crc, LogPosition { cluster, term, index }) = (crc32fast::hash(&command), position);
+        let key = format!("{folder}/{}_{now_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
     }
     for key in bucket.list(&folder).await.map_err(CommitError::from)? {
@@ -52,12 +74,16 @@ pub async fn record_deletion(
     Ok(())
 }
 
-/// Returns the commands of a partition's recorded deletions.
-pub(super) async fn recorded_deletions(bucket: &Bucket, partition: PartitionId) -> Result<Vec<Bytes>, LoadError> {
-    let mut commands = Vec::new();
-    for key in
-        bucket.list(&deletions_folder(partition)).await?.into_iter().filter(|key| RecordName::parse(key).is_some())
-    {
+/// Returns the commands of a partition's recorded deletions, except those that a replica at `applied` has. Repeating
+/// one there would delete the samples that were written into its range afterwards and are not shipped yet.
+pub(super) async fn recorded_deletions(
+    bucket: &Bucket,
+    partition: PartitionId,
+    applied: Option<LogPosition>,
+) -> Result<Vec<Bytes>, LoadError> {
+    let is_missed = |name: RecordName| applied.zip(name.position).is_none_or(|(applied, at)| !applied.includes(at));
+    let (mut commands, keys) = (Vec::new(), bucket.list(&deletions_folder(partition)).await?);
+    for key in keys.into_iter().filter(|key| RecordName::parse(key).is_some_and(is_missed)) {
         match decode(&key, &bucket.get(&key).await?) {
             Ok(command) => commands.push(command),
             Err(error) => return Err(LoadError::DamagedDeletion { key, reason: error.to_string() }),
@@ -76,16 +102,24 @@ pub(crate) fn deletions_of_tenant(partition: PartitionId, tenant: &TenantId) -> 
     format!("{}/{tenant}", deletions_folder(partition))
 }
 
-/// The times in the key of a record.
-struct RecordName {
+/// The fields in the key of a record.
+pub(super) struct RecordName {
     /// The end of the deleted time range.
-    end_ms: TimestampMs,
-    deleted_at_ms: TimestampMs,
+    pub end_ms: TimestampMs,
+    pub deleted_at_ms: TimestampMs,
+    /// `None` in a record of version 1.
+    pub position: Option<LogPosition>,
 }
 
 impl RecordName {
-    fn parse(key: &str) -> Option<Self> {
+    pub(super) fn parse(key: &str) -> Option<Self> {
         let mut fields = key.strip_suffix(SUFFIX)?.rsplit('/').next()?.split('_');
-        Some(Self { end_ms: fields.next()?.parse().ok()?, deleted_at_ms: fields.next()?.parse().ok()? })
+        let (end_ms, deleted_at_ms) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let mut numbers = fields.skip(1).map(|field| field.parse::<u64>().ok());
+        let mut position = || {
+            let cluster = numbers.next()??.try_into().ok()?;
+            Some(LogPosition { cluster, term: numbers.next()??, index: numbers.next()?? })
+        };
+        Some(Self { end_ms, deleted_at_ms, position: position() })
     }
 }

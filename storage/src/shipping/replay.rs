@@ -18,7 +18,7 @@ use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
 
-use super::deletions::recorded_deletions;
+use super::deletions::{LogPosition, recorded_deletions};
 use super::load::{LoadError, Loaded, load};
 use super::names::protection_key;
 use crate::manifest::{Catalog, CommitError};
@@ -87,6 +87,8 @@ pub struct Replay {
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this replay uses. It needs space for the partition's heads, and is removed afterwards.
     pub scratch: PathBuf,
+    /// What the live partition is known to have applied. With `None`, all recorded deletions are repeated.
+    pub applied: Option<LogPosition>,
 }
 
 impl Replay {
@@ -127,7 +129,7 @@ impl Replay {
             from_ms.insert(tenant, complete_until_ms.unwrap_or(TimestampMs::MIN));
         }
         // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
-        for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition()).await? {
+        for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied).await? {
             propose(command).await.map_err(ReplayError::Propose)?;
         }
         let mut replayed = Replayed { until_ms: Some(loaded.until_ms), ..Replayed::default() };

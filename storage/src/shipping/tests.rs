@@ -120,8 +120,17 @@ async fn replay(node: &TestNode) -> Result<Replayed, ReplayError> {
 }
 
 async fn replay_with(node: &TestNode, apply: impl Fn(Bytes) -> Result<Bytes, String>) -> Result<Replayed, ReplayError> {
+    replay_at(node, None, apply).await
+}
+
+async fn replay_at(
+    node: &TestNode,
+    applied: Option<LogPosition>,
+    apply: impl Fn(Bytes) -> Result<Bytes, String>,
+) -> Result<Replayed, ReplayError> {
     let dir = tempfile::tempdir().unwrap();
-    let replay = Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch: dir.path().join("scratch") };
+    let replay =
+        Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch: dir.path().join("scratch"), applied };
     let replayed = replay.run(|command| std::future::ready(apply(command))).await;
     assert!(!replay.scratch.exists());
     replayed

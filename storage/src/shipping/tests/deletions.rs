@@ -5,7 +5,7 @@ use pharos_model::{MatchOp, Matcher};
 use super::*;
 use crate::deletion::Deletion;
 use crate::record::{self, AppendLimits, AppendRecordBuilder};
-use crate::shipping::deletions::RECORD_AGE_MIN_MS;
+use crate::shipping::deletions::{RECORD_AGE_MIN_MS, RecordName};
 use crate::test_node::{BLOCK_MS, tenant};
 
 /// Deletes all samples of a metric, as a leader does.
@@ -20,7 +20,7 @@ async fn delete_at(leader: &Leader, name: &str, range: TimeRange, now_ms: i64) {
     leader.ship().await;
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
     let newest_ms = partition.extent(&tenant).unwrap().max_ts;
-    record_deletion(&leader.node.catalog, deletion, newest_ms, now_ms).await.unwrap();
+    record_deletion(&leader.node.catalog, deletion, newest_ms, LogPosition::new("ours", 2, 10), now_ms).await.unwrap();
 }
 
 async fn records(leader: &Leader) -> Vec<String> {
@@ -59,6 +59,34 @@ async fn a_replica_that_has_the_deletion_keeps_what_was_written_after_it() {
     let current = leader.successor(2, |_| {}).node;
     replay(&current).await.unwrap();
     assert_eq!(current.dump().await[&series("up")], [(5, 5.0_f64.to_bits()), (11, 11.0_f64.to_bits())]);
+}
+
+#[tokio::test]
+async fn a_deletion_is_repeated_only_on_a_replica_that_may_have_missed_it() {
+    for (cluster, term, index, is_kept) in [
+        ("ours", 2, 10, true),
+        ("ours", 3, 0, true),
+        ("restored", 1, 1, true),
+        ("ours", 2, 9, false),
+        ("ours", 1, 99, false),
+    ] {
+        let leader = Leader::new();
+        leader.append(10);
+        delete(&leader, "up").await;
+        // This is in the deleted range, and is never shipped.
+        leader.append(10);
+        let node = leader.successor(2, |_| {}).node;
+        let applied = Some(LogPosition::new(cluster, term, index));
+        replay_at(&node, applied, |command| Ok(node.partition.apply(&command).into())).await.unwrap();
+        assert_eq!(node.dump().await.contains_key(&series("up")), is_kept, "{cluster} {term} {index}");
+    }
+}
+
+#[test]
+fn the_names_of_both_versions_are_read() {
+    let position = |name| RecordName::parse(name).map(|name| (name.end_ms, name.deleted_at_ms, name.position));
+    assert_eq!(position("t/10_20_0000abcd.deletion"), Some((10, 20, None)));
+    assert_eq!(position("t/10_20_0000abcd_3904355907_2_7.deletion"), Some((10, 20, Some(LogPosition::new("a", 2, 7)))));
 }
 
 #[tokio::test]

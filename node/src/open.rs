@@ -54,7 +54,7 @@ use tokio::sync::watch;
 
 use crate::Node;
 use crate::memory_budget::MemoryShares;
-use crate::peers::formation::is_empty;
+use crate::peers::formation::{Formation, is_empty};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::read::all_partitions::ClusterPartitions;
@@ -117,7 +117,12 @@ impl Node {
         let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context, &stores, &opened, &bucket)?;
-        let OpenedCluster { cluster, member } = opened;
+        let OpenedCluster { cluster, member, formation } = opened;
+        let is_catching_up = config.restore_from.as_ref() == Some(&cluster.cluster().id);
+        let catch_up = || is_catching_up.then(|| Formation::of_catch_up(host.files(), &cluster_dir, &cluster));
+        if let Some(formation) = formation.or_else(catch_up) {
+            formation.finish(&cluster, &context.phase).await;
+        }
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
         let locator = local.locator.clone();
@@ -276,7 +281,7 @@ fn local_partitions(
     config: &NodeConfig,
     NodeContext { host, registry, shares, clock, .. }: &NodeContext,
     stores: &Arc<Stores>,
-    OpenedCluster { cluster, member }: &OpenedCluster,
+    OpenedCluster { cluster, member, .. }: &OpenedCluster,
     bucket: &Bucket,
 ) -> Result<Arc<LocalPartitions>, OpenError> {
     let metrics = StorageMetrics::register(registry)?;

@@ -1,9 +1,11 @@
 //! Keeps the nodes of a new cluster from serving until every partition has its full replica set.
 //!
-//! The first node creates each partition with a single replica, and the others are added afterwards. A write that was
-//! acknowledged in between would be on one disk only. A marker file makes the wait outlast a restart, and keeps it from
+//! The first node creates each partition with a single replica, and the others are added afterwards. So does a restore
+//! with the partitions of later eras. A write that was acknowledged in between would be on one disk only.
+//! A marker file makes the wait outlast a restart, and keeps it from
 //! applying to an established cluster that is temporarily short of replicas.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +30,7 @@ pub(crate) struct Formation {
 impl Formation {
     /// Returns the wait that applies to this start, if any. Call it before `cluster_dir` is created.
     pub(crate) fn begin(files: Arc<dyn FileSystem>, cluster_dir: &Path, initial_nodes: usize) -> Option<Self> {
-        let (marker, replicas) = (cluster_dir.with_extension("forming"), replication_factor(initial_nodes));
+        let (marker, replicas) = (marker_of(cluster_dir), replication_factor(initial_nodes));
         if replicas < 2 || !is_empty(&*files, cluster_dir) && files.read(&marker).is_err() {
             return None;
         }
@@ -38,8 +40,14 @@ impl Formation {
         Some(Self { files, marker, replicas })
     }
 
-    /// Returns when the cluster is complete, however long that takes.
-    pub(crate) async fn wait(self, node: &RaftNode, phase: &watch::Sender<Phase>) {
+    /// Returns the wait of a node whose old disk takes over a newer store, which may add partitions.
+    pub(crate) fn of_catch_up(files: Arc<dyn FileSystem>, cluster_dir: &Path, node: &RaftNode) -> Self {
+        let members = node.meta().topology().borrow().active().count();
+        Self { files, marker: marker_of(cluster_dir), replicas: replication_factor(members) }
+    }
+
+    /// Returns when all partitions have their replicas, however long that takes.
+    pub(crate) async fn wait(&self, node: &RaftNode, phase: &watch::Sender<Phase>) {
         let is_formed = || {
             let meta_voters = node.meta_group().status().all_voters().len();
             is_formed(&node.meta().topology().borrow(), meta_voters, self.replicas)
@@ -53,10 +61,22 @@ impl Formation {
             }
             phase.send_replace(Phase::Member);
         }
-        if let Err(error) = self.files.remove_file(&self.marker) {
-            warn!(%error, path = %self.marker.display(), "cannot remove the marker of a new cluster");
+    }
+
+    /// Waits for the partitions that a restore has added, and ends the wait for all later starts.
+    pub(crate) async fn finish(self, node: &RaftNode, phase: &watch::Sender<Phase>) {
+        self.wait(node, phase).await;
+        match self.files.remove_file(&self.marker) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                warn!(%error, path = %self.marker.display(), "cannot remove the marker of a new cluster");
+            }
+            _ => {}
         }
     }
+}
+
+fn marker_of(cluster_dir: &Path) -> PathBuf {
+    cluster_dir.with_extension("forming")
 }
 
 /// Returns whether a directory is missing or empty.

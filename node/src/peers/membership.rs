@@ -68,6 +68,8 @@ pub(crate) struct ClusterOpener<'a> {
 pub(crate) struct OpenedCluster {
     pub cluster: Arc<cluster::RaftNode>,
     pub member: Option<Member>,
+    /// Set if the node has never served. It must be finished before the node does.
+    pub formation: Option<Formation>,
 }
 
 impl ClusterOpener<'_> {
@@ -77,7 +79,7 @@ impl ClusterOpener<'_> {
         let Some(of_cluster) = &self.config.cluster else {
             let dir = NodeDir::lock(self.host.files(), self.dir)?;
             let cluster = Arc::new(cluster::RaftNode::open(dir, self.node_options()?, open).await?);
-            return Ok(OpenedCluster { cluster, member: None });
+            return Ok(OpenedCluster { cluster, member: None, formation: None });
         };
         let of_cluster = &with_free_port(of_cluster)?;
         let options = self.member_options(of_cluster)?;
@@ -85,10 +87,10 @@ impl ClusterOpener<'_> {
         let initial_nodes = if self.config.is_only_alertmanager { 1 } else { of_cluster.initial_nodes.len() };
         let formation = Formation::begin(self.host.files(), self.dir, initial_nodes);
         let member = Member::start(self.host.files(), self.dir, open, options).await?;
-        if let Some(formation) = formation {
+        if let Some(formation) = &formation {
             formation.wait(member.node(), &self.phase).await;
         }
-        Ok(OpenedCluster { cluster: Arc::clone(member.node()), member: Some(member) })
+        Ok(OpenedCluster { cluster: Arc::clone(member.node()), member: Some(member), formation })
     }
 
     fn node_options(&self) -> Result<NodeOptions, OpenError> {

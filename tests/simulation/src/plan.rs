@@ -202,7 +202,7 @@ impl Planner {
             Kind::Delete => vec![Step::Delete { back, is_one_series: false }, Step::Rewrite { back, offset_ms: 0 }],
             Kind::Tenants => vec![pick(random, &[Step::DeleteTenant, Step::SetShardSize(1), Step::SetShardSize(2)])],
             Kind::Eras if random.bool() => vec![Step::Spread(sender)],
-            Kind::Eras => vec![Step::Grow { added: random.u16(1..=3) }],
+            Kind::Eras => vec![Step::Grow { added: pick(random, &[1, 2, 3, 8]) }],
             Kind::Wait => vec![Step::Wait { seconds: pick(random, &[1, 5, 20]) }],
             Kind::Fault => {
                 let during = Step::CrashDuringWrite { crash, after_ms: random.u64(..12) };
@@ -224,7 +224,12 @@ impl Planner {
             }
             Kind::OldDisks => vec![Step::CopyDisks],
         };
+        let is_disaster = matches!(steps.last(), Some(Step::Restore { .. } | Step::RestoreSnapshot));
         self.steps.extend(steps);
+        // A cluster is most fragile in the moment after it has come back.
+        if is_disaster && self.random.u8(..3) == 0 {
+            self.add(Kind::Replace);
+        }
     }
 
     fn sender(&mut self) -> Sender {

@@ -186,7 +186,7 @@ pub enum AppendError {
     TooLarge { reason: String },
 }
 
-/// The destination of samples: the node's write router (`src/node/write/router`), or a recorder in tests.
+/// The destination of samples: the node's write router (`node/write/src/router`), or a recorder in tests.
 #[async_trait]
 pub trait Sink: fmt::Debug + Send + Sync {
     /// Stores a batch. Returns once every accepted sample is on disk on a quorum of its partition's replicas.

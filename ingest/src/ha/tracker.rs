@@ -27,7 +27,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for an early renewal, without which the request can proceed.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The log of the elections: the Raft log of a home partition (`src/node/write/ha_log.rs`), or memory in tests.
+/// The log of the elections: the Raft log of a home partition (`node/write/src/ha_log.rs`), or memory in tests.
 pub trait ElectionLog: fmt::Debug + Send + Sync {
     /// Commits a record, possibly more than once, and returns the response of the tenant's `Elections`.
     fn commit(&self, tenant: &TenantId, record: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, AppendError>>;

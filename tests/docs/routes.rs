@@ -13,9 +13,9 @@ fn row(methods: &BTreeSet<String>, path: &str) -> String {
     format!("| `{}` | `{path}` |", methods.iter().cloned().collect::<Vec<_>>().join(" "))
 }
 
-/// Returns the rows for routes declared as `.route("PATH", get(…).post(…))`.
+/// Returns the rows for routes declared as `.route("PATH", PERMISSION, get(…).post(…))`, on one line or several.
 fn of_chain(prefix: &str, source: &str) -> Vec<String> {
-    let route = Regex::new(r#"\.route\("([^"]+)", (.+)\)\n"#).unwrap();
+    let route = Regex::new(r#"(?s)\.route\(\s*"([^"]+)",(.+?)\)\n"#).unwrap();
     let method = Regex::new(r"\b(get|post|put|delete)\((\S+?)\)").unwrap();
     route
         .captures_iter(source)
@@ -40,9 +40,8 @@ fn of_pages() -> Vec<String> {
 }
 
 fn routes() -> BTreeSet<String> {
-    let root = include_str!("../../src/http/src/lib.rs");
-    let (api, root) = root.split_once("let root = ").expect("routes of the API come first");
-    let api = [api, include_str!("../../src/http/src/api.rs")].map(|source| of_chain("/api/v1", source)).concat();
+    let root = include_str!("../../src/http/src/routes.rs");
+    let api = of_chain("/api/v1", include_str!("../../src/http/src/api.rs"));
     let alertmanager = of_alertmanager(include_str!("../../src/http/src/alertmanager.rs"));
     let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/src/pushgateway.rs"));
     let mimir = of_chain("/mimir", include_str!("../../src/http/src/mimir.rs"));

@@ -37,12 +37,14 @@ pub enum Requirement {
     Tenant(Role),
     /// The role `read` in each of the tenants of the request.
     Tenants,
-    /// Like `Tenants`, but a grant with matchers is enough, because the route applies them.
+    /// Like `Tenants`, but a grant with matchers is enough. The route's handler must apply them.
     Scoped,
     /// A role in the tenant `anonymous`, which is the only one that the route serves.
     Anonymous(Role),
     /// A role in the tenant of the request, or the role `operator`, which reaches all tenants on this route.
     TenantOrOperator(Role),
+    /// The role `operator`, unless the policy makes the node's own metrics public.
+    Metrics,
     Operator,
 }
 
@@ -156,8 +158,10 @@ impl Identity {
     pub fn authorize(&self, requirement: Requirement, asked: Option<TenantId>) -> Result<Option<TenantId>, Refusal> {
         let (role, tenant) = match requirement {
             Requirement::Nothing | Requirement::Identity => return Ok(None),
-            Requirement::Operator | Requirement::TenantOrOperator(_) if self.is_operator() => return Ok(None),
-            Requirement::Operator => return Err(Refusal::NoRole(Role::Operator)),
+            Requirement::Operator | Requirement::Metrics | Requirement::TenantOrOperator(_) if self.is_operator() => {
+                return Ok(None);
+            }
+            Requirement::Operator | Requirement::Metrics => return Err(Refusal::NoRole(Role::Operator)),
             Requirement::Anonymous(_) if asked.as_ref().is_some_and(|asked| *asked != TenantId::anonymous()) => {
                 return Err(Refusal::OnlyAnonymous);
             }

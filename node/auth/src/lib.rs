@@ -61,6 +61,15 @@ impl AuthState {
             Self::Closed => true,
         }
     }
+
+    /// Returns whether a route with this requirement is served without credentials, even if the policy is enforced.
+    pub fn is_public(&self, requirement: Requirement) -> bool {
+        match requirement {
+            Requirement::Nothing => true,
+            Requirement::Metrics => matches!(self, Self::Policy(policy) if policy.has_public_metrics),
+            _ => false,
+        }
+    }
 }
 
 /// Finds the identity of a request in this node's newest copy of the document.

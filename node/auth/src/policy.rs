@@ -95,7 +95,7 @@ impl Policy {
         Ok(Some(policy))
     }
 
-    pub(super) fn identities(&self) -> impl Iterator<Item = &Identity> {
+    pub fn identities(&self) -> impl Iterator<Item = &Identity> {
         self.by_token.values().chain(self.by_user.values()).chain(self.by_certificate.values()).map(Arc::as_ref)
     }
 

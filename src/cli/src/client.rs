@@ -8,7 +8,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use pharos_http::tenant_header::TENANT_HEADER;
+use pharos_http::TENANT_HEADER;
 use serde_json::Value;
 
 pub(crate) use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};

@@ -7,9 +7,9 @@ use pharos_model::{ReadScope, TenantId};
 use pharos_node::{AlertmanagerInstance, App};
 
 use super::HttpState;
+use super::authorization::Authorized;
 use super::error::ApiError;
 use super::read_scope::Scope;
-use super::tenant_header::tenant_of;
 
 /// A request extension that marks the requests below `/mimir`.
 #[derive(Clone, Copy, Debug)]
@@ -38,9 +38,12 @@ impl AlertingTenant {
 impl<S: Sync> FromRequestParts<S> for AlertingTenant {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        let tenant = parts.extensions.get::<BelowMimir>().map(|_| tenant_of(&parts.headers)).transpose()?;
-        Ok(Self(tenant.filter(|tenant| tenant.as_str() != ANONYMOUS)))
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        if parts.extensions.get::<BelowMimir>().is_none() {
+            return Ok(Self(None));
+        }
+        let tenant = Authorized::from_request_parts(parts, state).await?.tenant()?;
+        Ok(Self((tenant.as_str() != ANONYMOUS).then_some(tenant)))
     }
 }
 

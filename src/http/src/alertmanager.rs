@@ -13,41 +13,50 @@ mod time;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use http::{HeaderValue, Method, header};
+use pharos_auth::Requirement::{Anonymous, Identity, Tenant};
+use pharos_auth::Role::{Admin, Read, Write};
 use pharos_node::App;
 
 use crate::alerting_tenant::AlertingTenant;
+use crate::route_table::{Mount, RouteTable, by_method};
 use crate::{HttpState, metrics};
 use answer::Rejection;
 
 /// Returns the routes below `/api/v2`.
-pub(crate) fn routes(state: &HttpState) -> Router<HttpState> {
+pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
+    let (read, write, admin, unknown_path) = match mount {
+        Mount::Root => (Anonymous(Read), Anonymous(Write), Anonymous(Admin), Identity),
+        // Even the response to an unknown path shows whether the tenant has a configuration.
+        Mount::Mimir => (Tenant(Read), Tenant(Write), Tenant(Admin), Tenant(Read)),
+    };
     let routes = [
-        ("/status", "GET", get(status::status)),
-        ("/receivers", "GET", get(status::receivers)),
-        ("/alerts", "GET,POST", get(alerts::alerts).post(alerts::post)),
-        ("/alerts/groups", "GET", get(alerts::groups)),
-        ("/silences", "GET,POST", get(silences::silences).post(silences::post)),
-        ("/silences/import", "POST", post(import::silences)),
-        ("/silence/{id}", "DELETE,GET", get(silences::silence).delete(silences::expire)),
+        ("/status", "GET", read.into(), get(status::status)),
+        ("/receivers", "GET", read.into(), get(status::receivers)),
+        ("/alerts", "GET,POST", by_method(read, write), get(alerts::alerts).post(alerts::post)),
+        ("/alerts/groups", "GET", read.into(), get(alerts::groups)),
+        ("/silences", "GET,POST", by_method(read, admin), get(silences::silences).post(silences::post)),
+        ("/silences/import", "POST", admin.into(), post(import::silences)),
+        ("/silence/{id}", "DELETE,GET", by_method(read, admin), get(silences::silence).delete(silences::expire)),
     ];
-    let mut router = Router::new();
-    for (path, allowed, methods) in routes {
+    let mut table = RouteTable::default();
+    for (path, allowed, permission, methods) in routes {
         let methods = methods.fallback(move |method: Method| async move { answer::wrong_method(&method, allowed) });
         // Clients also send paths with a trailing slash.
-        router = router.route(path, methods.clone()).route(&format!("{path}/"), methods);
+        table = table.route(path, permission, methods.clone()).route(&format!("{path}/"), permission, methods);
     }
-    router
-        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))
+    table
+        .layered(|router| {
+            router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))
+        })
         // This is a wildcard route, because below a route prefix the server's own fallback would win over a fallback
         // here.
-        .route("/{*path}", any(answer::unknown_path))
-        .layer(middleware::from_fn_with_state(state.clone(), guard))
+        .route("/{*path}", unknown_path, any(answer::unknown_path))
+        .layered(|router| router.layer(middleware::from_fn_with_state(state.clone(), guard)))
 }
 
 /// Passes the request's Alertmanager to the handler as an extension, and marks all responses as not cacheable.

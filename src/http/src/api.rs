@@ -34,85 +34,107 @@ mod tenant_usage;
 pub(crate) mod tenants;
 mod user_limits;
 
-use axum::Router;
 use axum::body::Body;
+use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::{HeaderValue, header};
+use pharos_auth::Requirement::{Anonymous, Identity, Operator, Scoped, Tenant, TenantOrOperator, Tenants};
+use pharos_auth::Role::{Admin, Read, Write};
 
 use super::json;
-use crate::HttpState;
+use crate::route_table::{Mount, RouteTable, by_method};
+use crate::{HttpState, metrics, otlp, remote_read, trace, write};
 
 /// Returns the routes below `/api/v1`.
-pub(crate) fn routes() -> Router<HttpState> {
-    Router::new()
-        .route("/query", get(query::instant).post(query::instant))
-        .route("/query_range", get(query::range).post(query::range))
-        .route("/explain", get(explain::explain).post(explain::explain))
-        .route("/query_exemplars", get(query::exemplars).post(query::exemplars))
-        .route("/sql", get(sql::run).post(sql::run))
-        .route("/format_query", get(query::format).post(query::format))
-        .route("/parse_query", get(query::parse).post(query::parse))
-        .route("/labels", get(series::labels).post(series::labels))
-        .route("/label/{name}/values", get(series::label_values))
-        .route("/series", get(series::series).post(series::series))
-        .route("/cardinality/label_names", get(cardinality::label_names).post(cardinality::label_names))
-        .route("/cardinality/label_values", get(cardinality::label_values).post(cardinality::label_values))
-        .route("/cardinality/active_series", get(cardinality::active_series).post(cardinality::active_series))
-        .route("/metadata", get(targets::metadata))
-        .route("/targets", get(targets::targets))
-        .route("/targets/metadata", get(targets::target_metadata))
-        .route("/targets/relabel_steps", get(relabel_steps::relabel_steps))
-        .route("/scrape_pools", get(targets::scrape_pools))
-        .route("/scrape_pools/config", get(relabel_steps::pool_config))
-        .route("/rules", get(rules::rules))
-        .route("/rules/backtest", post(backtest::run))
-        .route("/rules/backfills", get(backfills::list).post(backfills::create))
-        .route("/rules/backfills/{id}", get(backfills::show).delete(backfills::cancel))
-        .route("/alerts", get(rules::alerts).fallback(rules::alerts_are_read_only))
-        .route("/alertmanagers", get(rules::alertmanagers))
-        .route("/status/notifications", get(notifications::notifications))
-        .route("/status/config", get(status::config))
-        .route("/status/identity", get(identity::identity))
-        .route("/status/flags", get(status::flags))
-        .route("/status/warnings", get(status::warnings))
-        .route("/status/runtimeinfo", get(status::runtime_info))
-        .route("/status/buildinfo", get(status::build_info))
-        .route("/status/tsdb", get(status::tsdb))
-        .route("/status/tsdb/blocks", get(blocks::blocks))
-        .route("/status/shipping", get(shipping::status))
-        .route("/status/retention", get(retention::preview).post(retention::preview))
-        .route("/status/active_queries", get(active_queries::list))
-        .route("/status/active_queries/cancel", post(active_queries::cancel).put(active_queries::cancel))
-        .route("/status/slow_queries", get(active_queries::slow))
-        .route("/status/metric_usage", get(metric_usage::list))
-        .route("/status/self_metrics", get(self_metrics::self_metrics))
-        .route("/status/walreplay", get(status::wal_replay))
-        .route("/alert_history", get(alert_history::alert_history))
-        .route("/user_limits", get(user_limits::user_limits))
-        .route("/user_stats", get(tenant_usage::user_stats))
-        .route("/status/tenants", get(tenant_usage::list))
-        .route("/features", get(features::features))
-        .route("/notifications", get(status::notifications))
-        .route("/notifications/live", get(status::live_notifications))
-        .route("/config/documents", get(documents::list))
-        .route("/config/documents/{name}", get(documents::get).put(documents::put))
-        .route("/config/documents/{name}/diff", get(documents::difference))
-        .route("/config/documents/{name}/rollback", post(documents::roll_back))
-        .route("/status/cluster", get(cluster::status))
-        .route("/import", get(import::state).post(import::part))
-        .route("/admin/cluster/drain", post(cluster::drain).put(cluster::drain))
-        .route("/admin/cluster/undrain", post(cluster::undrain).put(cluster::undrain))
-        .route("/admin/cluster/remove", post(cluster::remove).put(cluster::remove))
-        .route("/admin/cluster/grow", post(eras::grow).put(eras::grow))
-        .route("/admin/cluster/spread", post(eras::spread).put(eras::spread))
-        .route("/admin/cluster/unspread", post(eras::unspread).put(eras::unspread))
-        .route("/admin/cluster/restart_partitions", post(restart::partitions).put(restart::partitions))
-        .route("/admin/store/check", get(store::check))
-        .route("/admin/store/repair", post(store::repair).put(store::repair))
-        .route("/admin/tsdb/delete_series", post(admin::delete_series).put(admin::delete_series))
-        .route("/admin/tsdb/clean_tombstones", post(admin::clean_tombstones).put(admin::clean_tombstones))
-        .route("/admin/tsdb/snapshot", post(admin::snapshot).put(admin::snapshot))
+pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
+    let read_or_admin = by_method(Tenant(Read), Tenant(Admin));
+    let (read_rules, read_notifications) = match mount {
+        Mount::Root => (Anonymous(Read), Anonymous(Read)),
+        Mount::Mimir => (Tenants, Tenant(Read)),
+    };
+    let count = middleware::from_fn_with_state(state.clone(), metrics::count);
+    RouteTable::default()
+        .route("/query", Scoped, get(query::instant).post(query::instant))
+        .route("/query_range", Scoped, get(query::range).post(query::range))
+        .route("/explain", Scoped, get(explain::explain).post(explain::explain))
+        .route("/query_exemplars", Scoped, get(query::exemplars).post(query::exemplars))
+        .route("/sql", Scoped, get(sql::run).post(sql::run))
+        .route("/read", Scoped, post(remote_read::read))
+        .route("/write", Tenant(Write), post(write::remote_write))
+        .route("/push", Tenant(Write), post(write::remote_write))
+        .route("/otlp/v1/metrics", Tenant(Write), post(otlp::export))
+        .route("/format_query", Identity, get(query::format).post(query::format))
+        .route("/parse_query", Identity, get(query::parse).post(query::parse))
+        .route("/labels", Scoped, get(series::labels).post(series::labels))
+        .route("/label/{name}/values", Scoped, get(series::label_values))
+        .route("/series", Scoped, get(series::series).post(series::series))
+        .route("/cardinality/label_names", Scoped, get(cardinality::label_names).post(cardinality::label_names))
+        .route("/cardinality/label_values", Scoped, get(cardinality::label_values).post(cardinality::label_values))
+        .route("/cardinality/active_series", Scoped, get(cardinality::active_series).post(cardinality::active_series))
+        .route("/metadata", Tenants, get(targets::metadata))
+        .route("/targets", Tenant(Read), get(targets::targets))
+        .route("/targets/metadata", Tenant(Read), get(targets::target_metadata))
+        .route("/targets/relabel_steps", Operator, get(relabel_steps::relabel_steps))
+        .route("/scrape_pools", Tenant(Read), get(targets::scrape_pools))
+        .route("/scrape_pools/config", Operator, get(relabel_steps::pool_config))
+        .route("/rules", read_rules, get(rules::rules))
+        .route("/rules/backtest", Tenant(Read), post(backtest::run))
+        .route("/rules/backfills", read_or_admin, get(backfills::list).post(backfills::create))
+        .route("/rules/backfills/{id}", read_or_admin, get(backfills::show).delete(backfills::cancel))
+        .route("/alerts", read_rules, get(rules::alerts).fallback(rules::alerts_are_read_only))
+        .route("/alertmanagers", Anonymous(Read), get(rules::alertmanagers))
+        .route("/status/notifications", read_notifications, get(notifications::notifications))
+        .route("/status/config", Operator, get(status::config))
+        .route("/status/identity", Identity, get(identity::identity))
+        .route("/status/flags", Operator, get(status::flags))
+        .route("/status/warnings", Operator, get(status::warnings))
+        .route("/status/runtimeinfo", Operator, get(status::runtime_info))
+        .route("/status/buildinfo", Identity, get(status::build_info))
+        .route("/status/tsdb", Tenant(Read), get(status::tsdb))
+        .route("/status/tsdb/blocks", Tenant(Read), get(blocks::blocks))
+        .route("/status/shipping", Operator, get(shipping::status))
+        .route("/status/retention", Operator, get(retention::preview).post(retention::preview))
+        .route("/status/active_queries", TenantOrOperator(Read), get(active_queries::list))
+        .route(
+            "/status/active_queries/cancel",
+            TenantOrOperator(Admin),
+            post(active_queries::cancel).put(active_queries::cancel),
+        )
+        .route("/status/slow_queries", TenantOrOperator(Read), get(active_queries::slow))
+        .route("/status/metric_usage", Tenant(Read), get(metric_usage::list))
+        .route("/status/self_metrics", Operator, get(self_metrics::self_metrics))
+        .route("/status/walreplay", Identity, get(status::wal_replay))
+        .route("/alert_history", Scoped, get(alert_history::alert_history))
+        .route("/user_limits", Tenant(Read), get(user_limits::user_limits))
+        .route("/user_stats", Tenant(Read), get(tenant_usage::user_stats))
+        .route("/status/tenants", Operator, get(tenant_usage::list))
+        .route("/features", Identity, get(features::features))
+        .route("/notifications", Tenant(Read), get(status::notifications))
+        .route("/notifications/live", Identity, get(status::live_notifications))
+        .route("/config/documents", Operator, get(documents::list))
+        .route("/config/documents/{name}", Operator, get(documents::get).put(documents::put))
+        .route("/config/documents/{name}/diff", Operator, get(documents::difference))
+        .route("/config/documents/{name}/rollback", Operator, post(documents::roll_back))
+        .route("/status/cluster", Operator, get(cluster::status))
+        .route("/import", Tenant(Write), get(import::state).post(import::part))
+        .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))
+        .route("/admin/cluster/undrain", Operator, post(cluster::undrain).put(cluster::undrain))
+        .route("/admin/cluster/remove", Operator, post(cluster::remove).put(cluster::remove))
+        .route("/admin/cluster/grow", Operator, post(eras::grow).put(eras::grow))
+        .route("/admin/cluster/spread", Operator, post(eras::spread).put(eras::spread))
+        .route("/admin/cluster/unspread", Operator, post(eras::unspread).put(eras::unspread))
+        .route("/admin/cluster/restart_partitions", Operator, post(restart::partitions).put(restart::partitions))
+        .route("/admin/store/check", Operator, get(store::check))
+        .route("/admin/store/repair", Operator, post(store::repair).put(store::repair))
+        .route("/admin/tsdb/delete_series", Tenant(Admin), post(admin::delete_series).put(admin::delete_series))
+        .route(
+            "/admin/tsdb/clean_tombstones",
+            Tenant(Admin),
+            post(admin::clean_tombstones).put(admin::clean_tombstones),
+        )
+        .route("/admin/tsdb/snapshot", Operator, post(admin::snapshot).put(admin::snapshot))
+        .layered(|router| router.route_layer((count, middleware::from_fn(trace::request))))
 }
 
 /// Wraps `data` in a success response.

@@ -1,119 +1,100 @@
 //! Enforces `auth.yml` on every request.
 //!
-//! Invariant: under an enforced policy, a handler of tenant data finds a tenant in `X-Scope-OrgID` in which its caller
-//! has the role of the route. On a route that reads several tenants or applies matchers, it finds a `ReadScope`.
+//! Invariant: handlers learn their tenants only from [`Authorized`]. Under an enforced policy, it yields only tenants in
+//! which the caller has the role that the route's row requires.
 
+mod authorized;
 pub(crate) mod credentials;
 mod deleted_tenants;
-mod routes;
+mod tenant_header;
 
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::HeaderValue;
 use http::request::Parts;
-use pharos_auth::{Access, AuthState, Identity, Refusal, Requirement};
+use pharos_auth::{AuthState, Identity, Refusal, Requirement};
 use pharos_model::TenantId;
 
+pub(crate) use self::authorized::Authorized;
 use self::credentials::VerifiedToken;
+pub use self::tenant_header::TENANT_HEADER;
+use self::tenant_header::TenantHeader;
 use super::HttpState;
 use super::error::ApiError;
 use super::refusals::Refused;
 use super::request_origin::ClientAddress;
-use super::tenant_header::{TENANT_HEADER, tenant_of, tenants_of};
+use super::route_table::Permissions;
 
-/// A request extension with the caller's identity. It exists only under an enforced policy.
-#[derive(Clone, Debug)]
-struct Caller(Arc<Identity>);
-
-/// Returns the identity of a request, or `None` if no policy is enforced.
-pub(crate) fn caller(request: &Parts) -> Option<&Identity> {
-    request.extensions.get::<Caller>().map(|caller| &*caller.0)
-}
-
-pub(crate) async fn authorize(State(state): State<HttpState>, mut request: Request, next: Next) -> Response {
-    let verified = request.extensions().get::<VerifiedToken>();
-    let auth = verified.map_or_else(|| state.app.auth.state(), |token| token.state.clone());
-    if !matches!(auth, AuthState::Open) {
-        let (mut parts, body) = request.into_parts();
-        if let Err(refusal) = admit(&state, &auth, &mut parts).await {
+/// Refuses a request, or attaches [`Authorized`] to it.
+pub(crate) async fn authorize(
+    State((state, permissions)): State<(HttpState, Arc<Permissions>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let permission = permissions.of(matched_route(&parts));
+    let requirement = permission.requirement(&parts.method);
+    let authorized = match admit(&state, requirement, &parts).await {
+        Ok(authorized) => authorized,
+        Err(refusal) => {
             let mut response = crate::refusals::response(&refusal);
             if credentials::has_login_form(&parts.headers) {
                 response.headers_mut().remove(http::header::WWW_AUTHENTICATE);
             }
             return response;
         }
-        request = Request::from_parts(parts, body);
-    }
-    let suspect = deleted_tenants::suspect(&state.app, &request);
-    if let Some(tenant) = suspect
+    };
+    if !permission.serves_deleted_tenants
+        && let Some(tenant) = deleted_tenants::suspect(&state.app, requirement, &authorized)
         && let Err(error) = Box::pin(deleted_tenants::confirm(&state.app, tenant)).await
     {
         return error.into_response();
     }
-    next.run(request).await
+    parts.extensions.insert(authorized);
+    next.run(Request::from_parts(parts, body)).await
 }
 
-/// Checks a request, and attaches its identity and tenant. In the mode `report`, it passes unchanged in any case.
+/// Checks a request against the policy. In the mode `report`, it passes as if there were no policy.
 async fn admit(
     HttpState { app, refusals, .. }: &HttpState,
-    auth: &AuthState,
-    request: &mut Parts,
-) -> Result<(), Refusal> {
-    let matched = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
-    let route = matched.map(|route| route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route));
-    let requirement = match (route, auth) {
-        (Some("/metrics"), AuthState::Policy(policy)) if policy.has_public_metrics => Requirement::Nothing,
-        (Some(route), _) => routes::requirement(&request.method, route),
-        // The response is a 404 or a redirect.
-        (None, _) => Requirement::Identity,
-    };
-    if requirement == Requirement::Nothing {
-        return Ok(());
+    requirement: Requirement,
+    request: &Parts,
+) -> Result<Authorized, Refusal> {
+    let verified = request.extensions.get::<VerifiedToken>();
+    let auth = verified.map_or_else(|| app.auth.state(), |token| token.state.clone());
+    let (header, is_enforced) = (TenantHeader::of(&request.headers), auth.is_enforced());
+    if matches!(auth, AuthState::Open) || auth.is_public(requirement) {
+        return Ok(if is_enforced { Authorized::public() } else { Authorized::by_header(header) });
     }
-    let (now_ms, is_enforced) = (app.clock.now_ms(), auth.is_enforced());
+    let now_ms = app.clock.now_ms();
     let refuse = |identity: &str, refusal: Refusal| {
         let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
-        let route = route.unwrap_or_default();
+        let route = matched_route(request).unwrap_or_default();
+        let route = route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route);
         refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
-        if is_enforced { Err(refusal) } else { Ok(()) }
+        if is_enforced { Err(refusal) } else { Ok(Authorized::by_header(header.clone())) }
     };
-    let identified = match request.extensions.get::<VerifiedToken>() {
+    let credentials = || credentials::credentials(&request.headers, &request.extensions);
+    let identified = match verified {
         Some(token) => Ok(Arc::clone(&token.identity)),
-        None => app.auth.identify(auth, &credentials::credentials(&request.headers, &request.extensions), now_ms).await,
+        None => app.auth.identify(&auth, &credentials(), now_ms).await,
     };
     let identity = match identified {
         Ok(identity) => identity,
         Err(refusal) => return refuse("", refusal),
     };
-    let access = match asked_tenants(request).and_then(|asked| identity.access(requirement, asked)) {
-        Ok(access) => access,
-        Err(refusal) => return refuse(&identity.name, refusal),
-    };
-    if is_enforced {
-        match access {
-            Access::NoTenant => {}
-            Access::Tenant(tenant) => set_tenants(request, tenant.as_str()),
-            Access::Scope(scope) => {
-                set_tenants(request, &scope.to_string());
-                request.extensions.insert(scope);
-            }
-        }
-        request.extensions.insert(Caller(identity));
+    let requested = header.requested().map_err(|error| Refusal::InvalidTenant(error.message));
+    match requested.and_then(|requested| identity.access(requirement, requested)) {
+        Ok(access) if is_enforced => Ok(Authorized::by_grant(identity, access)),
+        Ok(_) => Ok(Authorized::by_header(header)),
+        Err(refusal) => refuse(&identity.name, refusal),
     }
-    Ok(())
 }
 
-fn set_tenants(request: &mut Parts, tenants: &str) {
-    request.headers.insert(TENANT_HEADER, HeaderValue::from_str(tenants).expect("a tenant id is printable ASCII"));
-}
-
-fn asked_tenants(request: &Parts) -> Result<Vec<TenantId>, Refusal> {
-    let is_asked = request.headers.get_all(TENANT_HEADER).iter().any(|value| !value.is_empty());
-    let asked = if is_asked { tenants_of(&request.headers) } else { Ok(Vec::new()) };
-    asked.map_err(|error| Refusal::InvalidTenant(error.message))
+fn matched_route(request: &Parts) -> Option<&str> {
+    request.extensions.get::<MatchedPath>().map(MatchedPath::as_str)
 }
 
 /// An extractor for the tenants whose queries a request may see and cancel.
@@ -136,12 +117,13 @@ impl FromRequestParts<HttpState> for Reach {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
-        let caller = parts.extensions.get::<Caller>();
+        let authorized = Authorized::from_request_parts(parts, state).await?;
         // Without a policy, every client of a node with the admin API counts as an operator.
-        if caller.map_or(state.app.flags.web_admin_api, |Caller(identity)| identity.is_operator()) {
+        let is_trusted = !authorized.is_enforced() && state.app.flags.web_admin_api;
+        if is_trusted || authorized.caller().is_some_and(Identity::is_operator) {
             return Ok(Self::AllTenants);
         }
-        tenant_of(&parts.headers).map(Self::Only)
+        authorized.tenant().map(Self::Only)
     }
 }
 
@@ -153,9 +135,10 @@ impl FromRequestParts<HttpState> for TargetTenant {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
+        let authorized = Authorized::from_request_parts(parts, state).await?;
         let has_tenants = || state.app.scrape_status().has_tenants();
-        if parts.extensions.get::<Caller>().is_some() || has_tenants() {
-            return tenant_of(&parts.headers).map(Self);
+        if authorized.is_enforced() || has_tenants() {
+            return authorized.tenant().map(Self);
         }
         // Without a policy and without `__tenant_id__`, all clients share the targets, whatever their header says.
         Ok(Self(TenantId::anonymous()))

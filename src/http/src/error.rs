@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The `errorType` of an API response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ErrorType {
+pub(crate) enum ErrorType {
     BadData,
     Execution,
     Timeout,
@@ -77,7 +77,7 @@ impl ErrorType {
 
 /// A failed API call.
 #[derive(Clone, Debug)]
-pub struct ApiError {
+pub(crate) struct ApiError {
     pub kind: ErrorType,
     pub message: String,
     /// How long the client should wait before it retries. `None` if a retry would not help.
@@ -85,30 +85,30 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    pub fn new(kind: ErrorType, message: impl Into<String>) -> Self {
+    pub(crate) fn new(kind: ErrorType, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), retry_after: None }
     }
 
     /// Creates an error for a request that may succeed when it is retried.
-    pub fn temporary(message: impl Into<String>) -> Self {
+    pub(crate) fn temporary(message: impl Into<String>) -> Self {
         Self { retry_after: Some(RETRY_AFTER), ..Self::new(ErrorType::Unavailable, message) }
     }
 
-    pub fn bad_data(message: impl Into<String>) -> Self {
+    pub(crate) fn bad_data(message: impl Into<String>) -> Self {
         Self::new(ErrorType::BadData, message)
     }
 
-    pub fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         self.kind.status()
     }
 
     /// Creates an error of the form `invalid parameter "start": …`.
-    pub fn invalid_parameter(name: &str, reason: impl std::fmt::Display) -> Self {
+    pub(crate) fn invalid_parameter(name: &str, reason: impl std::fmt::Display) -> Self {
         Self::bad_data(format!("invalid parameter \"{name}\": {reason}"))
     }
 
     /// Converts the error to a plain text response, which is easier to read in a scraper's log.
-    pub fn into_plain(self) -> Response {
+    pub(crate) fn into_plain(self) -> Response {
         let response = (self.status(), format!("{}\n", self.message)).into_response();
         with_retry_after(response, self.retry_after)
     }

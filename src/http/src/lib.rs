@@ -27,10 +27,11 @@ mod refusals;
 mod remote_read;
 mod request_line;
 mod request_origin;
+mod route_table;
+mod routes;
 mod server;
 mod startup_service;
 mod state;
-pub mod tenant_header;
 mod timed_writes;
 mod trace;
 mod unread;
@@ -43,75 +44,29 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use pharos_node::App;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
+pub use authorization::TENANT_HEADER;
 pub use state::HttpState;
 
 /// At the default level, compressing a matrix costs more than computing it. Level 1 would not shorten digits at all.
 const GZIP_LEVEL: CompressionLevel = CompressionLevel::Precise(2);
 
-/// Builds the router. All routes are below the route prefix, and the API is also served below Mimir's `/prometheus`.
+/// Builds the router, with the middleware that every request passes.
 pub fn router(state: HttpState) -> Router {
-    let api = api::routes()
-        .route("/write", post(write::remote_write))
-        .route("/push", post(write::remote_write))
-        .route("/otlp/v1/metrics", post(otlp::export))
-        .route("/read", post(remote_read::read))
-        .route_layer((
-            middleware::from_fn_with_state(state.clone(), metrics::count),
-            middleware::from_fn(trace::request),
-        ));
-    let mimir = mimir::routes(&state, api.clone());
-    let root = Router::new().nest("/api/v1", api.clone()).nest("/prometheus/api/v1", api).merge(
-        pages::routes()
-            .route("/", get(pages::to_query_page))
-            .route("/graph", get(pages::to_query_page))
-            .route("/assets/{name}", get(pages::asset))
-            .route("/favicon.svg", get(pages::icon))
-            .route("/favicon.ico", get(pages::icon))
-            .route("/alertmanager-discovery", get(pages::to_notifications_page))
-            .route("/distributor/ha_tracker", get(api::ha_tracker::elections))
-            .route("/federate", get(federate::federate))
-            .route("/metrics", get(metrics::exposition))
-            .route("/otlp/v1/metrics", post(otlp::export))
-            .route("/compactor/delete_tenant", post(api::tenant_deletion::begin))
-            .route("/compactor/delete_tenant_status", get(api::tenant_deletion::status))
-            .route("/version", get(api::status::version))
-            .route("/-/healthy", get(lifecycle::healthy))
-            .route("/-/ready", get(lifecycle::ready))
-            .route("/-/reload", get(lifecycle::only_post).post(lifecycle::reload).put(lifecycle::reload))
-            .route("/-/quit", get(lifecycle::only_post).post(lifecycle::quit).put(lifecycle::quit))
-            .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)),
-    );
-    let pushes = pushgateway::routes().route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
-    let root = root.nest(pushgateway::PREFIX, pushes);
-    let root = root.nest("/api/v2", alertmanager::routes(&state).route_layer(middleware::from_fn(trace::request)));
-    let root = root.nest("/mimir", mimir);
-    let prefix = state.app.flags.web_route_prefix.clone();
-    let prefixed = if prefix.is_empty() {
-        root
-    } else {
-        // `nest` alone does not match the prefix with a trailing slash.
-        Router::new()
-            .nest(&prefix, root)
-            .route(&format!("{prefix}/"), get(pages::to_query_page))
-            .route("/", get(pages::to_prefix))
-    };
-    prefixed
-        // A gRPC client cannot add a prefix.
-        .route("/arrow.flight.protocol.FlightService/{call}", post(api::sql::flight))
+    let (router, permissions) = routes::all(&state).into_parts();
+    router
         .fallback(not_found)
         // The first is the outermost. Each further call of `layer` would cost every request allocations.
         .layer((
             CatchPanicLayer::new(),
             middleware::from_fn_with_state(state.clone(), cors),
             CompressionLayer::new().quality(GZIP_LEVEL),
-            middleware::from_fn_with_state(state.clone(), authorization::authorize),
+            middleware::from_fn_with_state((state.clone(), Arc::new(permissions)), authorization::authorize),
         ))
         .with_state(state)
 }

@@ -8,33 +8,45 @@ mod upload;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
+use pharos_auth::Requirement::{Identity, Tenant};
+use pharos_auth::Role::{Admin, Read};
 use pharos_node::App;
 
 use self::{alertmanager_config as config, rule_groups as groups};
 use super::alerting_tenant::BelowMimir;
+use super::route_table::{Mount, RouteTable, by_method};
 use super::{HttpState, alertmanager, api, metrics, trace};
 
-/// Returns the routes below `/mimir`. `prometheus` has the routes of `/api/v1`.
-pub(crate) fn routes(state: &HttpState, prometheus: Router<HttpState>) -> Router<HttpState> {
-    Router::new()
-        .route("/prometheus/config/v1/rules", get(groups::all))
-        .route("/prometheus/config/v1/rules/{namespace}", get(groups::list).post(groups::set).delete(groups::clear))
-        .route("/prometheus/config/v1/rules/{namespace}/{group}", get(groups::show).delete(groups::remove))
-        .route("/ruler/delete_tenant_config", post(groups::remove_all))
-        .route("/api/v1/alerts", get(config::show).post(config::set).delete(config::remove))
-        .route("/multitenant_alertmanager/delete_tenant_config", post(config::remove))
-        .route("/api/v1/status/buildinfo", get(api::status::build_info))
-        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count))
-        .nest("/alertmanager/api/v2", alertmanager::routes(state))
-        .route_layer(middleware::from_fn(trace::request))
-        .nest("/prometheus/api/v1", prometheus)
-        .route_layer(middleware::from_fn_with_state(state.clone(), guard))
+/// Returns the routes below `/mimir`.
+pub(crate) fn routes(state: &HttpState) -> RouteTable {
+    let read_or_admin = by_method(Tenant(Read), Tenant(Admin));
+    RouteTable::default()
+        .route("/prometheus/config/v1/rules", read_or_admin, get(groups::all))
+        .route(
+            "/prometheus/config/v1/rules/{namespace}",
+            read_or_admin,
+            get(groups::list).post(groups::set).delete(groups::clear),
+        )
+        .route(
+            "/prometheus/config/v1/rules/{namespace}/{group}",
+            read_or_admin,
+            get(groups::show).delete(groups::remove),
+        )
+        .route("/ruler/delete_tenant_config", Tenant(Admin), post(groups::remove_all))
+        // Reading the Alertmanager configuration needs the role `admin` too, because it holds secrets.
+        .route("/api/v1/alerts", Tenant(Admin), get(config::show).post(config::set).delete(config::remove))
+        .route("/multitenant_alertmanager/delete_tenant_config", Tenant(Admin), post(config::remove))
+        .route("/api/v1/status/buildinfo", Identity, get(api::status::build_info))
+        .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)))
+        .nest("/alertmanager/api/v2", alertmanager::routes(state, Mount::Mimir))
+        .layered(|router| router.route_layer(middleware::from_fn(trace::request)))
+        .nest("/prometheus/api/v1", api::routes(state, Mount::Mimir))
+        .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), guard)))
 }
 
 async fn guard(State(app): State<Arc<App>>, mut request: Request, next: Next) -> Response {

@@ -9,21 +9,26 @@ use pharos_ingest::receive::{WriteError, WriteSummary};
 use prost::Message as _;
 use serde::Serialize;
 
+use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
-use super::tenant_header::tenant_of;
 use super::write::RateCharge;
 use crate::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
 
-pub(crate) async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+pub(crate) async fn export(
+    State(state): State<HttpState>,
+    authorized: Authorized,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
     if !state.app.flags.web_otlp {
         let text = "otlp write receiver needs to be enabled with --web.enable-otlp-receiver\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     }
-    match store(&state, &headers, body).await {
+    match store(&state, &authorized, &headers, body).await {
         Ok(format) => success(format),
         Err(rejection) => rejection.respond(format_of(&headers)),
     }
@@ -48,10 +53,11 @@ enum Rejection {
 /// Stores an export. All checks that do not need the body run before it is read.
 async fn store(
     HttpState { app, bodies, .. }: &HttpState,
+    authorized: &Authorized,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<Format, Rejection> {
-    let tenant = tenant_of(headers).map_err(Rejection::Tenant)?;
+    let tenant = authorized.tenant().map_err(Rejection::Tenant)?;
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use pharos_auth::Requirement::Nothing;
 use pharos_node::App;
 use twox_hash::XxHash3_64;
 
-use crate::{HttpState, long_query};
+use crate::long_query;
+use crate::route_table::RouteTable;
 
 /// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../ui/pages.txt");
@@ -33,8 +34,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     base-uri 'self'; form-action 'none'";
 
 /// Returns a route for each page.
-pub(crate) fn routes() -> Router<HttpState> {
-    PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
+pub(crate) fn routes() -> RouteTable {
+    PAGES.lines().fold(RouteTable::default(), |table, name| table.route(&format!("/{name}"), Nothing, get(page)))
 }
 
 /// Returns whether a path below the route prefix is a page, a redirect to one, or an asset. They hold no data, and a

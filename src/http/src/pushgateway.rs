@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use pharos_auth::Requirement::{Anonymous, Nothing};
+use pharos_auth::Role::{Admin, Read, Write};
 use pharos_cluster::proposer::ProposeError;
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
 use pharos_node::App;
@@ -26,6 +27,7 @@ use super::body::{BodyError, Buffered};
 use super::error::{ApiError, ErrorType};
 use super::federate::prefers_protobuf;
 use crate::HttpState;
+use crate::route_table::RouteTable;
 
 /// The prefix of all Pushgateway paths.
 pub(crate) const PREFIX: &str = "/pushgateway";
@@ -39,14 +41,14 @@ const PARSED_BYTES_MAX: usize = 48 << 20;
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PROTOBUF: &str = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
-pub(crate) fn routes() -> Router<HttpState> {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/metrics/{*group}", put(change).post(change).delete(change))
-        .route("/api/v1/metrics", get(groups))
-        .route("/api/v1/admin/wipe", put(wipe))
-        .route("/-/healthy", get(healthy))
-        .route("/-/ready", get(healthy))
+pub(crate) fn routes() -> RouteTable {
+    RouteTable::default()
+        .route("/metrics", Anonymous(Read), get(metrics))
+        .route("/metrics/{*group}", Anonymous(Write), put(change).post(change).delete(change))
+        .route("/api/v1/metrics", Anonymous(Read), get(groups))
+        .route("/api/v1/admin/wipe", Anonymous(Admin), put(wipe))
+        .route("/-/healthy", Nothing, get(healthy))
+        .route("/-/ready", Nothing, get(healthy))
 }
 
 async fn healthy(State(app): State<Arc<App>>) -> Result<&'static str, Rejection> {

@@ -5,8 +5,8 @@ use http::request::Parts;
 use pharos_model::ReadScope;
 
 use super::HttpState;
+use super::authorization::Authorized;
 use super::error::ApiError;
-use super::tenant_header::tenants_of;
 
 /// An extractor for the tenants of a request, with their enforced matchers and their limits.
 #[derive(Debug)]
@@ -16,14 +16,7 @@ impl FromRequestParts<HttpState> for Scope {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
-        // Under an enforced policy, authorization has attached the scope.
-        let scope = match parts.extensions.get::<ReadScope>() {
-            Some(granted) => granted.clone(),
-            None => {
-                let tenants = tenants_of(&parts.headers)?.into_iter().map(Into::into).collect();
-                ReadScope::new(tenants).expect("the header has been validated")
-            }
-        };
+        let scope = Authorized::from_request_parts(parts, state).await?.scope()?;
         if scope.is_cross_tenant() && !state.app.node.has_scoped_reads() {
             return Err(ApiError::bad_data("X-Scope-OrgID: upgrade all nodes before you read several tenants"));
         }

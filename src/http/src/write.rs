@@ -13,12 +13,17 @@ use pharos_node::App;
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
 pub(super) use self::rate_charge::RateCharge;
+use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
-use super::tenant_header::tenant_of;
 use crate::HttpState;
 
-pub(crate) async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+pub(crate) async fn remote_write(
+    State(state): State<HttpState>,
+    authorized: Authorized,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
     if !state.app.flags.web_remote_write {
         return (
             StatusCode::NOT_FOUND,
@@ -26,7 +31,7 @@ pub(crate) async fn remote_write(State(state): State<HttpState>, headers: Header
         )
             .into_response();
     }
-    let (version, written) = write(&state, &headers, body).await;
+    let (version, written) = write(&state, &authorized, &headers, body).await;
     let stored = stored(&written).unwrap_or_default();
     let mut response = match written {
         Ok(summary) if summary.is_wholly_deduplicated() => StatusCode::ACCEPTED.into_response(),
@@ -69,10 +74,11 @@ enum WriteRejection {
 /// Handles a write. Also returns the protocol version if the request was admitted.
 async fn write(
     state: &HttpState,
+    authorized: &Authorized,
     headers: &HeaderMap,
     body: Body,
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
-    match admit(&state.app, headers) {
+    match admit(&state.app, authorized, headers) {
         Ok((tenant, admission)) => {
             let charge = RateCharge::new(state.app.node.limits(), &tenant, admission.submitted());
             let (version, written) = (admission.version(), receive(state, admission, body).await);
@@ -84,8 +90,8 @@ async fn write(
 }
 
 /// Runs all checks that do not need the body, before it is read.
-fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
-    let tenant = tenant_of(headers).map_err(WriteRejection::Tenant)?;
+fn admit(app: &App, authorized: &Authorized, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
+    let tenant = authorized.tenant().map_err(WriteRejection::Tenant)?;
     // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
     // loop.
     if tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use pharos_node::App;
 use pharos_storage::deletion::DeleteError;
 use serde_json::json;
@@ -13,7 +13,7 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::super::patterns::parse_params;
 use super::{success, warned};
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
 /// Checks that the admin API is enabled, with the error message of Prometheus.
 fn enabled(app: &App) -> Result<(), ApiError> {
@@ -30,7 +30,7 @@ pub(super) fn allowed(app: &App) -> Result<(), ApiError> {
 
 pub(crate) async fn delete_series(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     params: Params,
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
@@ -42,7 +42,7 @@ pub(crate) async fn delete_series(
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
     let range = params.range()?;
-    let tenant = tenant_of(&headers)?;
+    let tenant = authorized.tenant()?;
     for matchers in &matcher_sets {
         app.node.admin().delete_series(&tenant, matchers, range).await.map_err(delete_error)?;
     }
@@ -60,9 +60,12 @@ fn delete_error(error: DeleteError) -> ApiError {
 
 /// Reports how many data files still contain deleted samples. Deleted samples are hidden immediately, and the files are
 /// rewritten in the background.
-pub(crate) async fn clean_tombstones(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
+pub(crate) async fn clean_tombstones(
+    State(app): State<Arc<App>>,
+    authorized: Authorized,
+) -> Result<Response, ApiError> {
     enabled(&app)?;
-    let manifests = app.node.manifests(&tenant_of(&headers)?).await?;
+    let manifests = app.node.manifests(&authorized.tenant()?).await?;
     match manifests.iter().map(|manifest| manifest.files_with_deleted()).sum::<usize>() {
         0 => Ok(StatusCode::NO_CONTENT.into_response()),
         left => {

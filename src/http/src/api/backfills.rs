@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_cluster::meta::{Backfill, BackfillChange, Backfills};
 use pharos_model::TenantId;
 use pharos_node::{App, backfill};
@@ -12,20 +11,20 @@ use serde_json::{Value, json};
 
 use super::backtest::past_range;
 use super::{success, warned};
+use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
 use crate::params::Params;
-use crate::tenant_header::tenant_of;
 
 pub(super) async fn create(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     params: Params,
 ) -> Result<Response, ApiError> {
     if !app.flags.web_remote_write {
         let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
         return Err(ApiError::new(ErrorType::NotFound, reason));
     }
-    let (tenant, range) = (tenant_of(&headers)?, past_range(&app, &params, None)?);
+    let (tenant, range) = (authorized.tenant()?, past_range(&app, &params, None)?);
     let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
     let file = params.get("file").unwrap_or_default();
     let (job, warnings) = backfill::prepare(&app, tenant, file, rules.into(), range).await?;
@@ -34,8 +33,8 @@ pub(super) async fn create(
     Ok(warned(&status(jobs.get(&job.tenant, &job.id).unwrap_or(&job), &jobs), &warnings))
 }
 
-pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+pub(super) async fn list(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
     let jobs = app.node.meta().read_backfills().await?;
     let own = jobs.iter().filter(|job| job.tenant == tenant.as_str());
     Ok(success(&own.map(|job| status(job, &jobs)).collect::<Vec<_>>()))
@@ -43,20 +42,20 @@ pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap) -> Res
 
 pub(super) async fn show(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+    let tenant = authorized.tenant()?;
     let jobs = app.node.meta().read_backfills().await?;
     Ok(success(&status(find(&jobs, &tenant, &id)?, &jobs)))
 }
 
 pub(super) async fn cancel(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+    let tenant = authorized.tenant()?;
     let mut jobs = app.node.meta().read_backfills().await?;
     if find(&jobs, &tenant, &id)?.is_running() {
         let change = BackfillChange::Cancel { tenant: tenant.to_string(), id: id.clone() };

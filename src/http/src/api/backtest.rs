@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_model::TimeRange;
 use pharos_model::duration::format_ms;
 use pharos_model::labels::quote;
@@ -12,23 +11,23 @@ use pharos_node::backtest::Backtest;
 use pharos_node::{App, RuleSet};
 
 use super::json_response;
+use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
 use crate::guarded_body::until_sent;
 use crate::json;
 use crate::params::Params;
 use crate::request_origin::RequestOrigin;
-use crate::tenant_header::tenant_of;
 
 const SINCE_MS_DEFAULT: i64 = 24 * 3_600_000;
 const LIMIT_DEFAULT: usize = 10_000;
 
 pub(super) async fn run(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     RequestOrigin(origin): RequestOrigin,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let (tenant, range) = (tenant_of(&headers)?, past_range(&app, &params, Some(SINCE_MS_DEFAULT))?);
+    let (tenant, range) = (authorized.tenant()?, past_range(&app, &params, Some(SINCE_MS_DEFAULT))?);
     let limit = if params.get("limit").is_some() { params.limit()?.unwrap_or(usize::MAX) } else { LIMIT_DEFAULT };
     let file = params.get("file").unwrap_or_default();
     // An empty file is valid, so that a new file can be compared with nothing.

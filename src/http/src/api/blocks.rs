@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_model::TimestampMs;
 use pharos_node::App;
 use pharos_storage::manifest::FileEntry;
@@ -13,10 +12,10 @@ use serde_json::{Value, json};
 
 use super::super::error::ApiError;
 use super::success;
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
-pub(crate) async fn blocks(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let manifests = app.node.manifests(&tenant_of(&headers)?).await?;
+pub(crate) async fn blocks(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let manifests = app.node.manifests(&authorized.tenant()?).await?;
     let files = manifests.iter().flat_map(|manifest| &manifest.files);
     Ok(success(&json!({"blocks": blocks_of(files)})))
 }

@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_node::App;
 use serde_json::json;
 
 use super::json_response;
 use super::status::rfc3339;
+use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
-use crate::tenant_header::tenant_of;
 
-pub(crate) async fn elections(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+pub(crate) async fn elections(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
     let is_enabled = app.node.limits().of(&tenant).accepts_ha_samples();
     let pairs = if is_enabled { app.ha_tracker.pairs(&tenant).await } else { Ok(BTreeMap::new()) };
     let pairs = pairs.map_err(|error| ApiError::new(ErrorType::Unavailable, error.to_string()))?;

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::request::Parts;
 use pharos_auth::Identity;
 use pharos_model::TenantId;
 use pharos_node::App;
 use serde_json::{Value, json};
 
 use super::success;
-use crate::authorization::caller;
+use crate::authorization::Authorized;
 
-pub(super) async fn identity(State(app): State<Arc<App>>, request: Parts) -> Response {
-    success(&json!({"identity": caller(&request).map(shown), "mimirApi": app.flags.web_mimir_api}))
+pub(super) async fn identity(State(app): State<Arc<App>>, authorized: Authorized) -> Response {
+    success(&json!({"identity": authorized.caller().map(shown), "mimirApi": app.flags.web_mimir_api}))
 }
 
 fn shown(identity: &Identity) -> Value {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_maintenance::import::ImportRefused;
 use pharos_maintenance::import_part::{PART_BYTES_MAX, is_block_name};
 use pharos_model::TimestampMs;
@@ -17,7 +16,7 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::success;
 use crate::HttpState;
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
 /// Checks that the remote-write receiver is enabled, because an import also ingests samples.
 fn enabled(app: &App) -> Result<(), ApiError> {
@@ -30,7 +29,7 @@ fn enabled(app: &App) -> Result<(), ApiError> {
 /// `newest` and `bytes` more bytes are imported.
 pub(crate) async fn state(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     params: Params,
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
@@ -39,18 +38,18 @@ pub(crate) async fn state(
     let newest_ms = params.time_or("newest", TimestampMs::MIN)?;
     let bytes = params.get("bytes").unwrap_or("0").parse::<u64>();
     let bytes = bytes.map_err(|error| ApiError::invalid_parameter("bytes", error))?;
-    let state = app.node.admin().import_state(&tenant_of(&headers)?, block, newest_ms, bytes).await.map_err(refused)?;
+    let state = app.node.admin().import_state(&authorized.tenant()?, block, newest_ms, bytes).await.map_err(refused)?;
     Ok(success(&state))
 }
 
 /// Imports one part, and responds once the part is in the object store.
 pub(crate) async fn part(
     State(HttpState { app, bodies, .. }): State<HttpState>,
-    headers: HeaderMap,
+    authorized: Authorized,
     body: Body,
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
-    let tenant = tenant_of(&headers)?;
+    let tenant = authorized.tenant()?;
     let part = bodies.read(body, PART_BYTES_MAX).await.map_err(|error| match error {
         BodyError::TooLarge { .. } => ApiError::new(ErrorType::TooLarge, error.to_string()),
         _ => ApiError { message: error.to_string(), ..error.into() },

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use pharos_model::{TimeRange, TimestampMs};
 use pharos_node::{App, IndexRequest, build_info, look_up};
 use pharos_storage::index::stats::NamedCount;
@@ -16,7 +16,7 @@ use super::super::error::ApiError;
 use super::super::params::Params;
 use super::success;
 use crate::alerting_tenant::BelowMimir;
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
 /// The default and the maximum number of entries in each list of `status/tsdb`.
 const TSDB_LIMIT_DEFAULT: usize = 10;
@@ -90,7 +90,7 @@ pub(super) fn rfc3339(ms: TimestampMs) -> String {
 
 pub(crate) async fn tsdb(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     params: Params,
 ) -> Result<Response, ApiError> {
     let limit = match params.get("limit").map(str::parse::<usize>) {
@@ -100,7 +100,7 @@ pub(crate) async fn tsdb(
             return Err(ApiError::bad_data(format!("limit must be a positive number of at most {TSDB_LIMIT_MAX}")));
         }
     };
-    let tenant = tenant_of(&headers)?;
+    let tenant = authorized.tenant()?;
     let asked = |memory| {
         let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
         IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory }
@@ -126,11 +126,11 @@ pub(crate) async fn tsdb(
 }
 
 /// Returns the notifications that the web UI shows on every page.
-pub(crate) async fn notifications(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
+pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Authorized) -> Response {
     let config = app.config();
     let failed =
         json!({"text": "Configuration reload has failed.", "date": rfc3339(config.last_attempt_ms), "active": true});
-    let refusal = tenant_of(&headers).ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
+    let refusal = authorized.tenant().ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
     let refusal = refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339(since_ms), "active": true}));
     success(&(!config.last_reload_successful).then_some(failed).into_iter().chain(refusal).collect::<Vec<_>>())
 }

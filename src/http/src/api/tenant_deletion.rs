@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use pharos_cluster::meta::MetaError;
 use pharos_maintenance::tenant_deletion::TenantDeletionError;
 use pharos_model::causes::with_causes;
@@ -15,11 +15,11 @@ use super::super::error::ApiError;
 use super::super::params::Params;
 use super::admin::allowed;
 use super::json_response;
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
 pub(crate) async fn begin(
     State(app): State<Arc<App>>,
-    headers: HeaderMap,
+    authorized: Authorized,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     allowed(&app)?;
@@ -29,7 +29,7 @@ pub(crate) async fn begin(
             "this route deletes the whole tenant: use /api/v1/admin/tsdb/delete_series for match[], start and end",
         ));
     }
-    match app.node.admin().delete_tenant(&tenant_of(&headers)?).await {
+    match app.node.admin().delete_tenant(&authorized.tenant()?).await {
         Ok(()) => Ok(StatusCode::OK),
         Err(error @ (TenantDeletionError::Anonymous | TenantDeletionError::Meta(MetaError::Refused { .. }))) => {
             Err(ApiError::bad_data(error.to_string()))
@@ -39,8 +39,8 @@ pub(crate) async fn begin(
 }
 
 /// Returns the state of the tenant's newest deletion, without an envelope.
-pub(crate) async fn status(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+pub(crate) async fn status(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
     let deletions = app.node.meta().read_deletions().await.map_err(|error| ApiError::temporary(with_causes(&error)))?;
     let is_finished = deletions.get(tenant.as_str()).map(|deletion| deletion.is_finished);
     let state = is_finished.map_or("active", |is_finished| if is_finished { "deleted" } else { "deleting" });

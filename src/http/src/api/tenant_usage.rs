@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_model::TenantId;
 use pharos_node::App;
 use pharos_replica::off_thread;
@@ -13,11 +12,11 @@ use serde_json::json;
 
 use super::super::error::ApiError;
 use super::{json_response, warned};
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
 /// The response has Mimir's fields, and no envelope.
-pub(super) async fn user_stats(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+pub(super) async fn user_stats(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
     let mut all = app.node.usage().collect(Some(&tenant)).await;
     if !all.has_all_series {
         return Err(ApiError::temporary("the leaders of some partitions have not reported their series: retry later"));

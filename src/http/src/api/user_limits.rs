@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::HeaderMap;
 use pharos_config::PromDuration;
 use pharos_node::App;
 use serde_json::json;
 
 use super::super::error::ApiError;
 use super::json_response;
-use crate::tenant_header::tenant_of;
+use crate::authorization::Authorized;
 
-pub(super) async fn user_limits(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let tenant = tenant_of(&headers)?;
+pub(super) async fn user_limits(State(app): State<Arc<App>>, authorized: Authorized) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
     let keys = app.node.limits().of(&tenant);
     let rates = keys.rates();
     let layout = app.node.meta().layouts_of(&tenant).map(|layouts| layouts.newest());

@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use http::request::Parts;
 use pharos_cluster::meta::{StoredGroup, TenantChange};
 use pharos_model::labels::quote;
 use pharos_node::tenants::{INTERVAL_MS_DEFAULT, check_names};
@@ -15,7 +14,7 @@ use pharos_rules::single_group;
 use super::source_tenants;
 use super::upload::{ConfigStore, PlainError, not_found, yaml};
 use crate::api::success;
-use crate::authorization::caller;
+use crate::authorization::Authorized;
 use crate::error::ApiError;
 
 /// Grafana recognizes the API by these texts.
@@ -36,11 +35,16 @@ pub(super) async fn show(store: ConfigStore, Path((namespace, name)): Path<(Stri
     Ok(yaml(store.read().await?.group(&namespace, &name).ok_or_else(|| not_found(NO_GROUP))?.content.to_string()))
 }
 
-pub(super) async fn set(store: ConfigStore, Path(namespace): Path<String>, request: Parts, body: Body) -> Answer {
+pub(super) async fn set(
+    store: ConfigStore,
+    Path(namespace): Path<String>,
+    authorized: Authorized,
+    body: Body,
+) -> Answer {
     let (parsed, content) = store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
     let (name, interval_ms) = (parsed.name, parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
-    source_tenants::check(&store, caller(&request), &parsed.source_tenants)?;
+    source_tenants::check(&store, authorized.caller(), &parsed.source_tenants)?;
     let (limits, tenant) = (store.state.app.node.limits(), &store.tenant);
     limits.check_rule_group(tenant, parsed.rules.len(), interval_ms)?;
     let config = store.read().await?;

@@ -10,6 +10,7 @@ mod key_cache;
 mod key_set;
 #[cfg(test)]
 mod tests;
+mod verified;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +88,8 @@ impl Providers {
         // The claims come first, so that a token that could never be valid causes no request for keys.
         provider.rules.check(&jwt.claims, now_ms)?;
         let keys = provider.keys.containing(&jwt.key_id, fetcher).await?;
-        if !keys.verifies(&jwt.key_id, jwt.algorithm, jwt.signed.as_bytes(), &jwt.signature) {
+        let verify = || keys.verifies(&jwt.key_id, jwt.algorithm, jwt.signed.as_bytes(), &jwt.signature);
+        if !keys.verified.check(token, verify) {
             return Err(invalid("its signature is wrong"));
         }
         Ok(provider.rules.identity(&jwt.claims))

@@ -6,6 +6,8 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::verified::VerifiedTokens;
+
 /// The first byte of an elliptic curve point that is given by both coordinates.
 const UNCOMPRESSED_POINT: u8 = 4;
 
@@ -26,7 +28,10 @@ pub(super) enum Algorithm {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct KeySet(Vec<Key>);
+pub(super) struct KeySet {
+    keys: Vec<Key>,
+    pub verified: VerifiedTokens,
+}
 
 #[derive(Debug)]
 struct Key {
@@ -47,15 +52,17 @@ enum PublicKey {
 impl KeySet {
     /// Returns `None` if the document is not a key set. Keys for encryption and of unknown kinds are skipped.
     pub(super) fn read(document: &Value) -> Option<Self> {
-        Some(Self(document["keys"].as_array()?.iter().filter_map(Key::read).collect()))
+        let keys = document["keys"].as_array()?.iter().filter_map(Key::read).collect();
+        Some(Self { keys, verified: VerifiedTokens::default() })
     }
 
     pub(super) fn contains(&self, key_id: &str) -> bool {
-        self.0.iter().any(|key| key.id == key_id)
+        self.keys.iter().any(|key| key.id == key_id)
     }
 
     pub(super) fn verifies(&self, key_id: &str, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        let mut keys = self.0.iter().filter(|key| key.id == key_id && key.algorithm.is_none_or(|it| it == algorithm));
+        let mut keys =
+            self.keys.iter().filter(|key| key.id == key_id && key.algorithm.is_none_or(|it| it == algorithm));
         keys.any(|key| key.public.verifies(algorithm, message, signature))
     }
 }

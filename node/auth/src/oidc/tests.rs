@@ -69,13 +69,16 @@ impl World {
         Self { server, published, clock, fetcher, providers }
     }
 
-    /// Signs a token with changes to a valid header and valid claims, and presents it.
-    async fn present(&self, number: u8, header: Value, claims: Value) -> Result<Identity, Refusal> {
+    /// Signs a token with changes to a valid header and valid claims.
+    fn sign(&self, number: u8, header: Value, claims: Value) -> String {
         let header = with(json!({"alg": "EdDSA", "kid": number.to_string()}), header);
         let claims = with(json!({"iss": self.server.url("/").as_str(), "aud": "pharos", "exp": NOW_SECS}), claims);
         let signed = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
-        let token = format!("{signed}.{}", BASE64.encode(key(number).sign(signed.as_bytes())));
-        self.providers.identify(&token, &self.fetcher, NOW_SECS * 1000).await
+        format!("{signed}.{}", BASE64.encode(key(number).sign(signed.as_bytes())))
+    }
+
+    async fn present(&self, number: u8, header: Value, claims: Value) -> Result<Identity, Refusal> {
+        self.providers.identify(&self.sign(number, header, claims), &self.fetcher, NOW_SECS * 1000).await
     }
 
     async fn signed_by(&self, number: u8) -> Result<(), Refusal> {
@@ -136,6 +139,24 @@ async fn keys_rotate_without_a_final_refusal_or_a_flood_of_fetches() {
     *world.published.lock() = key_set(3);
     world.clock.advance(REFRESH_AFTER);
     assert_eq!(world.signed_by(2).await, Err(UNKNOWN_KEY));
+}
+
+#[tokio::test]
+async fn a_verified_token_is_remembered_until_it_expires_or_its_key_changes() {
+    let world = World::start().await;
+    let token = world.sign(1, json!({}), json!({}));
+    let present_at = async |secs: i64| world.providers.identify(&token, &world.fetcher, secs * 1000).await.map(drop);
+    assert_eq!(present_at(NOW_SECS).await, Ok(()));
+    let provider = world.providers.0.values().next().unwrap();
+    let keys = provider.keys.containing("1", &world.fetcher).await.unwrap();
+    assert!(keys.verified.check(&token, || false), "the token is not remembered");
+    assert_eq!(present_at(NOW_SECS + 60).await, Err(Refusal::Expired));
+
+    let wrong_signature = Err(Refusal::InvalidJwt("its signature is wrong"));
+    assert_eq!(world.present(2, json!({"kid": "1"}), json!({})).await.map(drop), wrong_signature);
+    *world.published.lock() = json!({"keys": [with(key_set(2)["keys"][1].clone(), json!({"kid": "1"}))]});
+    world.clock.advance(REFRESH_AFTER);
+    assert_eq!(present_at(NOW_SECS).await, wrong_signature);
 }
 
 #[tokio::test]

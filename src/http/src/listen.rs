@@ -82,8 +82,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_socket_of_ipv6_takes_ipv4_too() {
-        let Ok(listener) = listen((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0).into()) else { return };
+    async fn an_ipv6_socket_also_accepts_ipv4() {
+        if let Err(error) = TcpSocket::new_v6() {
+            return pharos_test_skip::skip(&format!("the kernel has no IPv6 sockets: {error}"));
+        }
+        let listener = listen((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0).into()).unwrap();
         TcpStream::connect((Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port())).await.unwrap();
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use pharos_model::TenantId;
+use pharos_model::tenant::ANONYMOUS;
 use pharos_node::App;
 use pharos_replica::off_thread;
 use serde_json::json;
@@ -39,10 +40,20 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
         names.extend(app.node.meta().local_manifests().into_iter().map(|row| row.tenant));
         let deletions = app.node.meta().deletions();
         names.extend(deletions.iter().filter(|(_, it)| !it.is_finished).map(|(tenant, _)| tenant.to_owned()));
+        let file_groups = app.rules.manager().configured().len();
+        names.extend((file_groups > 0).then(|| ANONYMOUS.to_owned()));
         let row = |tenant: TenantId| {
             let (usage, keys) =
                 (all.tenants.remove(tenant.as_str()).unwrap_or_default(), app.node.limits().of(&tenant));
             let (metric, metric_series) = usage.largest_metric().unwrap_or_default();
+            let (groups, groups_limit) = match tenant.as_str() {
+                // Its groups come from the rule files, to which the limit on uploaded groups does not apply.
+                ANONYMOUS => (file_groups, None),
+                name => (
+                    configs.tenants.get(name).map_or(0, |config| config.groups().count()),
+                    keys.ruler_max_rule_groups_per_tenant,
+                ),
+            };
             json!({
                 "tenant": tenant.as_str(),
                 "state": if deletions.is_deleting(tenant.as_str()) { "deleting" } else { "active" },
@@ -53,8 +64,8 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
                 "seriesPerMetricLimit": keys.max_global_series_per_metric.unwrap_or(0),
                 "ingestionRate": usage.ingestion_rate,
                 "ingestionRateLimit": keys.rates().samples.map_or(0.0, |rate| rate.per_second),
-                "ruleGroups": configs.tenants.get(tenant.as_str()).map_or(0, |config| config.groups().count()),
-                "ruleGroupsLimit": keys.ruler_max_rule_groups_per_tenant.unwrap_or(0),
+                "ruleGroups": groups,
+                "ruleGroupsLimit": groups_limit.unwrap_or(0),
             })
         };
         let rows: Vec<_> = names.iter().filter_map(|name| TenantId::new(name).ok()).map(row).collect();

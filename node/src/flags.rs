@@ -400,7 +400,11 @@ mod tests {
         for (arg, error) in [
             ("--query.timeout=1", "--query.timeout=1: not a valid duration string: \"1\""),
             ("--log.level=loud", "--log.level=loud: must be one of debug, info, warn, error"),
-            ("--query.max-memory=1X", "--query.max-memory=1X: units: unknown unit X in 1X"),
+            (
+                "--query.max-memory=1X",
+                "--query.max-memory=1X: units: unknown unit X in 1X: the valid units are B, KB, MB, GB, TB, PB and \
+                 EB, or B, KiB, MiB, GiB, TiB, PiB and EiB",
+            ),
             ("--query.max-memory=0", "--query.max-memory=0: must be above zero"),
             ("--query.max-total-memory=0", "--query.max-total-memory=0: must be above zero"),
             ("--memory.limit=512B", "--memory.limit=512B: must be at least 64MB"),

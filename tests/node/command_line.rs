@@ -23,6 +23,14 @@ fn unknown_flags_and_bad_values_exit_2() {
 }
 
 #[test]
+fn a_size_in_the_units_of_kubernetes_is_refused_with_the_valid_units() {
+    let output = run(&["server", "--memory.limit=4Gi"]);
+    let stderr = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    assert!(stderr.contains("unknown unit Gi in 4Gi") && stderr.contains("MiB, GiB, TiB"), "{stderr}");
+}
+
+#[test]
 fn the_version_begins_as_that_of_the_program_that_the_binary_is_named_after() {
     for (name, expected) in [
         ("prometheus", "prometheus, version 3.16.0 (branch: pharos-"),

@@ -1,19 +1,20 @@
 //! Byte sizes in the syntax of Prometheus' flags and configuration: `512MB`, `1.5GiB`, `1GiB512MiB`. All units are
 //! powers of 1024.
 
-/// The error for an invalid byte size. The messages match those of the library that Prometheus uses.
+/// The error for an invalid byte size. The messages begin with those of the library that Prometheus uses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ByteSizeError {
     #[error("units: invalid {0}")]
     Invalid(String),
     #[error("units: missing unit in {0}")]
     MissingUnit(String),
-    #[error("units: unknown unit {unit} in {text}")]
+    #[error("units: unknown unit {unit} in {text}: {VALID_UNITS}")]
     UnknownUnit { unit: String, text: String },
     #[error("units: overflow parsing unit")]
     OutOfRange,
 }
 
+const VALID_UNITS: &str = "the valid units are B, KB, MB, GB, TB, PB and EB, or B, KiB, MiB, GiB, TiB, PiB and EiB";
 /// The unit prefixes, each 1024 times the previous one.
 const PREFIXES: [&str; 7] = ["", "K", "M", "G", "T", "P", "E"];
 
@@ -120,13 +121,17 @@ mod tests {
             ("1.2.3MB", "units: invalid 1.2.3MB"),
             ("10", "units: missing unit in 10"),
             ("1KB5", "units: missing unit in 1KB5"),
-            ("1K", "units: unknown unit K in 1K"),
-            ("1kB", "units: unknown unit kB in 1kB"),
-            ("1GB1MiB", "units: unknown unit MiB in 1GB1MiB"),
-            ("1 MB", "units: unknown unit  MB in 1 MB"),
             ("8EB", "units: overflow parsing unit"),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), error, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_unit_is_reported_with_the_valid_ones() {
+        for (text, unit) in [("4Gi", "Gi"), ("1K", "K"), ("1kB", "kB"), ("1GB1MiB", "MiB"), ("1 MB", " MB")] {
+            let expected = format!("units: unknown unit {unit} in {text}: {VALID_UNITS}");
+            assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
     }
 }

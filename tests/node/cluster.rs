@@ -218,6 +218,7 @@ fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
     let mut several = TestCluster::begin(3);
     let output = several.run(&["rebalance", "--timeout=2m"]);
     assert!(output.status.success(), "{output:?}");
+    eventually("the check passes", || several.run(&["status", "--check"]).status.success());
     let id = several.id(1);
     several.nodes[1].1.kill();
     several.nodes[2].1.kill();
@@ -227,7 +228,11 @@ fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
             && status["metadata"]["leader"] == Value::Null
     });
     let output = several.run(&["status"]);
-    assert!(text(&output.stdout).contains("metadata without a leader"), "{output:?}");
+    assert!(output.status.success() && text(&output.stdout).contains("metadata without a leader"), "{output:?}");
+    for format in ["table", "json"] {
+        let output = several.run(&["status", "--check", "-o", format]);
+        assert!(output.status.code() == Some(1) && !output.stdout.is_empty(), "{output:?}");
+    }
     let (status, body) = several.nodes[0].1.post_form("/api/v1/admin/cluster/drain", &[("node", &id)]);
     assert!(status == 503 && error_of(&body).contains("a quorum of the metadata group"), "{status} {body}");
 }

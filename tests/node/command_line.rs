@@ -1,5 +1,7 @@
 //! Tests of flags, subcommands and exit codes.
 
+mod shared_flags;
+
 use std::os::unix::process::CommandExt as _;
 use std::process::Output;
 

@@ -28,6 +28,7 @@ use pharos_alertmanager::matcher::Grammar;
 use pharos_fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};
+use super::client::URL_DEFAULT;
 use super::{EXIT_USAGE, eprint_line, print_text, report_usage};
 
 /// The amtool commands that `pharos` also offers, under the same names.
@@ -44,7 +45,7 @@ pub(crate) struct Caller {
 }
 
 pub(crate) const AMTOOL: Caller = Caller { name: "amtool", usage: 1, url: None };
-pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some("http://localhost:9090") };
+pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some(URL_DEFAULT) };
 
 /// Runs the command in `args`. The first argument is the program name.
 pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {

@@ -1,5 +1,6 @@
 //! A client for the HTTP API of a server.
 
+mod arguments;
 mod transport;
 
 use std::time::Duration;
@@ -11,7 +12,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use pharos_http::TENANT_HEADER;
 use serde_json::Value;
 
-pub(crate) use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
+pub(crate) use self::arguments::{
+    CONFIG_FILE, TOKEN_FILE, URL, URL_DEFAULT, connection_args, credential_args, operand_args, url, url_and_operand,
+};
+pub(crate) use self::transport::{NoAnswer, Transport};
 
 /// A client for one server.
 #[derive(Debug)]
@@ -28,7 +32,7 @@ pub(crate) enum ClientError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
-        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a token in authorization, or a user and password in basic_auth, as in a scrape job"
+        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a user and password in basic_auth, as in a scrape job, or --{TOKEN_FILE}=FILE with a token"
     )]
     Unauthorized { url: String },
     #[error("{url} did not return JSON: {status} {text}")]
@@ -49,9 +53,13 @@ impl ClientError {
 }
 
 impl Client {
-    /// Creates a client from a URL such as `http://localhost:9090`, or from a bare address, with the settings of
-    /// [`config_file_arg`].
-    pub(crate) fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
+    /// Creates the client that [`connection_args`] configure.
+    pub(crate) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
+        Self::at(url(matches), matches)
+    }
+
+    /// Like [`Self::new`], for another URL or bare address than that of `--url`.
+    pub(crate) fn at(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let http = Transport::new(matches)?;
         let base = format!("{}/api/v1", base(url));
         Ok(Self { base, http, tenant: None, timeout: None })

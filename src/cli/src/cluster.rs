@@ -25,8 +25,9 @@ use pharos_model::causes::with_causes;
 use pharos_node::config::Difference;
 use serde_json::Value;
 
-use super::client::{Client, config_file_arg};
-use super::print_line;
+use super::client::{Client, connection_args};
+use super::output::{self, Output};
+use super::{duration, print_line};
 use progress::Wait;
 
 /// Timeout of one request. It is longer than the metadata group's own timeout.
@@ -47,26 +48,16 @@ pub(crate) fn command() -> Command {
     Command::new("cluster")
         .about("Show the cluster status, remove nodes, add partitions, and manage the shared configuration")
         .subcommand_required(true)
-        .arg(
-            Arg::new("url")
-                .long("url")
-                .value_name("URL")
-                .global(true)
-                .default_value("http://localhost:9090")
-                .help("URL of any node of the cluster."),
-        )
-        .arg(config_file_arg())
+        .args(connection_args())
+        .arg(output::arg())
         .subcommand(
             Command::new("status")
                 .about("Show nodes, partitions and moves in progress")
                 .arg(
-                    Arg::new("output")
-                        .short('o')
-                        .long("output")
-                        .value_name("FORMAT")
-                        .value_parser(["table", "json"])
-                        .default_value("table")
-                        .help("table or json."),
+                    Arg::new("check")
+                        .long("check")
+                        .action(ArgAction::SetTrue)
+                        .help("Exit with 1 if the status lists a problem, including a move that has not finished."),
                 )
                 .arg(
                     Arg::new("partitions")
@@ -127,7 +118,7 @@ pub(crate) fn command() -> Command {
         .subcommand(recover::command())
         .subcommand(config::command())
         .after_help(
-            "Exit codes: 0 success; 1 rejected, failed or not finished within --timeout; 2 invalid usage.\n\n\
+            "Exit codes: 0 success; 1 rejected, failed, not finished within --timeout, or unhealthy with --check; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos cluster status --url http://node-1:9090\n  \
              pharos cluster drain 4f2a\n  \
@@ -136,17 +127,9 @@ pub(crate) fn command() -> Command {
         )
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    match pharos_model::duration::parse_ms(text) {
-        Ok(ms) => Ok(Duration::from_millis(ms.unsigned_abs())),
-        Err(_) => Err(format!("{text:?} is not a valid duration, use a value such as 90s, 30m or 2h")),
-    }
-}
-
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
-    let url = matches.get_one::<String>("url").expect("it has a default");
-    let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         match command {
@@ -167,16 +150,17 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let data = client.get("status/cluster").await?["data"].take();
-    if matches.get_one::<String>("output").is_some_and(|output| output == "json") {
-        print_line(serde_json::to_string_pretty(&data)?)?;
+    if Output::of(matches).is_json() {
+        print_line(format_args!("{data:#}"))?;
     } else {
         let all = matches.get_flag("partitions");
         // Older servers do not report this field.
         let differences: Vec<Difference> =
             serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
-        print_line(table::show(&read(data)?, &differences, all))?;
+        print_line(table::show(&read(data.clone())?, &differences, all))?;
     }
-    Ok(ExitCode::SUCCESS)
+    let has_failed = matches.get_flag("check") && !read(data)?.problems().is_empty();
+    Ok(ExitCode::from(u8::from(has_failed)))
 }
 
 async fn drain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -191,7 +175,7 @@ async fn drain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode
 
 async fn undrain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let changed = change(client, "undrain", matches).await?;
-    print_line(format_args!(
+    Output::of(matches).success(format_args!(
         "node {} may hold replicas again; pharos cluster rebalance waits until it has its share",
         changed.node.as_str()
     ))?;
@@ -217,7 +201,8 @@ async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitC
     let node = match client.get("status/cluster").await {
         Ok(mut response) => response["data"]["node"].take(),
         Err(error) if error.is_transient() => {
-            print_line(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
+            Output::of(matches)
+                .success(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
             return Ok(ExitCode::SUCCESS);
         }
         Err(error) => return Err(error.into()),
@@ -258,7 +243,7 @@ async fn wait(
     look: impl Fn(&ClusterStatus) -> wait_state::WaitState,
 ) -> anyhow::Result<ExitCode> {
     let timeout = matches.get_one::<Duration>("timeout").copied();
-    Wait { client, timeout, revision, after }.until_done(|status, _| look(status)).await
+    Wait { client, output: Output::of(matches), timeout, revision, after }.until_done(|status, _| look(status)).await
 }
 
 fn read(data: Value) -> anyhow::Result<ClusterStatus> {

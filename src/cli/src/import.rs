@@ -14,10 +14,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_model::causes::with_causes;
 use pharos_model::{TenantId, TimestampMs};
 use pharos_tsdb_block::Block;
+use serde_json::{Value, json};
 
-use super::client::{Client, ClientError, config_file_arg};
+use super::client::{Client, ClientError, connection_args};
+use super::output::{self, Output};
 use super::{eprint_line, print_line};
 use progress::Progress;
 use source::BlockSource;
@@ -40,13 +43,6 @@ pub(crate) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("Directory to which blocks from a bucket are downloaded, one at a time."),
         )
-        .arg(
-            Arg::new("url")
-                .long("url")
-                .value_name("URL")
-                .default_value("http://localhost:9090")
-                .help("URL of any node of the cluster."),
-        )
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
         .arg(
             Arg::new("dry-run")
@@ -54,7 +50,8 @@ pub(crate) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("List the blocks with their time ranges, series and samples, without contacting a server."),
         )
-        .arg(config_file_arg())
+        .args(connection_args())
+        .arg(output::arg())
         .after_help(
             "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples.\n\n\
              Exit codes: 0 success; 1 some data was not imported; 2 invalid usage.\n\n\
@@ -79,44 +76,39 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let failed = found.iter().filter_map(|block| block.as_ref().err()).inspect(|error| eprint_line(error)).count();
     let mut blocks: Vec<_> = found.into_iter().flatten().collect();
     blocks.sort_by_key(|block| (block.meta.min_time, block.meta.max_time));
+    let output = Output::of(matches);
     if matches.get_flag("dry-run") {
-        list(&blocks)?;
+        if output.is_json() {
+            print_line(format_args!("{:#}", json!({"blocks": Vec::from_iter(blocks.iter().map(as_json))})))?;
+        } else {
+            list(&blocks)?;
+        }
         return Ok(ExitCode::from(u8::from(failed > 0)));
     }
     let tenant = matches.get_one::<String>("tenant").cloned();
     let id = tenant.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
-    let url = matches.get_one::<String>("url").expect("it has a default");
-    let client = Client::new(url, matches)?.with_tenant(tenant)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_tenant(tenant)?.with_timeout(ANSWER_MAX);
     let newest_ms = blocks.iter().map(|block| block.meta.max_time - 1).max().unwrap_or(TimestampMs::MIN);
-    runtime.block_on(import(&blocks, Transfer::new(source, client, id, newest_ms), failed))
+    runtime.block_on(import(&blocks, Transfer::new(source, client, id, newest_ms), failed, output))
 }
 
-async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyhow::Result<ExitCode> {
+async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize, output: Output) -> anyhow::Result<ExitCode> {
     let progress = Progress::new(blocks.iter().map(|block| block.bytes).sum());
+    let mut results = Vec::new();
     for (i, block) in blocks.iter().enumerate() {
-        let name = format!("{}/{} {}", i + 1, blocks.len(), block.meta.ulid);
-        match transfer.block(block, &progress).await {
-            Ok(BlockOutcome::Imported { samples, refused: None }) => {
-                print_line(format_args!("{name}: {samples} samples"))?
-            }
+        let (is_complete, message) = match transfer.block(block, &progress).await {
+            Ok(BlockOutcome::Imported { samples, refused: None }) => (true, format!("{samples} samples")),
             Ok(BlockOutcome::Imported { samples, refused: Some(reason) }) => {
-                failed += 1;
-                print_line(format_args!("{name}: {samples} samples; {reason}"))?;
+                (false, format!("{samples} samples; {reason}"))
             }
-            Ok(BlockOutcome::ThereAlready) => print_line(format_args!("{name}: imported already"))?,
-            Ok(BlockOutcome::Refused(reason)) => {
-                failed += 1;
-                print_line(format_args!("{name}: not imported: {reason}"))?;
-            }
+            Ok(BlockOutcome::ThereAlready) => (true, "imported already".to_owned()),
+            Ok(BlockOutcome::Refused(reason)) => (false, format!("not imported: {reason}")),
             // Continue, because the other blocks may be intact.
             Err(TransferError::Block(error)) => {
-                failed += 1;
-                let error = pharos_model::causes::with_causes(&error);
-                print_line(format_args!("{name}: not imported: it is damaged: {error}"))?;
+                (false, format!("not imported: it is damaged: {}", with_causes(&error)))
             }
             Err(TransferError::Server(ClientError::Refused { status, text, .. })) if status.is_client_error() => {
-                failed += 1;
-                print_line(format_args!("{name}: not imported, or not as a whole: {text}"))?;
+                (false, format!("not imported, or not as a whole: {text}"))
             }
             Err(error @ (TransferError::Server(_) | TransferError::Download(_))) => {
                 return Err(anyhow::Error::from(error).context(format!(
@@ -124,10 +116,13 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
                     block.meta.ulid
                 )));
             }
-        }
+        };
+        failed += usize::from(!is_complete);
+        output.note(format_args!("{}/{} {}: {message}", i + 1, blocks.len(), block.meta.ulid))?;
+        results.push(json!({"ulid": block.meta.ulid, "success": is_complete, "message": message}));
         progress.end_block(block.bytes);
     }
-    print_line(progress.summary())?;
+    output.result(&json!({"blocks": results, "samples": progress.samples(), "failed": failed}), progress.summary())?;
     if failed > 0 {
         eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
     }
@@ -141,6 +136,18 @@ fn time(ms: TimestampMs) -> String {
 
 fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+fn as_json(Block { meta, bytes, .. }: &Block) -> Value {
+    json!({
+        "ulid": meta.ulid,
+        "min_time_ms": meta.min_time,
+        "max_time_ms": meta.max_time,
+        "series": meta.stats.num_series,
+        "samples": meta.stats.num_samples,
+        "bytes": bytes,
+        "downsampled": meta.resolution_ms() != 0,
+    })
 }
 
 fn list(blocks: &[Block]) -> std::io::Result<()> {

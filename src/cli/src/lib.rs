@@ -8,6 +8,7 @@
 
 mod client;
 mod features;
+mod output;
 
 mod amtool;
 mod auth;
@@ -31,6 +32,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::error::ErrorKind;
@@ -61,6 +63,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     match dispatch(&matches) {
         Ok(code) => code,
         Err(error) => {
+            if let Some(usage) = error.downcast_ref::<clap::Error>() {
+                return report_usage(usage, &program, EXIT_USAGE);
+            }
             eprint_line(format_args!("error: {error:#}"));
             ExitCode::FAILURE
         }
@@ -137,6 +142,14 @@ fn files_arg() -> Arg {
     Arg::new("file").value_name("FILE").required(true).action(ArgAction::Append).value_parser(value_parser!(PathBuf))
 }
 
+/// Parses the value of a flag as a duration.
+fn duration(text: &str) -> Result<Duration, String> {
+    match pharos_model::duration::parse_ms(text) {
+        Ok(ms) => Ok(Duration::from_millis(ms.unsigned_abs())),
+        Err(_) => Err(format!("{text:?} is not a valid duration, use a value such as 90s, 30m or 2h")),
+    }
+}
+
 /// Returns the files that were passed as [`files_arg`].
 fn files(matches: &ArgMatches) -> impl Iterator<Item = &PathBuf> {
     matches.get_many("file").into_iter().flatten()
@@ -204,12 +217,12 @@ fn command() -> Command {
              pharos check rules rules/*.yml\n  \
              pharos check alertmanager alertmanager.yml\n  \
              pharos check retention retention.yml\n  \
-             pharos query instant http://localhost:9090 'up == 0'\n  \
+             pharos query instant --url=http://localhost:9090 'up == 0'\n  \
              pharos rules backtest alerts.yml --since=30d\n  \
              pharos cluster status\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
              pharos store usage ./data\n  \
-             pharos alert --alertmanager.url=http://localhost:9093\n  \
+             pharos alert --url=http://localhost:9093\n  \
              pharos test promql my.test",
         )
 }
@@ -227,6 +240,23 @@ mod tests {
         );
         assert_eq!(with_personality(args(&["alertmanager", "--x"])), args(&["alertmanager", "alertmanager", "--x"]));
         assert_eq!(with_personality(args(&["pharos", "check"])), args(&["pharos", "check"]));
+    }
+
+    #[test]
+    fn every_command_that_contacts_a_server_has_the_same_flags() {
+        fn check(command: &Command) -> usize {
+            let has = |long| command.get_arguments().any(|arg| arg.get_long() == Some(long));
+            if command.has_subcommands() {
+                return command.get_subcommands().map(check).sum();
+            }
+            let flags = ["url", "token-file", "http.config.file"].map(has);
+            let is_client = flags.contains(&true);
+            assert!(!is_client || (flags == [true; 3] && has("output")), "{}", command.get_name());
+            usize::from(is_client)
+        }
+        let mut command = command();
+        command.build();
+        assert!(check(&command) >= 30);
     }
 
     #[test]

@@ -1,51 +1,45 @@
-//! `pharos query instant|range|explain URL EXPR`: queries a server and prints the result as a table or as JSON.
+//! `pharos query instant|range|explain [URL] EXPR`: queries a server and prints the result as a table or as JSON.
 
 mod explain;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
-use super::client::{Client, config_file_arg};
-use super::{eprint_line, print_line};
+use super::client::{Client, connection_args, operand_args, url_and_operand};
+use super::output::{self, Output};
+use super::{duration, eprint_line, print_line};
 
 /// The column headers of the tables for instant and range results.
 const INSTANT_COLUMNS: [&str; 2] = ["series", "value"];
 const RANGE_COLUMNS: [&str; 3] = ["series", "time", "value"];
 /// The arguments that select a time range.
-const RANGE_ARGS: [&str; 3] = ["start", "end", "step"];
+const RANGE_ARGS: [&str; 4] = ["since", "start", "end", "step"];
 
 pub(crate) fn command() -> Command {
     let common = |name: &'static str| {
         Command::new(name)
-            .arg(
-                Arg::new("url")
-                    .value_name("URL")
-                    .required(true)
-                    .help("URL of the server, such as http://localhost:9090."),
-            )
-            .arg(Arg::new("expr").value_name("EXPR").required(true).help("PromQL expression."))
-            .arg(
-                Arg::new("output")
-                    .short('o')
-                    .long("output")
-                    .value_name("FORMAT")
-                    .value_parser(["table", "json"])
-                    .help("table (default) or json."),
-            )
+            .args(operand_args("EXPR", "PromQL expression."))
             .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
     };
     let time = || Arg::new("time").long("time").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now.");
     let range = || {
         [
+            Arg::new("since")
+                .long("since")
+                .value_name("DURATION")
+                .value_parser(duration)
+                .conflicts_with("start")
+                .help("Length of the range, such as 6h. Default: 1h."),
             Arg::new("start")
                 .long("start")
                 .value_name("TIME")
-                .help("RFC 3339 or Unix seconds. Default: one hour before the end."),
+                .help("RFC 3339 or Unix seconds. Default: --since before the end."),
             Arg::new("end").long("end").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now."),
             Arg::new("step")
                 .long("step")
@@ -56,7 +50,8 @@ pub(crate) fn command() -> Command {
     Command::new("query")
         .about("Run a PromQL query against a server")
         .subcommand_required(true)
-        .arg(config_file_arg())
+        .args(connection_args())
+        .arg(output::arg())
         .subcommand(common("instant").about("Run an instant query").arg(time()))
         .subcommand(common("range").about("Run a range query").args(range()))
         .subcommand(
@@ -73,15 +68,16 @@ pub(crate) fn command() -> Command {
         )
         .after_help(
             "Examples:\n  \
-             pharos query instant http://localhost:9090 'up'\n  \
-             pharos query range http://localhost:9090 'rate(http_requests_total[5m])' --step=1m -o json\n  \
+             pharos query instant 'up'\n  \
+             pharos query range --url=http://node-1:9090 'rate(http_requests_total[5m])' --since=6h -o json\n  \
              pharos query explain http://localhost:9090 'sum(rate(http_requests_total[5m]))' --analyze --step=1m",
         )
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (kind, matches) = matches.subcommand().expect("clap requires the subcommand");
-    let mut form = vec![("query", text(matches, "expr").unwrap_or_default())];
+    let (url, expr) = url_and_operand(matches)?;
+    let mut form = vec![("query", expr.to_owned())];
     let path = match kind {
         "instant" => {
             form.extend(text(matches, "time").map(|time| ("time", time)));
@@ -101,13 +97,13 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "explain"
         }
     };
-    let answer = ask(matches, path, &form)?;
+    let answer = ask(url, matches, path, &form)?;
     for word in ["warnings", "infos"] {
         for note in answer[word].as_array().into_iter().flatten() {
             eprint_line(format_args!("{}: {}", word.trim_end_matches('s'), note.as_str().unwrap_or_default()));
         }
     }
-    if text(matches, "output").as_deref() == Some("json") {
+    if Output::of(matches).is_json() {
         print_line(serde_json::to_string_pretty(&answer["data"])?)?;
     } else if kind == "explain" {
         print_line(explain::table(&answer["data"]))?;
@@ -126,7 +122,8 @@ fn range_form(matches: &ArgMatches) -> anyhow::Result<Vec<(&'static str, String)
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs_f64();
     let given = |name| text(matches, name).map(|text| seconds(name, &text)).transpose();
     let end = given("end")?.unwrap_or(now);
-    let start = given("start")?.unwrap_or(end - 3600.0);
+    let since = matches.get_one::<Duration>("since").map_or(3600.0, Duration::as_secs_f64);
+    let start = given("start")?.unwrap_or(end - since);
     let step = text(matches, "step").unwrap_or_else(|| ((end - start) / 250.0).max(1.0).to_string());
     Ok(vec![("start", start.to_string()), ("end", end.to_string()), ("step", step)])
 }
@@ -141,9 +138,8 @@ fn seconds(name: &str, text: &str) -> anyhow::Result<f64> {
     Ok(time.timestamp_millis() as f64 / 1000.0)
 }
 
-fn ask(matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
-    let client =
-        Client::new(&text(matches, "url").unwrap_or_default(), matches)?.with_tenant(text(matches, "tenant"))?;
+fn ask(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
+    let client = Client::at(url, matches)?.with_tenant(text(matches, "tenant"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     Ok(runtime.block_on(client.post(path, form))?)
 }
@@ -224,6 +220,7 @@ mod tests {
             form(&["--end=7200.5", "--start=1970-01-01T03:00:00+01:00"]).unwrap(),
             expected("7200", "7200.5", "1")
         );
+        assert_eq!(form(&["--end=7200", "--since=25m"]).unwrap(), expected("5700", "7200", "6"));
         let error = form(&["--start=yesterday"]).unwrap_err().to_string();
         assert!(error.starts_with("--start=yesterday: neither"), "{error}");
     }

@@ -10,13 +10,15 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
 
-use super::client::{Client, config_file_arg};
+use super::client::{Client, connection_args};
+use super::output;
 
 pub(crate) fn command() -> Command {
     Command::new("rules")
         .about("Evaluate a rule file over stored samples")
         .subcommand_required(true)
-        .arg(config_file_arg())
+        .args(connection_args())
+        .arg(output::arg())
         .subcommand(backtest::command())
         .subcommand(backfill::command())
         .after_help(
@@ -31,8 +33,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (name, matches) = matches.subcommand().expect("clap requires the subcommand");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let url = matches.get_one::<String>("url").expect("it has a default");
-        let client = Client::new(url, matches)?.with_tenant(matches.get_one::<String>("tenant").cloned())?;
+        let client = Client::new(matches)?.with_tenant(matches.get_one::<String>("tenant").cloned())?;
         if name == "backtest" { backtest::run(client, matches).await } else { backfill::run(client, matches).await }
     })
 }

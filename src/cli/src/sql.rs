@@ -1,4 +1,4 @@
-//! `pharos sql URL STATEMENT`: runs SQL on a server, and prints a table or streams an export.
+//! `pharos sql [URL] STATEMENT`: runs SQL on a server, and prints a table or streams an export.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -7,7 +7,8 @@ use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgMatches, Command};
 use serde_json::Value;
 
-use super::client::{Client, config_file_arg};
+use super::client::{Client, connection_args, operand_args, url_and_operand};
+use super::output::{self, OUTPUT};
 use super::{eprint_line, print_line, print_text, table};
 
 /// A table is laid out in memory, so it shows at most this many rows by default.
@@ -21,34 +22,36 @@ const PARAMETERS: [(&str, &str, &str); 4] = [
 ];
 
 pub(crate) fn command() -> Command {
-    let output = Arg::new("output").short('o').long("output").value_name("FORMAT").help("Output format.");
+    let output = output::arg().help("Output format.");
     Command::new("sql")
         .about("Run a SQL query against a server")
-        .arg(Arg::new("url").value_name("URL").required(true).help("URL of the server, such as http://localhost:9090."))
-        .arg(Arg::new("statement").value_name("STATEMENT").required(true).help("SQL, or - to read standard input."))
+        .args(operand_args("STATEMENT", "SQL, or - to read standard input."))
         .arg(output.value_parser(["table", "json", "csv", "arrow", "parquet"]).default_value("table"))
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
         .args(PARAMETERS.map(|(name, value, help)| Arg::new(name).long(name).value_name(value).help(help)))
-        .arg(config_file_arg())
+        .args(connection_args())
         .after_help(
             "Examples:\n  \
-             pharos sql http://localhost:9090 'SELECT job, avg(value) FROM up GROUP BY job'\n  \
-             pharos sql http://localhost:9090 'SELECT * FROM up' -o parquet > up.parquet",
+             pharos sql 'SELECT job, avg(value) FROM up GROUP BY job'\n  \
+             pharos sql --url=http://node-1:9090 'SELECT * FROM up' -o parquet > up.parquet",
         )
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let text = |name: &str| matches.get_one::<String>(name).cloned();
-    let [url, mut statement, format] = ["url", "statement", "output"].map(|name| text(name).unwrap_or_default());
-    if statement == "-" {
-        statement = io::read_to_string(io::stdin()).context("standard input")?;
-    }
+    let (url, statement) = url_and_operand(matches)?;
+    let statement = if statement == "-" {
+        io::read_to_string(io::stdin()).context("standard input")?
+    } else {
+        statement.to_owned()
+    };
+    let format = text(OUTPUT).unwrap_or_default();
     let is_binary = matches!(format.as_str(), "arrow" | "parquet");
     ensure!(!(is_binary && io::stdout().is_terminal()), "{format} is a binary format: redirect the output to a file");
     let mut form = vec![("query", statement)];
     form.extend(PARAMETERS.iter().filter_map(|(name, ..)| Some((*name, text(name)?))));
 
-    let client = Client::new(&url, matches)?.with_tenant(text("tenant"))?;
+    let client = Client::at(url, matches)?.with_tenant(text("tenant"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if format == "table" {
         form.extend(text("limit").is_none().then(|| ("limit", TABLE_ROWS_MAX.to_owned())));

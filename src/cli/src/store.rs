@@ -16,6 +16,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_model::{TimeRange, TimestampMs};
 
+use super::output;
 use opened::OpenedStore;
 
 pub(crate) fn command() -> Command {
@@ -24,7 +25,6 @@ pub(crate) fn command() -> Command {
             "The object store: s3://BUCKET/PREFIX as in --object-store, the store's directory, or the --storage.path of a node.",
         )
     };
-    let json = || Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON.");
     let tenant = || Arg::new("tenant").long("tenant").value_name("ID").help("Only this tenant.");
     let time = |name: &'static str, help: String| {
         Arg::new(name).long(name).value_name("TIME").value_parser(time).allow_hyphen_values(true).help(help)
@@ -36,10 +36,11 @@ pub(crate) fn command() -> Command {
             .arg(time("start", format!("Only {what} at or after this time: RFC 3339 or Unix seconds.")))
             .arg(time("end", format!("Only {what} at or before this time.")))
     };
-    let of_store = |name: &'static str| chosen(name, "files with samples").arg(json());
+    let of_store = |name: &'static str| chosen(name, "files with samples").arg(output::json_switch());
     Command::new("store")
         .about("Show, check, measure and export the data files of a cluster")
         .subcommand_required(true)
+        .arg(output::arg())
         .subcommand(
             of_store("ls")
                 .about("List data files by tenant and time")

@@ -9,40 +9,41 @@ use http::Method;
 use pharos_model::TenantId;
 use serde_json::Value;
 
-use super::client::{Client, config_file_arg};
+use super::client::{Client, connection_args};
 use super::cluster::confirm;
-use super::{eprint_line, print_line, table};
+use super::output::{self, Output};
+use super::{eprint_line, table};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn command() -> Command {
-    let url = Arg::new("url").long("url").value_name("URL").default_value("http://localhost:9090");
-    let connection = [url.help("URL of any node of the cluster."), config_file_arg()];
     let list = Command::new("list")
         .about("Show the usage of each tenant against its limits")
-        .args(connection.clone())
         .after_help("Example: pharos tenant list");
     let delete = Command::new("delete")
         .about("Delete all samples, rules, silences and the Alertmanager of a tenant")
         .arg(Arg::new("tenant").value_name("TENANT").required(true).help("The tenant to delete."))
-        .args(connection)
         .args(confirm::args())
         .after_help("The node must run with --web.enable-admin-api.\n\nExample: pharos tenant delete team-a");
-    Command::new("tenant").about("List and delete tenants").subcommand_required(true).subcommands([list, delete])
+    Command::new("tenant")
+        .about("List and delete tenants")
+        .subcommand_required(true)
+        .args(connection_args())
+        .arg(output::arg())
+        .subcommands([list, delete])
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
-    let url = matches.get_one::<String>("url").expect("it has a default");
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let client = Client::new(url, matches)?.with_timeout(REQUEST_TIMEOUT);
-        if command == "list" { list(client).await } else { delete(client, matches).await }
+        let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
+        if command == "list" { list(client, Output::of(matches)).await } else { delete(client, matches).await }
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(client: Client) -> anyhow::Result<()> {
+async fn list(client: Client, output: Output) -> anyhow::Result<()> {
     let response = client.get("status/tenants").await?;
     let mut rows = table::plain(&["TENANT", "STATE", "SERIES", "SAMPLES/S", "RULE GROUPS"]);
     for row in response["data"].as_array().context("the response has no list of tenants")? {
@@ -54,7 +55,7 @@ async fn list(client: Client) -> anyhow::Result<()> {
     for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         eprint_line(format_args!("warning: {warning}"));
     }
-    Ok(print_line(table::shown(&rows))?)
+    Ok(output.result(&response["data"], table::shown(&rows))?)
 }
 
 fn against_limit(row: &Value, field: &str) -> String {
@@ -68,12 +69,13 @@ fn against_limit(row: &Value, field: &str) -> String {
 async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
     let tenant = TenantId::new(matches.get_one::<String>("tenant").expect("clap requires the tenant"))?;
     let client = client.with_tenant(Some(tenant.to_string()))?;
-    print_line(format_args!("This deletes all samples, rules, silences and the Alertmanager of tenant {tenant}."))?;
+    let output = Output::of(matches);
+    output.note(format_args!("This deletes all samples, rules, silences and the Alertmanager of tenant {tenant}."))?;
     if !confirm::proceed(matches)? {
         return Ok(());
     }
     client.call_plain(Method::POST, "compactor/delete_tenant").await?;
-    print_line("Deleting, which takes about a minute. The cluster continues if this command is interrupted.")?;
+    output.note("Deleting, which takes about a minute. The cluster continues if this command is interrupted.")?;
     loop {
         match client.call_plain(Method::GET, "compactor/delete_tenant_status").await {
             Ok(status) if status["blocks_deleted"] == true => break,
@@ -83,5 +85,5 @@ async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(print_line(format_args!("Tenant {tenant} is deleted, and its name can be used again."))?)
+    Ok(output.success(format_args!("Tenant {tenant} is deleted, and its name can be used again."))?)
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::super::client::{self, CONFIG_FILE, NoAnswer, Transport};
+use super::super::client::{self, CONFIG_FILE, NoAnswer, TOKEN_FILE, Transport};
 use super::model::{Alert, KnownSilence, PostableAlert, Status};
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) enum ApiError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
-        "{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url"
+        "{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url, or a token with --{TOKEN_FILE}=FILE"
     )]
     Unauthorized { url: String },
     /// The server rejected the request. `answer` starts with the HTTP status.
@@ -44,8 +44,8 @@ impl Api {
     pub(super) fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let base = format!("{}/api/v2", client::base(url));
         let has_user = reqwest::Url::parse(&base).is_ok_and(|url| !url.username().is_empty());
-        if has_user && matches.contains_id(CONFIG_FILE) {
-            anyhow::bail!("basic authentication and {CONFIG_FILE} are mutually exclusive");
+        if has_user && let Some(flag) = [CONFIG_FILE, TOKEN_FILE].into_iter().find(|flag| matches.contains_id(flag)) {
+            anyhow::bail!("basic authentication and {flag} are mutually exclusive");
         }
         Ok(Self { base, http: Transport::new(matches)? })
     }

@@ -45,7 +45,7 @@ fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> 
         let text = text.to_string_lossy();
         let has_value_behind = match text.strip_prefix("--") {
             Some("") => return None,
-            Some(long) => known.iter().any(|arg| arg.get_long() == Some(long) && has_value_behind_it(arg)),
+            Some(long) => known.iter().any(|arg| is_named(arg, long) && has_value_behind_it(arg)),
             None => match text.strip_prefix('-') {
                 Some("") | None => return Some(at),
                 // In `-sr team` the value of `r` is the next argument. In `-rteam` it is part of this one.
@@ -58,6 +58,10 @@ fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> 
         at += if has_value_behind { 2 } else { 1 };
     }
     None
+}
+
+fn is_named(arg: &Arg, long: &str) -> bool {
+    arg.get_long_and_visible_aliases().is_some_and(|names| names.contains(&long))
 }
 
 /// Returns whether the flag accepts `--flag VALUE` in addition to `--flag=VALUE`.
@@ -131,6 +135,7 @@ mod tests {
             ("amtool alert -r add", "amtool alert query -r add"),
             ("amtool alert -sr add", "amtool alert query -sr add"),
             ("amtool alert --alertmanager.url x add y", "amtool alert --alertmanager.url x add y"),
+            ("amtool alert --url x add y", "amtool alert --url x add y"),
             ("amtool config routes", "amtool config routes"),
             ("amtool --version-check alert", "amtool --version-check alert query"),
             ("amtool alert --help", "amtool alert --help"),

@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 use pharos_alertmanager::matcher::Grammar;
 use pharos_node::build_info::ALERTMANAGER_VERSION;
 
-use super::super::client::config_file_arg;
+use super::super::client::{self, credential_args};
 use super::super::eprint_line;
 use super::api::Api;
 use super::show::{Output, Show};
@@ -33,14 +33,16 @@ pub(super) fn flags() -> Vec<Arg> {
     let text = |name, value| Arg::new(name).long(name).value_name(value).global(true);
     let switch = |name| Arg::new(name).long(name).action(ArgAction::SetTrue).global(true);
     let unused = |name| switch(name).hide(true);
+    let [token_file, config_file] = credential_args();
     vec![
-        text(URL, "URL").help("URL of the Alertmanager, such as http://localhost:9093"),
+        text(URL, "URL").visible_alias(client::URL).help("URL of the Alertmanager, such as http://localhost:9093"),
         text("output", "FORMAT").short('o').default_value("simple").help("simple, extended or json"),
         text(DATE_FORMAT, "LAYOUT")
             .default_value("2006-01-02 15:04:05 MST")
             .help("Format of times, as a Go layout for the reference time 2006-01-02 15:04:05"),
         text(TIMEOUT, "DURATION").default_value("30s").help("Timeout for the whole command"),
-        config_file_arg(),
+        token_file,
+        config_file,
         // Enabled unless a configuration file disables it.
         text(VERSION_CHECK, "").hide(true).num_args(0..=1).require_equals(true).default_missing_value("true"),
         switch(NO_VERSION_CHECK).help("Do not warn if the Alertmanager's version differs from that of this amtool"),

@@ -4,25 +4,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use clap::{Arg, ArgMatches, value_parser};
+use clap::ArgMatches;
 use http::{HeaderMap, Method, StatusCode};
-use pharos_config::HttpClientConfig;
 use pharos_config::block::Validate as _;
+use pharos_config::http::Authorization;
 use pharos_config::load::parse;
+use pharos_config::{HttpClientConfig, Secret};
 use pharos_fs::{Disk, read_text};
 use pharos_http_client::{HttpClient, RequestError};
 use pharos_model::clock::SystemClock;
 
-pub(crate) const CONFIG_FILE: &str = "http.config.file";
+use super::arguments::{CONFIG_FILE, TOKEN_FILE};
 
 /// The HTTP client that is used to reach servers.
 #[derive(Debug)]
 pub(crate) enum Transport {
     /// The default client, which uses the proxies from the environment.
     Plain(reqwest::Client),
-    /// A client with the settings of `--http.config.file`.
+    /// A client with the settings of `--http.config.file` and `--token-file`.
     Configured(HttpClient),
 }
 
@@ -39,23 +40,23 @@ pub(crate) enum NoAnswer {
     Url(String),
 }
 
-/// Returns the flag that gives commands the credentials and TLS settings for a protected server.
-pub(crate) fn config_file_arg() -> Arg {
-    Arg::new(CONFIG_FILE).long(CONFIG_FILE).value_name("FILE").global(true).value_parser(value_parser!(PathBuf)).help(
-        "HTTP client configuration file with basic_auth, authorization, tls_config and more, as in a scrape job of prometheus.yml.",
-    )
-}
-
 impl Transport {
-    /// Creates the transport that [`config_file_arg`] configures.
+    /// Creates the transport that [`super::credential_args`] configure.
     pub(crate) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
         super::super::server::install_crypto();
-        Ok(match matches.get_one::<PathBuf>(CONFIG_FILE) {
-            Some(file) => {
-                Self::Configured(configured(file).with_context(|| format!("--{CONFIG_FILE}={}", file.display()))?)
-            }
-            None => Self::Plain(reqwest::Client::builder().build()?),
-        })
+        let [config_file, token_file] = [CONFIG_FILE, TOKEN_FILE].map(|name| matches.get_one::<PathBuf>(name));
+        let mut config = HttpClientConfig::default();
+        let of_config_file = || config_file.map(|file| format!("--{CONFIG_FILE}={}", file.display()));
+        match config_file {
+            Some(file) => config = read_config(file).with_context(|| of_config_file().unwrap_or_default())?,
+            None if token_file.is_some() => config.proxy.proxy_from_environment = true,
+            None => return Ok(Self::Plain(reqwest::Client::builder().build()?)),
+        }
+        if let Some(file) = token_file {
+            add_token(&mut config, file).with_context(|| format!("--{TOKEN_FILE}={}", file.display()))?;
+        }
+        let client = HttpClient::new(config, pharos_node::client_context(Arc::new(SystemClock::default())));
+        Ok(Self::Configured(client.with_context(|| of_config_file().unwrap_or_else(|| format!("--{TOKEN_FILE}")))?))
     }
 
     pub(crate) async fn exchange(
@@ -85,9 +86,21 @@ impl Transport {
     }
 }
 
-fn configured(file: &Path) -> anyhow::Result<HttpClient> {
+fn read_config(file: &Path) -> anyhow::Result<HttpClientConfig> {
     let text = read_text(&Disk, file)?;
     let mut config: HttpClientConfig = parse(&text).map_err(anyhow::Error::msg)?.unwrap_or_default();
     config.set_directory(file.parent().unwrap_or(Path::new("")));
-    Ok(HttpClient::new(config, pharos_node::client_context(Arc::new(SystemClock::default())))?)
+    Ok(config)
+}
+
+/// Makes the client send the token in a file. It is read only once, so that the file may be a pipe.
+fn add_token(config: &mut HttpClientConfig, file: &Path) -> anyhow::Result<()> {
+    let has_credentials = config.basic_auth.is_some() || config.authorization.is_some() || config.oauth2.is_some();
+    ensure!(!has_credentials, "--{CONFIG_FILE} has credentials too");
+    let text = std::fs::read_to_string(file)?;
+    let token = text.trim();
+    ensure!(!token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic()), "the file must hold only a token");
+    let (auth_type, credentials) = ("Bearer".to_owned(), Secret::new(token));
+    config.authorization = Some(Authorization { auth_type, credentials, ..Authorization::default() });
+    Ok(())
 }

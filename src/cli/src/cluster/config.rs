@@ -14,10 +14,10 @@ use pharos_node::config::CONFIG_DOCUMENT;
 use serde_json::Value;
 
 use super::super::client::{Client, ClientError};
+use super::super::output::Output;
 use super::super::store::retention::report_deletions;
 use super::super::table::{self, plain, shown};
-use super::super::{print_line, print_verbatim};
-use super::duration;
+use super::super::{duration, print_line, print_verbatim};
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
 
@@ -83,7 +83,7 @@ pub(super) fn command() -> Command {
 pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     match command {
-        "list" => list(client).await,
+        "list" => list(client, matches).await,
         "get" => get(client, matches).await,
         "history" => history(client, matches).await,
         "push" => push(client, matches).await,
@@ -92,7 +92,7 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
     }
 }
 
-async fn list(client: &Client) -> anyhow::Result<ExitCode> {
+async fn list(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let data = documents(client).await?;
     let mut table = plain(&["document", "version", "bytes", "written"]);
     for document in data.iter() {
@@ -104,14 +104,18 @@ async fn list(client: &Client) -> anyhow::Result<ExitCode> {
             time(&newest["at_ms"]),
         ]);
     }
-    print_line(shown(&table))?;
+    Output::of(matches).result(&Value::Array(data), shown(&table))?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn get(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "", &["version"])).await?;
-    // Print the content verbatim, without an extra newline.
-    print_verbatim(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
+    if Output::of(matches).is_json() {
+        print_line(format_args!("{:#}", answer["data"]))?;
+    } else {
+        // Print the content verbatim, without an extra newline.
+        print_verbatim(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -126,7 +130,7 @@ async fn history(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCo
         let back = version["rolled_back_to"].as_u64().map(|to| format!("back to {to}")).unwrap_or_default();
         table.add_row([text(&version["version"]), text(&version["bytes"]), time(&version["at_ms"]), back]);
     }
-    print_line(shown(&table))?;
+    Output::of(matches).result(document, shown(&table))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -137,7 +141,7 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
         None => {
             let current = current(client, matches).await?;
             if current.as_ref().is_some_and(|(_, current)| *current == content) {
-                print_line(format_args!("document {} says that already", name(matches)))?;
+                Output::of(matches).success(format_args!("document {} says that already", name(matches)))?;
                 return Ok(ExitCode::SUCCESS);
             }
             current.map_or(0, |(version, _)| version)
@@ -171,11 +175,14 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
     for warning in answer["warnings"].as_array().into_iter().flatten() {
         eprintln!("warning: {}", warning.as_str().unwrap_or_default());
     }
-    print_line(format_args!("document {} is at version {} now", name(matches), text(&answer["data"]["version"])))?;
+    let output = Output::of(matches);
+    let message = format!("document {} is at version {} now", name(matches), text(&answer["data"]["version"]));
     // Nodes do not report whether they have applied other documents.
     if name(matches) != CONFIG_DOCUMENT {
+        output.success(message)?;
         return Ok(ExitCode::SUCCESS);
     }
+    output.note(message)?;
     let wanted = match current(client, matches).await?.filter(|(_, content)| !content.trim().is_empty()) {
         Some((version, _)) => ExpectedConfig::Document(version),
         None => ExpectedConfig::Files,
@@ -184,7 +191,7 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
         "the nodes still apply the change: pharos cluster status shows which nodes use a different configuration"
             .to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
-    Wait { client, timeout, revision: 0, after }
+    Wait { client, output, timeout, revision: 0, after }
         .until_done(|status, status_json| uptake(status, status_json, wanted))
         .await
 }
@@ -192,10 +199,10 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
 async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "/diff", &["from", "to"])).await?;
     let data = &answer["data"];
-    print_line(format_args!("--- {} version {}\n+++ {0} version {}", name(matches), data["from"], data["to"]))?;
-    for line in data["lines"].as_array().into_iter().flatten() {
-        print_line(line.as_str().unwrap_or_default())?;
-    }
+    let header = format!("--- {} version {}\n+++ {0} version {}", name(matches), data["from"], data["to"]);
+    let lines = data["lines"].as_array().into_iter().flatten().map(|line| line.as_str().unwrap_or_default());
+    let lines: Vec<&str> = [header.as_str()].into_iter().chain(lines).collect();
+    Output::of(matches).result(data, lines.join("\n"))?;
     Ok(ExitCode::SUCCESS)
 }
 

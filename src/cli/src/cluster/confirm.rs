@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use anyhow::bail;
 use clap::{Arg, ArgAction, ArgMatches};
 
-use super::super::print_line;
+use super::super::output::Output;
 
 pub(crate) fn args() -> [Arg; 2] {
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
@@ -18,7 +18,7 @@ pub(crate) fn args() -> [Arg; 2] {
 /// Returns whether to carry out the plan that was just printed. Fails if the user does not confirm it.
 pub(crate) fn proceed(matches: &ArgMatches) -> anyhow::Result<bool> {
     if matches.get_flag("dry-run") {
-        print_line("\nThis was a dry run: nothing was changed.")?;
+        Output::of(matches).success("\nThis was a dry run: nothing was changed.")?;
         return Ok(false);
     }
     if !matches.get_flag("yes") {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::super::client::{Client, ClientError};
+use super::super::output::Output;
 use super::super::print_line;
 use super::read;
 use super::wait_state::WaitState;
@@ -24,6 +25,7 @@ const WIDTH_DEFAULT: usize = 80;
 /// The parameters of a wait for a cluster change.
 pub(super) struct Wait<'a> {
     pub client: &'a Client,
+    pub output: Output,
     pub timeout: Option<Duration>,
     /// The first status revision that includes the change.
     pub revision: u64,
@@ -38,7 +40,7 @@ impl Wait<'_> {
         self,
         look: impl Fn(&ClusterStatus, &Value) -> WaitState,
     ) -> anyhow::Result<ExitCode> {
-        let mut line = Line::default();
+        let mut line = Line { output: self.output, last: String::new(), is_open: false };
         let interrupted = tokio::signal::ctrl_c();
         let given_up = async {
             match self.timeout {
@@ -54,11 +56,11 @@ impl Wait<'_> {
         line.end()?;
         match ended {
             Ok(text) => {
-                print_line(text)?;
+                self.output.success(text)?;
                 Ok(ExitCode::SUCCESS)
             }
             Err(text) => {
-                eprintln!("{text}");
+                self.output.failure(text)?;
                 Ok(ExitCode::FAILURE)
             }
         }
@@ -96,15 +98,15 @@ fn passing(error: &ClientError) -> String {
 }
 
 /// The progress line.
-#[derive(Default)]
 struct Line {
+    output: Output,
     last: String,
     is_open: bool,
 }
 
 impl Line {
     fn show(&mut self, left: &str, details: &str, elapsed: Duration) -> io::Result<()> {
-        if io::stdout().is_terminal() {
+        if !self.output.is_json() && io::stdout().is_terminal() {
             let details = if details.is_empty() { String::new() } else { format!("; {details}") };
             let text = fit(&format!("{}s  {left}{details}", elapsed.as_secs()), terminal_width());
             let mut out = io::stdout().lock();
@@ -114,7 +116,7 @@ impl Line {
         }
         if self.last != left {
             left.clone_into(&mut self.last);
-            print_line(left)?;
+            self.output.note(left)?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use pharos_maintenance::recovery::Recovery;
 use pharos_node::log;
 use pharos_replica::host::RealHost;
 
-use super::super::print_line;
+use super::super::output::Output;
 use super::super::server::install_crypto;
 use super::confirm;
 use super::wait_state::count;
@@ -49,13 +49,14 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let storage_path = matches.get_one::<PathBuf>("storage.path").expect("clap requires it");
     let object_store = matches.get_one::<String>("object-store").map(String::as_str);
     let recovery = Recovery::open(Arc::new(RealHost), storage_path, object_store).await?;
-    print_line(describe(recovery.survivor(), recovery.newer_manifests().await?))?;
+    let output = Output::of(matches);
+    output.note(describe(recovery.survivor(), recovery.newer_manifests().await?))?;
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);
     }
     let partitions = recovery.survivor().cluster().partitions;
     let cluster_id = recovery.run().await.context("the recovery did not finish: fix the cause and run it again")?;
-    print_line(format_args!(
+    output.success(format_args!(
         "\nThe node is now the only member of cluster {cluster_id}.\n\
          Start it with its usual flags and --cluster.partitions={partitions}.\n\
          Then start the other nodes with empty storage paths. Until they have joined, new samples are on one disk."

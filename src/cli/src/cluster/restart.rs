@@ -9,7 +9,7 @@ use pharos_cluster::status::{ClusterStatus, NodeName};
 use serde::Deserialize;
 
 use super::super::client::Client;
-use super::super::print_line;
+use super::super::output::Output;
 use super::wait_state::{WaitState, count};
 use super::{confirm, wait};
 
@@ -44,20 +44,26 @@ struct Restart {
 }
 
 pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let output = Output::of(matches);
     let asked: Vec<u16> = matches.get_many("partition").into_iter().flatten().copied().collect();
     let planned = request(client, &asked, Some(("dry_run", "true".to_owned()))).await?.partitions;
     if planned.is_empty() {
-        print_line("no partition is lost")?;
+        output.success("no partition is lost")?;
         return Ok(ExitCode::SUCCESS);
     }
-    planned.iter().map(describe).try_for_each(print_line)?;
+    planned.iter().map(describe).try_for_each(|line| output.note(line))?;
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);
     }
     let partitions: Vec<u16> = planned.iter().map(|restart| restart.partition).collect();
     let committed = request(client, &partitions, None).await?;
     // The cluster may have changed while the user read the plan.
-    committed.partitions.iter().filter(|restart| !planned.contains(restart)).map(describe).try_for_each(print_line)?;
+    committed
+        .partitions
+        .iter()
+        .filter(|restart| !planned.contains(restart))
+        .map(describe)
+        .try_for_each(|line| output.note(line))?;
     let after = "the restart continues: pharos cluster status shows its progress".to_owned();
     wait(client, matches, committed.revision, after, move |status| progress(status, &partitions)).await
 }

@@ -43,8 +43,12 @@ impl Progress {
         self.bytes_done.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    pub(super) fn samples(&self) -> u64 {
+        self.samples.load(Ordering::Relaxed)
+    }
+
     pub(super) fn summary(&self) -> String {
-        let (samples, seconds) = (self.samples.load(Ordering::Relaxed), self.began.elapsed().as_secs_f64());
+        let (samples, seconds) = (self.samples(), self.began.elapsed().as_secs_f64());
         format!("imported {samples} samples in {seconds:.1} s")
     }
 }

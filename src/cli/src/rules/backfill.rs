@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::report::{section, time};
 use super::request;
 use crate::client::Client;
+use crate::output::Output;
 use crate::{eprint_line, print_line};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,7 +57,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
         request::print_warnings(&response);
         let id = Job::deserialize(&response["data"])?.id;
         if matches.get_flag("detach") {
-            print_line(if request::wants_json(matches) { format!("{:#}", response["data"]) } else { id })?;
+            print_line(if Output::of(matches).is_json() { format!("{:#}", response["data"]) } else { id })?;
         } else {
             eprint_line(format_args!("Started backfill {id}. It continues if this command is interrupted."));
             follow(&client, &id, matches).await?;
@@ -112,7 +113,7 @@ async fn status(client: &Client, id: &str) -> anyhow::Result<Value> {
 
 /// Prints one job or a list of jobs.
 fn print_jobs(data: &Value, matches: &ArgMatches) -> anyhow::Result<()> {
-    if request::wants_json(matches) {
+    if Output::of(matches).is_json() {
         return Ok(print_line(format_args!("{data:#}"))?);
     }
     let jobs = if data.is_array() { Vec::<Job>::deserialize(data)? } else { vec![Job::deserialize(data)?] };

@@ -12,6 +12,7 @@ use super::difference::difference;
 use super::report::Report;
 use super::request;
 use crate::client::Client;
+use crate::output::Output;
 use crate::{eprint_line, print_line};
 
 const EXIT_DIFFERENT: u8 = 3;
@@ -60,7 +61,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
         data = json!({"differs": changes.is_some(), "old": old, "new": data});
         text = changes.unwrap_or_else(|| "Both versions have the same alerts and notifications.".to_owned());
     }
-    if request::wants_json(matches) {
+    if Output::of(matches).is_json() {
         print_line(format_args!("{data:#}"))?;
     } else {
         print_line(format_args!("{}\n\n{text}", report.heading()))?;

@@ -9,10 +9,9 @@ use serde_json::Value;
 
 use crate::eprint_line;
 
-pub(super) fn args() -> [Arg; 7] {
+pub(super) fn args() -> [Arg; 5] {
     let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
     [
-        option("url", "URL").default_value("http://localhost:9090").help("URL of any node of the cluster."),
         option("tenant", "ID").help("Tenant whose samples the rules read."),
         option("since", "DURATION").help("Length of the range, such as 30d."),
         option("start", "TIME").conflicts_with("since").help("Start of the range, in RFC 3339 or Unix seconds."),
@@ -20,7 +19,6 @@ pub(super) fn args() -> [Arg; 7] {
         option("name", "NAME").help(
             "The file's path relative to the server's configuration file, or its namespace. Default: the file's name.",
         ),
-        option("output", "FORMAT").short('o').value_parser(["table", "json"]).help("table (default) or json."),
     ]
 }
 
@@ -38,10 +36,6 @@ pub(super) fn file_form(
 /// Returns those of the options `names` that were given, as parameters of the same names.
 pub(super) fn options(matches: &ArgMatches, names: &[&'static str]) -> Vec<(&'static str, String)> {
     names.iter().filter_map(|name| Some((*name, matches.get_one::<String>(name)?.clone()))).collect()
-}
-
-pub(super) fn wants_json(matches: &ArgMatches) -> bool {
-    matches.get_one::<String>("output").is_some_and(|format| format == "json")
 }
 
 pub(super) fn print_warnings(object: &Value) {

@@ -9,6 +9,7 @@ use pharos_storage::inspect::{CheckDepth, Finding, FindingKind, check_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::super::output::Output;
 use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown, time};
 use super::opened::OpenedStore;
@@ -28,7 +29,7 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     let found: Vec<_> = found.into_iter().flatten().collect();
     let (retired, unnamed) = (OtherObjects::of(opened.contents.retired()), OtherObjects::of(opened.contents.unnamed()));
     let unreadable = &opened.contents.unreadable;
-    if matches.get_flag("json") {
+    if Output::of(matches).is_json() {
         let problems = found.iter().map(|problem| json!(problem));
         let lists = unreadable.iter().map(|lost| {
             json!({"kind": "manifest_unreadable", "tenant": lost.tenant, "partition": lost.partition.0, "reason": lost.reason})

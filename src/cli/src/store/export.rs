@@ -13,9 +13,11 @@ use pharos_storage::manifest::{FileEntry, Manifest, Tombstone};
 use pharos_tsdb_block::chunk::SeriesSamples;
 use pharos_tsdb_block::{BlockWriter, WrittenBlock, ulid};
 use ring::digest::{SHA256, digest};
+use serde_json::json;
 
+use super::super::eprint_line;
+use super::super::output::Output;
 use super::super::table::time;
-use super::super::{eprint_line, print_line};
 use super::opened::OpenedStore;
 
 /// Maximum time range of a block. The longest data files are aligned to it, so each file is read for only one block.
@@ -77,25 +79,27 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
     let spans = spans(&opened)?;
     std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     let claim = opened.bucket.get("v1/cluster.json").await?;
+    let output = Output::of(matches);
     let (mut samples, mut blocks) = (0, 0);
     for (at, range) in spans.iter().enumerate() {
         let name = name(&opened, &claim, &export, *range)?;
         let existing = existing_block(folder, &name)?;
         let progress = format!("{}/{} {}", at + 1, spans.len(), existing.as_ref().unwrap_or(&name));
         if existing.is_some() {
-            print_line(format_args!("{progress}: is there already"))?;
+            output.note(format_args!("{progress}: is there already"))?;
             continue;
         }
         let written = write_newest(&mut opened, &export, &name, *range).await?;
         let (from, to) = (time(written.min_ts), time(written.max_ts));
         match written.stats.num_samples {
-            0 => print_line(format_args!("{progress}: no samples"))?,
-            count => print_line(format_args!("{progress}: {count} samples from {from} to {to}"))?,
+            0 => output.note(format_args!("{progress}: no samples"))?,
+            count => output.note(format_args!("{progress}: {count} samples from {from} to {to}"))?,
         }
         samples += written.stats.num_samples;
         blocks += u64::from(written.stats.num_samples > 0);
     }
-    print_line(format_args!("exported {samples} samples in {blocks} blocks"))?;
+    let summary = format!("exported {samples} samples in {blocks} blocks");
+    output.result(&json!({"samples": samples, "blocks": blocks}), summary)?;
     Ok(ExitCode::from(u8::from(warn_of_missing(&opened))))
 }
 

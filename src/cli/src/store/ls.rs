@@ -3,22 +3,29 @@
 use std::process::ExitCode;
 
 use clap::ArgMatches;
+use clap::error::ErrorKind;
 use pharos_model::{TimestampMs, duration};
 use pharos_storage::manifest::{FileEntry, Manifest};
 use serde_json::{Value, json};
 
+use super::super::output::Output;
 use super::super::table::{bytes, plain, right, shown, time};
 use super::super::{print_line, print_text};
 use super::opened::OpenedStore;
 use super::sql;
 
 pub(super) fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let is_json = Output::of(matches).is_json();
+    if is_json && (matches.get_flag("sql") || matches.get_flag("paths")) {
+        // clap misses this conflict if `-o` precedes the subcommand.
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, "--sql and --paths have no JSON format\n").into());
+    }
     let files = opened.files();
     if matches.get_flag("sql") {
         print_text(sql::statement(opened, &files)?)?;
     } else if matches.get_flag("paths") {
         print_text(sql::paths(opened, &files)?)?;
-    } else if matches.get_flag("json") {
+    } else if is_json {
         let files: Vec<Value> = files.iter().map(|(manifest, file)| as_json(manifest, file)).collect();
         print_line(serde_json::to_string_pretty(&json!({"files": files}))?)?;
     } else if matches.get_flag("files") {

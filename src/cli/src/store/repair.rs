@@ -9,25 +9,20 @@ use anyhow::{Context as _, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_storage::inspect::{Finding, Repaired};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::super::client::{Client, config_file_arg};
+use super::super::client::{Client, connection_args};
+use super::super::output::Output;
 use super::super::{eprint_line, print_line, print_text};
 use super::check::{Problem, table};
 
 /// Timeout of one request. It is long because the node may have to read all data.
 const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
+const PROMPT: &str = "Go on? [y/N] ";
 
 pub(super) fn command() -> Command {
     Command::new("repair")
         .about("Rebuild corrupt indexes and remove lost data files from the manifests of a running cluster")
-        .arg(
-            Arg::new("url")
-                .long("url")
-                .value_name("URL")
-                .default_value("http://localhost:9090")
-                .help("URL of any node of the cluster that runs with --web.enable-admin-api."),
-        )
         .arg(
             Arg::new("deep")
                 .long("deep")
@@ -35,9 +30,9 @@ pub(super) fn command() -> Command {
                 .help("Read all data and verify its checksums."),
         )
         .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Repair without asking for confirmation."))
-        .arg(config_file_arg())
+        .args(connection_args())
         .after_help(
-            "The command lists the problems first. An index is rebuilt from its data file. A missing or corrupt data file is removed from the manifest, after which queries work again and warn that samples in its time range are lost. A removed file cannot be added back, so look for a backup first.\n\n\
+            "The node must run with --web.enable-admin-api. The command lists the problems first. An index is rebuilt from its data file. A missing or corrupt data file is removed from the manifest, after which queries work again and warn that samples in its time range are lost. A removed file cannot be added back, so look for a backup first.\n\n\
              Exit codes: 0 no problems remain; 1 some problems remain; 2 invalid usage.",
         )
 }
@@ -49,39 +44,49 @@ struct Checked {
 }
 
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let url = matches.get_one::<String>("url").expect("it has a default");
-    let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
+    let output = Output::of(matches);
     let deep = matches.get_flag("deep");
     let answer = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
     let Checked { files, problems } = serde_json::from_value(answer).context("parse the response")?;
     if problems.is_empty() {
-        print_line(format_args!("{files} data files, nothing to repair"))?;
+        output
+            .result(&json!({"files": files, "problems": []}), format_args!("{files} data files, nothing to repair"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    print_line(table(&problems))?;
+    output.note(table(&problems))?;
     let lost: Vec<&Finding> =
         problems.iter().map(|problem| &problem.finding).filter(|one| one.kind.is_loss()).collect();
     let samples: u64 = lost.iter().map(|finding| finding.samples).sum();
-    print_line(format_args!(
+    output.note(format_args!(
         "{} indexes will be made anew; {} data files with {samples} samples will be taken out of the list for good",
         problems.len() - lost.len(),
         lost.len()
     ))?;
-    if !matches.get_flag("yes") && !confirmed()? {
-        eprint_line("nothing was changed");
+    if !matches.get_flag("yes") && !confirmed(output)? {
+        output.failure("nothing was changed")?;
         return Ok(ExitCode::FAILURE);
     }
-    let mut left = 0;
-    for Problem { tenant, partition, finding } in problems {
+    let (mut left, mut results) = (0, Vec::new());
+    for problem in problems {
+        let mut result = json!(problem);
+        let Problem { tenant, partition, finding } = problem;
         let form = [("tenant", tenant), ("partition", partition.to_string()), ("key", finding.key.clone())];
-        let done = match client.post("admin/store/repair", &form).await {
+        let repaired = client.post("admin/store/repair", &form).await;
+        result["repaired"] = repaired.is_ok().into();
+        let done = match repaired {
             Ok(answer) => text(&answer["data"]["done"]),
             Err(error) => {
                 left += 1;
                 format!("not repaired: {error}")
             }
         };
-        print_line(format_args!("{}: {done}", finding.key))?;
+        output.note(format_args!("{}: {done}", finding.key))?;
+        result["message"] = done.into();
+        results.push(result);
+    }
+    if output.is_json() {
+        print_line(format_args!("{:#}", json!({"files": files, "problems": results})))?;
     }
     Ok(ExitCode::from(u8::from(left > 0)))
 }
@@ -96,11 +101,15 @@ fn text(done: &Value) -> String {
     }
 }
 
-fn confirmed() -> anyhow::Result<bool> {
+fn confirmed(output: Output) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         bail!("cannot ask for confirmation because standard input is not a terminal: pass --yes to proceed");
     }
-    print_text("Go on? [y/N] ")?;
+    if output.is_json() {
+        eprint_line(PROMPT);
+    } else {
+        print_text(PROMPT)?;
+    }
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))

@@ -12,7 +12,8 @@ use pharos_fs::{Disk, read_text};
 use pharos_model::duration;
 use serde_json::Value;
 
-use super::super::client::{Client, ClientError, config_file_arg};
+use super::super::client::{Client, ClientError, connection_args};
+use super::super::output::{self, Output};
 use super::super::table::{bytes, plain, right, shown, time};
 use super::super::{eprint_line, print_line};
 
@@ -24,6 +25,7 @@ const REPORT_MAX: Duration = Duration::from_secs(20);
 pub(crate) fn command() -> Command {
     Command::new("retention")
         .about("Show the retention rules and the data that they would delete now")
+        .after_help("The node must run with --web.enable-admin-api.")
         .arg(
             Arg::new("file")
                 .value_name("FILE")
@@ -36,26 +38,18 @@ pub(crate) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Has no effect, because this command never changes anything. To apply rules, run `pharos cluster config push retention.yml FILE`."),
         )
-        .arg(
-            Arg::new("url")
-                .long("url")
-                .value_name("URL")
-                .default_value("http://localhost:9090")
-                .help("URL of any node of the cluster that runs with --web.enable-admin-api."),
-        )
-        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON."))
-        .arg(config_file_arg())
+        .arg(output::json_switch())
+        .args(connection_args())
 }
 
 pub(crate) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let url = matches.get_one::<String>("url").expect("it has a default");
-    let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
     let read = |file: &PathBuf| read_text(&Disk, Path::new(file)).with_context(|| format!("read {}", file.display()));
     let rules = matches.get_one::<PathBuf>("file").map(read).transpose()?;
     let form: Vec<_> = rules.into_iter().map(|rules| ("rules", rules)).collect();
     let answer = client.post("status/retention", &form).await?;
     let data = &answer["data"];
-    if matches.get_flag("json") {
+    if Output::of(matches).is_json() {
         print_line(serde_json::to_string_pretty(data)?)?;
     } else {
         print_line(table(data["rules"].as_array().map_or(&[], Vec::as_slice)))?;

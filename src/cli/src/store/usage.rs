@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_storage::inspect::{Usage, usage_by_label};
 use serde_json::{Value, json};
 
+use super::super::output::Output;
 use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown};
 use super::opened::OpenedStore;
@@ -34,7 +35,7 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
         of_file.into_iter().for_each(|(value, usage)| *values.entry(value).or_default() += usage);
     }
     let (tenants, values) = (largest_first(tenants), largest_first(values));
-    if matches.get_flag("json") {
+    if Output::of(matches).is_json() {
         let values = as_json("value", &values[..limit.min(values.len())]);
         let usage = json!({"tenants": as_json("tenant", &tenants), "label": label, "values": values});
         print_line(serde_json::to_string_pretty(&usage)?)?;

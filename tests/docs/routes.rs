@@ -20,8 +20,8 @@ fn of_chain(prefix: &str, source: &str) -> Vec<String> {
     route
         .captures_iter(source)
         .map(|found| {
-            let answered = method.captures_iter(&found[2]).filter(|method| !method[2].ends_with("only_post"));
-            row(&answered.map(|method| method[1].to_uppercase()).collect(), &format!("{prefix}{}", &found[1]))
+            let served = method.captures_iter(&found[2]).filter(|method| !method[2].ends_with("only_post"));
+            row(&served.map(|method| method[1].to_uppercase()).collect(), &format!("{prefix}{}", &found[1]))
         })
         .collect()
 }

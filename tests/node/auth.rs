@@ -207,21 +207,21 @@ fn roles_apply_below_a_route_prefix() {
 #[test]
 fn without_the_admin_api_a_tenant_reaches_only_its_own_queries() {
     let node = Node::start(NO_SCRAPES, &[]);
-    let ask = |tenant: &str, request: &str| {
+    let send_as = |tenant: &str, request: &str| {
         send(&format!("{request} HTTP/1.1"), &node.address, &[("x-scope-orgid", tenant)], b"").unwrap()
     };
     let listed = |tenant: &str, list: &str| {
-        serde_json::from_str::<Value>(&ask(tenant, &format!("GET /api/v1/status/{list}")).1).unwrap()["data"].take()
+        serde_json::from_str::<Value>(&send_as(tenant, &format!("GET /api/v1/status/{list}")).1).unwrap()["data"].take()
     };
     let long = "GET /api/v1/query_range?query=stddev_over_time(vector(time())[6h:1s])&start=0&end=10900&step=1";
     std::thread::scope(|scope| {
-        let running = scope.spawn(|| ask("a", long));
+        let running = scope.spawn(|| send_as("a", long));
         let is_slow = || listed("a", "active_queries")[0]["duration"].as_str().is_some_and(|it| !it.starts_with("0."));
         eventually("the query has run for a second", is_slow);
         let id = listed("a", "active_queries")[0]["id"].take();
         let cancel = format!("POST /api/v1/status/active_queries/cancel?id={}", id.as_str().unwrap());
-        assert_eq!((listed("b", "active_queries"), ask("b", &cancel).0), (json!([]), 404));
-        assert_eq!((ask("a", &cancel).0, running.join().unwrap().0), (200, 499));
+        assert_eq!((listed("b", "active_queries"), send_as("b", &cancel).0), (json!([]), 404));
+        assert_eq!((send_as("a", &cancel).0, running.join().unwrap().0), (200, 499));
         assert_eq!((&listed("a", "slow_queries")[0]["id"], listed("b", "slow_queries")), (&id, json!([])));
     });
 }

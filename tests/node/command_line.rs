@@ -183,8 +183,8 @@ fn check_web_config_reads_the_certificates_too() {
         (output.status.code(), text(&output.stdout))
     };
     assert_eq!(checked("basic_auth_users: {}\n"), (Some(0), format!("{} SUCCESS\n", file.display())));
-    let (code, said) = checked("tls_server_config: {cert_file: c.pem, key_file: k.pem}\n");
-    assert!(code == Some(1) && said.contains("FAILED") && said.contains("c.pem"), "{said}");
+    let (code, printed) = checked("tls_server_config: {cert_file: c.pem, key_file: k.pem}\n");
+    assert!(code == Some(1) && printed.contains("FAILED") && printed.contains("c.pem"), "{printed}");
 }
 
 #[test]
@@ -225,8 +225,8 @@ fn query_prints_a_table_or_json() {
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     assert!(text(&output.stdout).contains("up{job=\"x\"}"), "{}", text(&output.stdout));
     let output = run(&["query", "instant", &node.address, "up", "-o", "json"]);
-    let answer: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(answer["result"][0]["value"][1], "1");
+    let response: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(response["result"][0]["value"][1], "1");
     let output = run(&["query", "range", &node.url(""), "up", "--step=1m"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let output = run(&["query", "instant", &node.url(""), "up{"]);
@@ -294,10 +294,11 @@ fn a_changed_configuration_is_reloaded_where_that_is_asked_for() {
 #[test]
 fn a_server_is_asked_whether_it_works() {
     let node = Node::start(NO_SCRAPES, &[]);
-    for (command, answer) in [("healthy", "Prometheus Server is Healthy."), ("ready", "Prometheus Server is Ready.")] {
+    for (command, response) in [("healthy", "Prometheus Server is Healthy."), ("ready", "Prometheus Server is Ready.")]
+    {
         let output = run(&["check", command, &format!("--url=http://{}", node.address)]);
         assert!(output.status.success(), "{}", text(&output.stderr));
-        assert_eq!(text(&output.stderr), format!("  SUCCESS: {answer}\n"));
+        assert_eq!(text(&output.stderr), format!("  SUCCESS: {response}\n"));
         // Nothing listens on this port.
         let output = run(&["check", command, "--url=127.0.0.1:1"]);
         assert_eq!(output.status.code(), Some(1));

@@ -48,16 +48,16 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     // The command line reads credentials from a file, and the node rereads its own file.
     let client = folder.path().join("client.yml");
     std::fs::write(&client, "basic_auth: {username: ann, password: one}\n").unwrap();
-    assert_eq!(ask(&node.url(""), "a", &client), Ok("a 1".to_owned()));
+    assert_eq!(query(&node.url(""), "a", &client), Ok("a 1".to_owned()));
     std::fs::write(&client, "basic_auth: {username: ann, password: two}\n").unwrap();
-    let refused = ask(&node.url(""), "a", &client).unwrap_err();
+    let refused = query(&node.url(""), "a", &client).unwrap_err();
     assert!(refused.contains("401 Unauthorized: pass --http.config.file=FILE"), "{refused}");
     std::fs::write(&web, "").unwrap();
     assert_eq!(node.number("a", None), Some(1.0));
 }
 
 /// Returns the output of `pharos query instant` with whitespace collapsed, or its errors.
-fn ask(url: &str, expr: &str, client: &Path) -> Result<String, String> {
+fn query(url: &str, expr: &str, client: &Path) -> Result<String, String> {
     let file = format!("--http.config.file={}", client.display());
     let output = binary().args(["query", "instant", &file, url, expr]).output().unwrap();
     let printed = String::from_utf8(output.stdout).unwrap();
@@ -106,14 +106,14 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
     let node =
         Node::launch_in(folder, NO_SCRAPES, &[&format!("--web.config.file={}", folder.join("web.yml").display())]);
     let url = format!("https://{}", node.address);
-    let asked_as = |client: &str, ca: &str| {
+    let request_as = |client: &str, ca: &str| {
         let file = folder.join("client.yml");
         let tls = format!("tls_config: {{ca_file: {ca}, cert_file: {client}.pem, key_file: {client}.key}}\n");
         std::fs::write(&file, tls).unwrap();
-        ask(&url, "vector(7)", &file)
+        query(&url, "vector(7)", &file)
     };
-    eventually("a client with a certificate is answered", || asked_as("client", "ca.pem") == Ok("{} 7".to_owned()));
-    let refused = asked_as("stranger", "ca.pem").unwrap_err();
+    eventually("a client with a certificate is answered", || request_as("client", "ca.pem") == Ok("{} 7".to_owned()));
+    let refused = request_as("stranger", "ca.pem").unwrap_err();
     // With TLS 1.3, the client learns of the rejection either while it writes its request or while it waits for the
     // response.
     assert!(["alert", "reset", "closed", "Broken pipe"].iter().any(|text| refused.contains(text)), "{refused}");
@@ -121,8 +121,8 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
     assert_eq!((status, text.trim()), (400, "Client sent an HTTP request to an HTTPS server."));
 
     stranger.issue(folder, "server");
-    assert!(asked_as("client", "ca.pem").is_err());
-    assert_eq!(asked_as("client", "other-ca.pem"), Ok("{} 7".to_owned()));
+    assert!(request_as("client", "ca.pem").is_err());
+    assert_eq!(request_as("client", "other-ca.pem"), Ok("{} 7".to_owned()));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn only_a_verified_certificate_is_an_identity() {
     let url = format!("https://{}", node.address);
     let asked_with = |certificate: &str| {
         std::fs::write(&client, format!("tls_config: {{ca_file: ca.pem, {certificate}}}")).unwrap();
-        ask(&url, "vector(7)", &client)
+        query(&url, "vector(7)", &client)
     };
     eventually("the node is ready", || asked_with("").is_ok());
     let grants = "[{roles: [operator]}, {roles: [read], tenants: [a]}]";
@@ -177,7 +177,7 @@ fn pages_work_over_tls_with_a_password_below_a_prefix() {
     let config_file = format!("--web.config.file={}", folder.join("web.yml").display());
     let node = Node::launch_in(folder, NO_SCRAPES, &[&config_file, "--web.external-url=https://127.0.0.1/prom/"]);
     let url = format!("https://{}/prom", node.address);
-    eventually("it is ready", || ask(&url, "vector(7)", &client) == Ok("{} 7".to_owned()));
+    eventually("it is ready", || query(&url, "vector(7)", &client) == Ok("{} 7".to_owned()));
 
     let with_password = format!("https://ann:one@{}/prom", node.address);
     let table = rendered(&format!("{with_password}/query?expr=vector(7)"));

@@ -91,8 +91,8 @@ fn a_form_may_come_in_parts() {
     let node = Node::start(NO_SCRAPES, &[]);
     let body = "--x\r\ncontent-disposition: form-data; name=\"query\"\r\n\r\n1 + 1\r\n--x--\r\n";
     let headers = [("content-type", "multipart/form-data; boundary=x")];
-    let (status, answer) = node.post("/api/v1/query", &headers, body.as_bytes());
-    assert!(status == 200 && answer.contains("\"2\""), "{status} {answer}");
+    let (status, response) = node.post("/api/v1/query", &headers, body.as_bytes());
+    assert!(status == 200 && response.contains("\"2\""), "{status} {response}");
 }
 
 #[test]
@@ -100,8 +100,12 @@ fn an_answer_that_is_empty_because_of_its_tenant_says_so() {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.write(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]).0, 204);
     for path in ["query?query=a", "query_exemplars?query=a", "labels", "series?match[]=a"] {
-        let ask = |tenant: &str| node.post(&format!("/api/v1/{path}"), &[("x-scope-orgid", tenant)], b"").1;
-        assert!(ask("other").contains("tenant \\\"other\\\" has no current series"), "{path}: {}", ask("other"));
-        assert!(!ask("").contains("infos"), "{path}: {}", ask(""));
+        let request = |tenant: &str| node.post(&format!("/api/v1/{path}"), &[("x-scope-orgid", tenant)], b"").1;
+        assert!(
+            request("other").contains("tenant \\\"other\\\" has no current series"),
+            "{path}: {}",
+            request("other")
+        );
+        assert!(!request("").contains("infos"), "{path}: {}", request(""));
     }
 }

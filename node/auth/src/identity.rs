@@ -128,21 +128,21 @@ impl Identity {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 
-    /// Checks a request whose header names the tenants `asked`, which are sorted and distinct.
-    pub fn access(&self, requirement: Requirement, mut asked: Vec<TenantId>) -> Result<Access, Refusal> {
+    /// Checks a request whose header names the tenants `requested`, which are sorted and distinct.
+    pub fn access(&self, requirement: Requirement, mut requested: Vec<TenantId>) -> Result<Access, Refusal> {
         if matches!(requirement, Requirement::Tenants | Requirement::Scoped) {
-            return self.scope(requirement, asked).map(Access::Scope);
+            return self.scope(requirement, requested).map(Access::Scope);
         }
-        match self.authorize(requirement, asked.pop())? {
+        match self.authorize(requirement, requested.pop())? {
             None => Ok(Access::NoTenant),
-            Some(tenant) if asked.is_empty() => Ok(Access::Tenant(tenant)),
+            Some(tenant) if requested.is_empty() => Ok(Access::Tenant(tenant)),
             Some(_) => Err(Refusal::InvalidTenant("X-Scope-OrgID: this route serves one tenant at a time".to_owned())),
         }
     }
 
-    fn scope(&self, requirement: Requirement, mut asked: Vec<TenantId>) -> Result<ReadScope, Refusal> {
-        if asked.is_empty() {
-            asked.push(self.default_tenant(Role::Read)?);
+    fn scope(&self, requirement: Requirement, mut requested: Vec<TenantId>) -> Result<ReadScope, Refusal> {
+        if requested.is_empty() {
+            requested.push(self.default_tenant(Role::Read)?);
         }
         let part = |tenant: TenantId| match self.matchers(Role::Read, &tenant) {
             Some(matchers) if requirement == Requirement::Scoped => {
@@ -150,27 +150,33 @@ impl Identity {
             }
             _ => self.check(Role::Read, tenant).map(TenantScope::from),
         };
-        let parts = asked.into_iter().map(part).collect::<Result<_, _>>()?;
+        let parts = requested.into_iter().map(part).collect::<Result<_, _>>()?;
         Ok(ReadScope::new(parts).expect("the tenants have been validated"))
     }
 
-    /// Checks a request whose header names the tenant `asked`, if any. Returns the tenant that the request is for.
-    pub fn authorize(&self, requirement: Requirement, asked: Option<TenantId>) -> Result<Option<TenantId>, Refusal> {
+    /// Checks a request whose header names the tenant `requested`, if any. Returns the tenant that the request is for.
+    pub fn authorize(
+        &self,
+        requirement: Requirement,
+        requested: Option<TenantId>,
+    ) -> Result<Option<TenantId>, Refusal> {
         let (role, tenant) = match requirement {
             Requirement::Nothing | Requirement::Identity => return Ok(None),
             Requirement::Operator | Requirement::Metrics | Requirement::TenantOrOperator(_) if self.is_operator() => {
                 return Ok(None);
             }
             Requirement::Operator | Requirement::Metrics => return Err(Refusal::NoRole(Role::Operator)),
-            Requirement::Anonymous(_) if asked.as_ref().is_some_and(|asked| *asked != TenantId::anonymous()) => {
+            Requirement::Anonymous(_)
+                if requested.as_ref().is_some_and(|requested| *requested != TenantId::anonymous()) =>
+            {
                 return Err(Refusal::OnlyAnonymous);
             }
             Requirement::Anonymous(role) => (role, TenantId::anonymous()),
             Requirement::Tenants | Requirement::Scoped => {
-                return self.authorize(Requirement::Tenant(Role::Read), asked);
+                return self.authorize(Requirement::Tenant(Role::Read), requested);
             }
             Requirement::Tenant(role) | Requirement::TenantOrOperator(role) => {
-                (role, asked.map_or_else(|| self.default_tenant(role), Ok)?)
+                (role, requested.map_or_else(|| self.default_tenant(role), Ok)?)
             }
         };
         self.check(role, tenant).map(Some)

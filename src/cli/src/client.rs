@@ -15,7 +15,7 @@ use serde_json::Value;
 pub(crate) use self::arguments::{
     CONFIG_FILE, TOKEN_FILE, URL, URL_DEFAULT, connection_args, credential_args, operand_args, url, url_and_operand,
 };
-pub(crate) use self::transport::{NoAnswer, Transport};
+pub(crate) use self::transport::{NoResponse, Transport};
 
 /// A client for one server.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct Client {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
     #[error("cannot reach {url}")]
-    Unreachable { url: String, source: NoAnswer },
+    Unreachable { url: String, source: NoResponse },
     #[error(
         "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a user and password in basic_auth, as in a scrape job, or --{TOKEN_FILE}=FILE with a token"
     )]
@@ -96,8 +96,8 @@ impl Client {
             StatusCode::OK => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ClientError::Unauthorized { url }),
             status => {
-                let answer = open_envelope(url, status, response.text().await.unwrap_or_default())?;
-                Err(ClientError::Refused { status, kind: status.to_string(), text: answer.to_string() })
+                let body = open_envelope(url, status, response.text().await.unwrap_or_default())?;
+                Err(ClientError::Refused { status, kind: status.to_string(), text: body.to_string() })
             }
         }
     }
@@ -119,7 +119,7 @@ impl Client {
         let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
         let (status, text) = self.exchange(method, &url, None, Bytes::new()).await?;
         match serde_json::from_str(if text.is_empty() { "null" } else { &text }) {
-            Ok(answer) if status.is_success() => Ok(answer),
+            Ok(response) if status.is_success() => Ok(response),
             _ => open_envelope(url, status, text),
         }
     }
@@ -150,12 +150,12 @@ impl Client {
         content_type: Option<&'static str>,
         body: Bytes,
     ) -> Result<(StatusCode, String), ClientError> {
-        let answer = self.http.exchange(method, url, self.headers(content_type), body);
-        let answer = match self.timeout {
-            Some(limit) => tokio::time::timeout(limit, answer).await.unwrap_or(Err(NoAnswer::Late(limit))),
-            None => answer.await,
+        let response = self.http.exchange(method, url, self.headers(content_type), body);
+        let response = match self.timeout {
+            Some(limit) => tokio::time::timeout(limit, response).await.unwrap_or(Err(NoResponse::Late(limit))),
+            None => response.await,
         };
-        let (status, text) = answer.map_err(|source| ClientError::Unreachable { url: url.to_owned(), source })?;
+        let (status, text) = response.map_err(|source| ClientError::Unreachable { url: url.to_owned(), source })?;
         if status == StatusCode::UNAUTHORIZED {
             return Err(ClientError::Unauthorized { url: url.to_owned() });
         }
@@ -165,14 +165,14 @@ impl Client {
 
 /// Returns a response of the API, or the error that it reports.
 fn open_envelope(url: String, status: StatusCode, text: String) -> Result<Value, ClientError> {
-    let Ok(answer) = serde_json::from_str::<Value>(&text) else {
+    let Ok(response) = serde_json::from_str::<Value>(&text) else {
         return Err(ClientError::NotJson { url, status, text });
     };
-    if answer["status"] != "success" {
-        let word = |name: &str, default: &str| answer[name].as_str().unwrap_or(default).to_owned();
+    if response["status"] != "success" {
+        let word = |name: &str, default: &str| response[name].as_str().unwrap_or(default).to_owned();
         return Err(ClientError::Refused { status, kind: word("errorType", "error"), text: word("error", &text) });
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns the base URL of a server without a trailing slash. A bare address such as `localhost:9090` gets the scheme

@@ -31,7 +31,7 @@ use super::{duration, print_line};
 use progress::Wait;
 
 /// Timeout of one request. It is longer than the metadata group's own timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn command() -> Command {
     let node = || {
@@ -129,7 +129,7 @@ pub(crate) fn command() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
-    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         match command {
@@ -230,9 +230,10 @@ async fn change(client: &Client, what: &str, matches: &ArgMatches) -> anyhow::Re
     if what == "remove" {
         form.push(("force", matches.get_flag("force").to_string()));
     }
-    let answer = client.post(&format!("admin/cluster/{what}"), &form).await?;
-    let node = serde_json::from_value(answer["data"]["node"].clone()).context("the response does not name the node")?;
-    Ok(Changed { node, revision: answer["data"]["revision"].as_u64().unwrap_or_default() })
+    let response = client.post(&format!("admin/cluster/{what}"), &form).await?;
+    let node =
+        serde_json::from_value(response["data"]["node"].clone()).context("the response does not name the node")?;
+    Ok(Changed { node, revision: response["data"]["revision"].as_u64().unwrap_or_default() })
 }
 
 async fn wait(

@@ -27,7 +27,7 @@ use source::BlockSource;
 use transfer::{BlockOutcome, Transfer, TransferError};
 
 /// Timeout of one request. It is longer than the node's own timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(360);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(360);
 
 pub(crate) fn command() -> Command {
     Command::new("import")
@@ -87,7 +87,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
     let tenant = matches.get_one::<String>("tenant").cloned();
     let id = tenant.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
-    let client = Client::new(matches)?.with_tenant(tenant)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_tenant(tenant)?.with_timeout(REQUEST_TIMEOUT);
     let newest_ms = blocks.iter().map(|block| block.meta.max_time - 1).max().unwrap_or(TimestampMs::MIN);
     runtime.block_on(import(&blocks, Transfer::new(source, client, id, newest_ms), failed, output))
 }

@@ -97,18 +97,18 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "explain"
         }
     };
-    let answer = ask(url, matches, path, &form)?;
+    let response = send(url, matches, path, &form)?;
     for word in ["warnings", "infos"] {
-        for note in answer[word].as_array().into_iter().flatten() {
+        for note in response[word].as_array().into_iter().flatten() {
             eprint_line(format_args!("{}: {}", word.trim_end_matches('s'), note.as_str().unwrap_or_default()));
         }
     }
     if Output::of(matches).is_json() {
-        print_line(serde_json::to_string_pretty(&answer["data"])?)?;
+        print_line(serde_json::to_string_pretty(&response["data"])?)?;
     } else if kind == "explain" {
-        print_line(explain::table(&answer["data"]))?;
+        print_line(explain::table(&response["data"]))?;
     } else {
-        print_line(table(&answer["data"]))?;
+        print_line(table(&response["data"]))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -138,7 +138,7 @@ fn seconds(name: &str, text: &str) -> anyhow::Result<f64> {
     Ok(time.timestamp_millis() as f64 / 1000.0)
 }
 
-fn ask(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
+fn send(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
     let client = Client::at(url, matches)?.with_tenant(text(matches, "tenant"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     Ok(runtime.block_on(client.post(path, form))?)

@@ -63,16 +63,16 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_table(answer: &Value) -> io::Result<()> {
-    let columns = items(&answer["data"]["columns"]);
+fn print_table(response: &Value) -> io::Result<()> {
+    let columns = items(&response["data"]["columns"]);
     let mut shown = table::plain(&columns.iter().filter_map(|column| column["name"].as_str()).collect::<Vec<_>>());
     let numbers = (0..columns.len()).filter(|at| matches!(columns[*at]["type"].as_str(), Some("double" | "integer")));
     table::right(&mut shown, &numbers.collect::<Vec<_>>());
-    for row in items(&answer["data"]["rows"]) {
+    for row in items(&response["data"]["rows"]) {
         shown.add_row(items(row).iter().map(cell).collect::<Vec<_>>());
     }
     print_line(table::shown(&shown))?;
-    items(&answer["warnings"]).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
+    items(&response["warnings"]).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
     Ok(())
 }
 

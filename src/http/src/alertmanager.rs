@@ -2,11 +2,11 @@
 //! Alertmanager, except for `silences/import`.
 
 mod alerts;
-mod answer;
 mod body;
 mod choice;
 mod go_json;
 mod import;
+mod response;
 mod silences;
 mod status;
 mod time;
@@ -25,7 +25,7 @@ use pharos_node::App;
 use crate::alerting_tenant::AlertingTenant;
 use crate::route_table::{Mount, RouteTable, by_method};
 use crate::{HttpState, metrics};
-use answer::Rejection;
+use response::Rejection;
 
 /// Returns the routes below `/api/v2`.
 pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
@@ -45,7 +45,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
     ];
     let mut table = RouteTable::default();
     for (path, allowed, permission, methods) in routes {
-        let methods = methods.fallback(move |method: Method| async move { answer::wrong_method(&method, allowed) });
+        let methods = methods.fallback(move |method: Method| async move { response::wrong_method(&method, allowed) });
         // Clients also send paths with a trailing slash.
         table = table.route(path, permission, methods.clone()).route(&format!("{path}/"), permission, methods);
     }
@@ -55,7 +55,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         })
         // This is a wildcard route, because below a route prefix the server's own fallback would win over a fallback
         // here.
-        .route("/{*path}", unknown_path, any(answer::unknown_path))
+        .route("/{*path}", unknown_path, any(response::unknown_path))
         .layered(|router| router.layer(middleware::from_fn_with_state(state.clone(), guard)))
 }
 

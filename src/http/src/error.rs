@@ -283,12 +283,14 @@ mod tests {
         let elsewhere = ReadError::Elsewhere { partition: PartitionId(3), reason: "nobody leads it".to_owned() };
         for error in [elsewhere, ReadError::ObjectStore("timeout".to_owned()), ReadError::Stopped("it ends".to_owned())]
         {
-            let answers = [ApiError::from(error.clone()), ApiError::from(QueryError::from(error))];
-            assert!(answers.iter().all(|answer| answer.status() == 503 && answer.retry_after == Some(RETRY_AFTER)));
+            let responses = [ApiError::from(error.clone()), ApiError::from(QueryError::from(error))];
+            assert!(
+                responses.iter().all(|response| response.status() == 503 && response.retry_after == Some(RETRY_AFTER))
+            );
         }
         let damaged = ReadError::DataFile { file: "a".to_owned(), reason: "checksum".to_owned() };
-        let answer = ApiError::from(QueryError::from(damaged));
-        assert_eq!((answer.status().as_u16(), answer.retry_after), (500, None));
+        let response = ApiError::from(QueryError::from(damaged));
+        assert_eq!((response.status().as_u16(), response.retry_after), (500, None));
     }
 
     #[test]

@@ -45,13 +45,16 @@ async fn exposed(
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.
     let range = TimeRange::new(now_ms - app.flags.query_lookback.as_millis() as i64 + 1, now_ms);
-    let (found, memory) = look_up(app, scope.first(), |memory| {
-        let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
-        let asked = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
-        async move { if asked.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(asked).await } }
-    })
-    .await?;
-    let names = Names::asked_for(headers);
+    let (found, memory) =
+        look_up(app, scope.first(), |memory| {
+            let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
+            let requested = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
+            async move {
+                if requested.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(requested).await }
+            }
+        })
+        .await?;
+    let names = Names::requested_in(headers);
     let (mut response, content_type) = if protobuf::is_preferred(headers) {
         (protobuf::exposition(found, &app.external_labels(), names).into_response(), protobuf::content_type(names))
     } else {
@@ -72,7 +75,7 @@ enum Names {
 
 impl Names {
     /// Returns the escaping that the `Accept` header requests. A scraper must opt in to UTF-8 names.
-    fn asked_for(headers: &HeaderMap) -> Self {
+    fn requested_in(headers: &HeaderMap) -> Self {
         let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let mut parameters = accepted.flat_map(|value| value.split([',', ';'])).map(str::trim);
         if parameters.any(|parameter| parameter == "escaping=allow-utf-8") { Self::Utf8 } else { Self::Underscores }
@@ -232,7 +235,7 @@ mod tests {
         let found = BTreeMap::from([(labels, Newest { ts: 1, value: NewestValue::Float(1.0) })]);
         let written = |accept: &'static str| {
             let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
-            exposition(found.clone(), &LabelSet::default(), Names::asked_for(&headers))
+            exposition(found.clone(), &LabelSet::default(), Names::requested_in(&headers))
         };
         assert_eq!(
             written("text/plain;version=0.0.4;q=0.5, */*;q=0.1"),

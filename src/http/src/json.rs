@@ -15,7 +15,7 @@ use pharos_node::json::{StatsDetail, write_comma, write_list, write_stats, write
 use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
 
 use self::histogram::write_histogram;
-pub(crate) use self::list::{List, list_answer};
+pub(crate) use self::list::{List, list_response};
 use self::samples::{SampleWriter, write_sample};
 
 /// Maximum number of warnings, and of infos, in a response.
@@ -29,7 +29,7 @@ const SPARE_BYTES: usize = 1 << 10;
 
 /// Returns the response body of a successful query. A long body is serialized piece by piece while it is sent, so that
 /// it neither needs a second copy in memory nor occupies a thread for long.
-pub(crate) fn query_answer(outcome: QueryOutcome, stats: StatsDetail) -> Body {
+pub(crate) fn query_response(outcome: QueryOutcome, stats: StatsDetail) -> Body {
     let mut pieces = Pieces::new(outcome, stats);
     let first = pieces.next().expect("an answer has a beginning");
     if pieces.next == JsonCursor::Nothing {

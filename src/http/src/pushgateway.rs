@@ -104,8 +104,8 @@ async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Resp
 
 async fn groups(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
-    let answer = off_thread(move || json!({"status": "success", "data": as_json(&groups)}).to_string()).await;
-    Ok(([(header::CONTENT_TYPE, "application/json")], answer).into_response())
+    let response = off_thread(move || json!({"status": "success", "data": as_json(&groups)}).to_string()).await;
+    Ok(([(header::CONTENT_TYPE, "application/json")], response).into_response())
 }
 
 async fn wipe(State(app): State<Arc<App>>) -> Result<Response, Rejection> {

@@ -29,7 +29,7 @@ use super::guarded_body::until_sent;
 use super::patterns;
 use super::read_scope::Scope;
 use crate::HttpState;
-use request::{AnswerType, BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, Selection};
+use request::{BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, ResponseType, Selection};
 
 /// The reason why a read was rejected.
 enum Rejection {
@@ -82,13 +82,13 @@ pub(crate) async fn read(
         Err(error) => return error.into_plain(),
     };
     let turn = (state.reads.count(), state.reads.enter(scope.first()).await);
-    match answer(&state, scope, &headers, body).await {
+    match respond(&state, scope, &headers, body).await {
         Ok(response) => until_sent(response, turn),
         Err(rejection) => rejection.into_response(),
     }
 }
 
-async fn answer(
+async fn respond(
     HttpState { app, bodies, .. }: &HttpState,
     scope: ReadScope,
     headers: &HeaderMap,
@@ -106,9 +106,9 @@ async fn answer(
     for selection in request.queries {
         outcomes.push(select(app, &scope, read_path, selection).await?);
     }
-    match request.answer_type {
-        AnswerType::Samples => in_one_message(app, outcomes, &external),
-        AnswerType::Chunks => Ok(in_frames(app, outcomes, external)),
+    match request.response_type {
+        ResponseType::Samples => in_one_message(app, outcomes, &external),
+        ResponseType::Chunks => Ok(in_frames(app, outcomes, external)),
     }
 }
 
@@ -124,7 +124,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
         return Ok(Selected { series: Vec::new(), memory: Box::new(()) });
     }
     if only_labels {
-        let asked = |memory| IndexRequest {
+        let requested = |memory| IndexRequest {
             tenant: scope.first().clone(),
             matcher_sets: vec![matchers.clone()],
             range,
@@ -132,7 +132,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
             memory,
         };
         let (found, memory) =
-            look_up(app, scope.first(), |memory| app.node.scoped(scope).series(asked(memory))).await?;
+            look_up(app, scope.first(), |memory| app.node.scoped(scope).series(requested(memory))).await?;
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }

@@ -249,7 +249,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(60);
     /// The flow control window: the number of response bytes that the client accepts before it reads any.
     const WINDOW_BYTES: u32 = 1 << 10;
-    const ANSWER_BYTES: usize = 100 << 10;
+    const RESPONSE_BYTES: usize = 100 << 10;
 
     /// A guard that sets its flag when the response has been sent or abandoned.
     struct Memory(Arc<AtomicBool>);
@@ -262,15 +262,15 @@ mod tests {
 
     /// Sends a request from a client with a window of one kilobyte. Returns the response, and a flag that is set once
     /// the server has released the response's memory.
-    async fn asked(registry: &Registry) -> (http::Response<Incoming>, Arc<AtomicBool>) {
+    async fn send_request(registry: &Registry) -> (http::Response<Incoming>, Arc<AtomicBool>) {
         let is_free = Arc::new(AtomicBool::new(false));
-        let told = is_free.clone();
-        let answer = move || {
-            let memory = Memory(told.clone());
-            async move { until_sent(Response::new(Body::from(vec![0; ANSWER_BYTES])), memory) }
+        let shared = is_free.clone();
+        let respond = move || {
+            let memory = Memory(shared.clone());
+            async move { until_sent(Response::new(Body::from(vec![0; RESPONSE_BYTES])), memory) }
         };
         let gate = StartupService::new(tokio::sync::watch::Sender::default().subscribe());
-        gate.open(Router::new().route("/", get(answer)));
+        gate.open(Router::new().route("/", get(respond)));
         let (near, far) = tokio::io::duplex(1 << 20);
         let watch = SendTimeout::register(LIMIT, registry).unwrap().with(([127, 0, 0, 1], 1).into());
         let builder = builder(LIMIT, watch);
@@ -302,7 +302,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn over_http2_an_answer_of_which_nothing_is_taken_is_given_up() {
         let registry = Registry::new();
-        let (_response, is_free) = asked(&registry).await;
+        let (_response, is_free) = send_request(&registry).await;
         tokio::time::sleep(LIMIT / 2).await;
         assert!(!is_free.load(Ordering::Relaxed));
         tokio::time::sleep(LIMIT).await;
@@ -313,13 +313,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn over_http2_a_slow_client_gets_its_answer() {
         let registry = Registry::new();
-        let (mut response, is_free) = asked(&registry).await;
+        let (mut response, is_free) = send_request(&registry).await;
         let mut taken = 0;
         while let Some(frame) = response.body_mut().frame().await {
             taken += frame.unwrap().into_data().unwrap().len();
             tokio::time::sleep(LIMIT / 20).await;
         }
-        assert_eq!((taken, given_up(&registry)), (ANSWER_BYTES, 0.0));
+        assert_eq!((taken, given_up(&registry)), (RESPONSE_BYTES, 0.0));
         assert!(is_free.load(Ordering::Relaxed));
     }
 }

@@ -78,8 +78,8 @@ fn before_ready(path: &str, phase: &Phase) -> Response {
     } else if path.ends_with("/status/walreplay") {
         super::api::success(&json!({"min": 0, "max": 1, "current": 0}))
     } else {
-        let answer = (StatusCode::SERVICE_UNAVAILABLE, [(STOPPING, "false")], unavailable(phase));
-        with_retry_after(answer.into_response(), Some(RETRY_AFTER))
+        let response = (StatusCode::SERVICE_UNAVAILABLE, [(STOPPING, "false")], unavailable(phase));
+        with_retry_after(response.into_response(), Some(RETRY_AFTER))
     }
 }
 

@@ -73,12 +73,12 @@ impl Watch {
 }
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Watch {
-    fn execute(&self, answer: F) {
+    fn execute(&self, response: F) {
         let watch = self.clone();
         tokio::spawn(async move {
             let blocked_since = Arc::new(BlockedSince::default());
             tokio::select! {
-                () = BLOCKED_SINCE.scope(blocked_since.clone(), answer) => {}
+                () = BLOCKED_SINCE.scope(blocked_since.clone(), response) => {}
                 () = blocked_since.longer_than(watch.limit()) => watch.give_up(),
             }
         });

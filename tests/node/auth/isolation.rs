@@ -66,7 +66,7 @@ fn matching(patterns: &[&str]) -> Routes {
 }
 
 /// Sends all routes, and returns those that were not refused, and the text of all responses.
-fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
+fn served(send_route: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     let (mut served, mut text, now) = (Routes::new(), String::new(), now_ms() / 1000 + 1);
     let all = "%7B__name__%3D~%22marker.*%22%7D";
     // A deletion of series without `match[]`, and of a tenant with it, fails only after it has been authorized.
@@ -82,7 +82,7 @@ fn served(ask: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
         let mimir = if PER_TENANT.contains(&&*route) { path.clone() } else { below_mimir(&path) };
         let mut refusals = BTreeSet::new();
         for path in BTreeSet::from([path.replace(" /api/v1/", " /prometheus/api/v1/"), mimir, path]) {
-            let (status, body) = ask(&format!("{path}?{parameters}{selector}"));
+            let (status, body) = send_route(&format!("{path}?{parameters}{selector}"));
             let needs_one_tenant = status == 400 && body.contains("one tenant at a time");
             refusals.insert(status == 401 || needs_one_tenant || body.contains(r#""errorType":"forbidden""#));
             text += &body;

@@ -10,7 +10,7 @@ impl Tenants {
         let idle = write_request(&[(&[("__name__", "idle"), ("job", "j")], &[(self.now_ms - 29 * MINUTE_MS, 1.0)])]);
         self.send_write(node, "counted", &idle);
         self.write(node, "counted", (1..12).map(|target| (super::stored_labels(target), 0)));
-        let ask = |route: &str| read(node, &self.root, "counted", &format!("/api/v1/cardinality/{route}"));
+        let get = |route: &str| read(node, &self.root, "counted", &format!("/api/v1/cardinality/{route}"));
         let names = json!({
             "label_values_count_total": 18,
             "label_names_count": 6,
@@ -19,8 +19,8 @@ impl Tenants {
                 {"label_name": "__name__", "label_values_count": 2},
             ],
         });
-        assert_eq!(ask("label_names?limit=2"), names);
-        assert_eq!(ask("label_names?count_method=active")["label_values_count_total"], 17);
+        assert_eq!(get("label_names?limit=2"), names);
+        assert_eq!(get("label_names?count_method=active")["label_values_count_total"], 17);
         let values = json!({
             "series_count_total": 12,
             "labels": [{
@@ -30,10 +30,10 @@ impl Tenants {
                 "cardinality": [{"label_value": "blue", "series_count": 6}],
             }],
         });
-        assert_eq!(ask("label_values?label_names[]=team&label_names[]=missing&limit=1&selector=m"), values);
-        assert_eq!(ask("label_values?label_names[]=job&count_method=active")["series_count_total"], 11);
-        assert_eq!(ask("active_series?selector=m")["data"].as_array().map(Vec::len), Some(11));
-        assert_eq!(ask("active_series?selector=idle")["data"], json!([]));
+        assert_eq!(get("label_values?label_names[]=team&label_names[]=missing&limit=1&selector=m"), values);
+        assert_eq!(get("label_values?label_names[]=job&count_method=active")["series_count_total"], 11);
+        assert_eq!(get("active_series?selector=m")["data"].as_array().map(Vec::len), Some(11));
+        assert_eq!(get("active_series?selector=idle")["data"], json!([]));
     }
 }
 

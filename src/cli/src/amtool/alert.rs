@@ -77,8 +77,8 @@ pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Resu
 
 async fn query(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let filter = values::matcher_texts(matches, "matchers", session.grammar);
-    let asks_for_none = !STATES.iter().any(|(state, _)| matches.get_flag(state));
-    let is_shown = |state: &str| matches.get_flag(state) || (asks_for_none && state == "active");
+    let selects_no_state = !STATES.iter().any(|(state, _)| matches.get_flag(state));
+    let is_shown = |state: &str| matches.get_flag(state) || (selects_no_state && state == "active");
     let mut query: Vec<(&str, &str)> =
         STATES.iter().map(|(state, _)| (*state, if is_shown(state) { "true" } else { "false" })).collect();
     query.extend(values::one(matches, "receiver").map(|receiver| ("receiver", receiver)));

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::super::client::{self, CONFIG_FILE, NoAnswer, TOKEN_FILE, Transport};
+use super::super::client::{self, CONFIG_FILE, NoResponse, TOKEN_FILE, Transport};
 use super::model::{Alert, KnownSilence, PostableAlert, Status};
 
 #[derive(Debug)]
@@ -21,14 +21,14 @@ pub(super) struct Api {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {
     #[error("cannot reach {url}")]
-    Unreachable { url: String, source: NoAnswer },
+    Unreachable { url: String, source: NoResponse },
     #[error(
         "{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url, or a token with --{TOKEN_FILE}=FILE"
     )]
     Unauthorized { url: String },
-    /// The server rejected the request. `answer` starts with the HTTP status.
-    #[error("{method} {url}: {answer}")]
-    Refused { method: Method, url: String, status: StatusCode, answer: String },
+    /// The server rejected the request. `response` starts with the HTTP status.
+    #[error("{method} {url}: {response}")]
+    Refused { method: Method, url: String, status: StatusCode, response: String },
     #[error("{url} did not return a valid Alertmanager response")]
     Foreign { url: String, source: serde_json::Error },
 }
@@ -118,17 +118,17 @@ impl Api {
             }
             None => Bytes::new(),
         };
-        let answer = self.http.exchange(method.clone(), &url, headers, body).await;
-        match answer {
+        let response = self.http.exchange(method.clone(), &url, headers, body).await;
+        match response {
             Err(source) => Err(ApiError::Unreachable { url: shown, source }),
             Ok((status, text)) if status.is_success() => Ok((shown, text)),
             Ok((StatusCode::UNAUTHORIZED, _)) => Err(ApiError::Unauthorized { url: shown }),
             Ok((status, text)) => {
-                let answer = match reason(&text) {
+                let response = match reason(&text) {
                     reason if reason.is_empty() => status.to_string(),
                     reason => format!("{status}: {reason}"),
                 };
-                Err(ApiError::Refused { method, url: shown, status, answer })
+                Err(ApiError::Refused { method, url: shown, status, response })
             }
         }
     }

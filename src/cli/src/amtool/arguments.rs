@@ -29,7 +29,7 @@ pub(super) fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -
                 commands.push(subcommand);
                 begin = at + 1;
             }
-            (None, Some(default)) if !asks_for_help(&args[begin..]) => {
+            (None, Some(default)) if !requests_help(&args[begin..]) => {
                 args.insert(begin, default.into());
                 return args;
             }
@@ -73,7 +73,7 @@ fn takes_value(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::Set | ArgAction::Append)
 }
 
-fn asks_for_help(args: &[OsString]) -> bool {
+fn requests_help(args: &[OsString]) -> bool {
     args.iter().any(|arg| arg == "--help" || arg == "-h")
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clap::{ArgMatches, Command};
 use http::{HeaderMap, Method, StatusCode};
 
-use super::super::client::{NoAnswer, Transport, base, connection_args, url};
+use super::super::client::{NoResponse, Transport, base, connection_args, url};
 use super::super::eprint_line;
 use super::super::output::{self, Output};
 
@@ -25,11 +25,11 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> 
     let url = format!("{}/-/{name}", base(url(matches)));
     let http = Transport::new(matches)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(async {
-        let answer = http.exchange(Method::GET, &url, HeaderMap::new(), Bytes::new());
-        tokio::time::timeout(TIMEOUT, answer).await.unwrap_or(Err(NoAnswer::Late(TIMEOUT)))
+    let response = runtime.block_on(async {
+        let response = http.exchange(Method::GET, &url, HeaderMap::new(), Bytes::new());
+        tokio::time::timeout(TIMEOUT, response).await.unwrap_or(Err(NoResponse::Late(TIMEOUT)))
     });
-    let outcome = match answer {
+    let outcome = match response {
         Ok((StatusCode::OK, text)) => Ok(text.trim_end().to_owned()),
         Ok((status, text)) => Err(format!("{url} returned {status}: {}", text.trim_end())),
         Err(error) => Err(format!("{url}: {:#}", anyhow::Error::new(error))),

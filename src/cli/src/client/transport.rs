@@ -29,7 +29,7 @@ pub(crate) enum Transport {
 
 /// The reason why no response was received.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoAnswer {
+pub(crate) enum NoResponse {
     #[error(transparent)]
     Plain(#[from] reqwest::Error),
     #[error(transparent)]
@@ -65,9 +65,9 @@ impl Transport {
         url: &str,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<(StatusCode, String), NoAnswer> {
-        let answer = self.send(method, url, headers, body).await?;
-        Ok((answer.status(), answer.text().await?))
+    ) -> Result<(StatusCode, String), NoResponse> {
+        let response = self.send(method, url, headers, body).await?;
+        Ok((response.status(), response.text().await?))
     }
 
     /// Returns the response before its body has been read.
@@ -77,8 +77,8 @@ impl Transport {
         url: &str,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<reqwest::Response, NoAnswer> {
-        let url = reqwest::Url::parse(url).map_err(|error| NoAnswer::Url(error.to_string()))?;
+    ) -> Result<reqwest::Response, NoResponse> {
+        let url = reqwest::Url::parse(url).map_err(|error| NoResponse::Url(error.to_string()))?;
         Ok(match self {
             Self::Plain(http) => http.request(method, url).headers(headers).body(body).send().await?,
             Self::Configured(http) => http.send(method, &url, &headers, body).await?,

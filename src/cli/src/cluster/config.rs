@@ -109,12 +109,12 @@ async fn list(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
 }
 
 async fn get(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let answer = client.get(&path(matches, "", &["version"])).await?;
+    let response = client.get(&path(matches, "", &["version"])).await?;
     if Output::of(matches).is_json() {
-        print_line(format_args!("{:#}", answer["data"]))?;
+        print_line(format_args!("{:#}", response["data"]))?;
     } else {
         // Print the content verbatim, without an extra newline.
-        print_verbatim(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
+        print_verbatim(response["data"]["content"].as_str().context("the response does not contain the document")?)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -150,8 +150,8 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
     if name(matches) == RETENTION_DOCUMENT {
         report_deletions(client, &content).await;
     }
-    let answer = client.put(&format!("{}?expected={expected}", path(matches, "", &[])), content).await?;
-    written(client, &answer, matches).await
+    let response = client.put(&format!("{}?expected={expected}", path(matches, "", &[])), content).await?;
+    written(client, &response, matches).await
 }
 
 async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -166,17 +166,17 @@ async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
         report_deletions(client, old["data"]["content"].as_str().unwrap_or_default()).await;
     }
     let form = [("to", to.to_string()), ("expected", expected.to_string())];
-    let answer = client.post(&path(matches, "/rollback", &[]), &form).await?;
-    written(client, &answer, matches).await
+    let response = client.post(&path(matches, "/rollback", &[]), &form).await?;
+    written(client, &response, matches).await
 }
 
 /// Prints the version that was written and waits until the nodes apply it.
-async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    for warning in answer["warnings"].as_array().into_iter().flatten() {
+async fn written(client: &Client, response: &Value, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    for warning in response["warnings"].as_array().into_iter().flatten() {
         eprintln!("warning: {}", warning.as_str().unwrap_or_default());
     }
     let output = Output::of(matches);
-    let message = format!("document {} is at version {} now", name(matches), text(&answer["data"]["version"]));
+    let message = format!("document {} is at version {} now", name(matches), text(&response["data"]["version"]));
     // Nodes do not report whether they have applied other documents.
     if name(matches) != CONFIG_DOCUMENT {
         output.success(message)?;
@@ -197,8 +197,8 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
 }
 
 async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let answer = client.get(&path(matches, "/diff", &["from", "to"])).await?;
-    let data = &answer["data"];
+    let response = client.get(&path(matches, "/diff", &["from", "to"])).await?;
+    let data = &response["data"];
     let header = format!("--- {} version {}\n+++ {0} version {}", name(matches), data["from"], data["to"]);
     let lines = data["lines"].as_array().into_iter().flatten().map(|line| line.as_str().unwrap_or_default());
     let lines: Vec<&str> = [header.as_str()].into_iter().chain(lines).collect();
@@ -209,8 +209,8 @@ async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
 /// Returns the newest version of the document and its content, or `None` if the document does not exist.
 async fn current(client: &Client, matches: &ArgMatches) -> anyhow::Result<Option<(u64, String)>> {
     match client.get(&path(matches, "", &[])).await {
-        Ok(answer) => {
-            let (version, content) = (answer["data"]["version"].as_u64(), answer["data"]["content"].as_str());
+        Ok(response) => {
+            let (version, content) = (response["data"]["version"].as_u64(), response["data"]["content"].as_str());
             let (version, content) =
                 version.zip(content).context("the response lacks the version or content of the document")?;
             Ok(Some((version, content.to_owned())))
@@ -221,8 +221,8 @@ async fn current(client: &Client, matches: &ArgMatches) -> anyhow::Result<Option
 }
 
 async fn documents(client: &Client) -> anyhow::Result<Vec<Value>> {
-    let answer = client.get("config/documents").await?;
-    Ok(answer["data"]["documents"].as_array().cloned().unwrap_or_default())
+    let response = client.get("config/documents").await?;
+    Ok(response["data"]["documents"].as_array().cloned().unwrap_or_default())
 }
 
 fn content(matches: &ArgMatches) -> anyhow::Result<String> {

@@ -23,9 +23,9 @@ pub(crate) fn proceed(matches: &ArgMatches) -> anyhow::Result<bool> {
     }
     if !matches.get_flag("yes") {
         write!(io::stderr(), "\nThis cannot be undone. Type \"yes\" to continue: ")?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        if answer.trim() != "yes" {
+        let mut reply = String::new();
+        io::stdin().read_line(&mut reply)?;
+        if reply.trim() != "yes" {
             bail!("not confirmed, so nothing was changed. In a script, pass --yes");
         }
     }

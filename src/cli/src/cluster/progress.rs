@@ -74,8 +74,8 @@ impl Wait<'_> {
         let began = Instant::now();
         loop {
             match self.client.get("status/cluster").await {
-                Ok(mut answer) => {
-                    let status_json = answer["data"].take();
+                Ok(mut response) => {
+                    let status_json = response["data"].take();
                     let status = read(status_json.clone())?;
                     if status.revision >= self.revision {
                         match look(&status, &status_json) {

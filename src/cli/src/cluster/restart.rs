@@ -45,8 +45,8 @@ struct Restart {
 
 pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let output = Output::of(matches);
-    let asked: Vec<u16> = matches.get_many("partition").into_iter().flatten().copied().collect();
-    let planned = request(client, &asked, Some(("dry_run", "true".to_owned()))).await?.partitions;
+    let requested: Vec<u16> = matches.get_many("partition").into_iter().flatten().copied().collect();
+    let planned = request(client, &requested, Some(("dry_run", "true".to_owned()))).await?.partitions;
     if planned.is_empty() {
         output.success("no partition is lost")?;
         return Ok(ExitCode::SUCCESS);

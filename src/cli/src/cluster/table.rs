@@ -355,8 +355,8 @@ mod tests {
         };
         let text = show(&status, &[differs], false);
         assert!(text.contains("own file 00ff, NEWER VERSION REJECTED (see its log): 0000000000000001"), "{text}");
-        let said = "2 partitions: 1 ok, 1 degraded\n3 nodes, 1 silent\n1 moving; 2 replicas and 0 leaders not yet";
-        assert!(text.contains(said), "{text}");
+        let summary = "2 partitions: 1 ok, 1 degraded\n3 nodes, 1 silent\n1 moving; 2 replicas and 0 leaders not yet";
+        assert!(text.contains(summary), "{text}");
         assert!(text.contains("0000000000000003: its clock is 1d ahead"), "{text}");
         assert_eq!(text.matches("its clock").count(), 1, "{text}");
         assert!(text.contains("65s ago") && text.contains("NO"), "{text}");

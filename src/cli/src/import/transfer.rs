@@ -157,21 +157,21 @@ impl Transfer {
     async fn state(&self, name: &str, bytes: u64) -> Result<ImportState, ClientError> {
         let newest = self.newest_ms as f64 / 1000.0;
         let path = format!("import?block={name}&newest={newest}&bytes={bytes}");
-        let answer = retried(async || self.client.get(&path).await).await;
-        let mut answer = answer.map_err(|error| match error {
+        let response = retried(async || self.client.get(&path).await).await;
+        let mut response = response.map_err(|error| match error {
             ClientError::NotJson { status: http::StatusCode::NOT_FOUND, .. } => {
                 older_release("it has no /api/v1/import")
             }
             other => other,
         })?;
-        let data = answer["data"].take();
+        let data = response["data"].take();
         serde_json::from_value(data).map_err(older_release)
     }
 
     /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
     async fn send(&self, part: Bytes) -> Result<u64, ClientError> {
-        let answer: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
-        Ok(answer["data"]["samples"].as_u64().unwrap_or_default())
+        let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
+        Ok(response["data"]["samples"].as_u64().unwrap_or_default())
     }
 }
 
@@ -199,10 +199,10 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     tokio::task::spawn_blocking(work).await.expect("reading a block does not panic")
 }
 
-async fn retried<T>(ask: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, ClientError> {
+async fn retried<T>(send: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, ClientError> {
     let (began, mut pause) = (Instant::now(), PAUSE_MIN);
     loop {
-        match ask().await {
+        match send().await {
             Err(error) if error.is_transient() => {
                 let is_busy = matches!(error, ClientError::Refused { .. });
                 if began.elapsed() >= if is_busy { BUSY_MAX } else { SILENCE_MAX } {

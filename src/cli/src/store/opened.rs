@@ -59,18 +59,18 @@ impl OpenedStore {
         Ok(())
     }
 
-    fn is_asked_for(&self, tenant: &str) -> bool {
-        self.tenant.as_ref().is_none_or(|asked| asked.as_str() == tenant)
+    fn is_requested(&self, tenant: &str) -> bool {
+        self.tenant.as_ref().is_none_or(|requested| requested.as_str() == tenant)
     }
 
     /// Returns the manifests of the selected tenants.
     pub(super) fn manifests(&self) -> impl Iterator<Item = &Manifest> {
-        self.contents.manifests.iter().filter(|manifest| self.is_asked_for(&manifest.tenant))
+        self.contents.manifests.iter().filter(|manifest| self.is_requested(&manifest.tenant))
     }
 
     /// Returns the unreadable manifests of the selected tenants.
     pub(super) fn unreadable(&self) -> impl Iterator<Item = &UnreadableManifest> {
-        self.contents.unreadable.iter().filter(|lost| self.is_asked_for(&lost.tenant))
+        self.contents.unreadable.iter().filter(|lost| self.is_requested(&lost.tenant))
     }
 
     /// Returns the selected data files, including downsampled ones, sorted by tenant, time and partition.

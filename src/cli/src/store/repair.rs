@@ -17,7 +17,7 @@ use super::super::{eprint_line, print_line, print_text};
 use super::check::{Problem, table};
 
 /// Timeout of one request. It is long because the node may have to read all data.
-const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const PROMPT: &str = "Go on? [y/N] ";
 
 pub(super) fn command() -> Command {
@@ -44,11 +44,11 @@ struct Checked {
 }
 
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
     let output = Output::of(matches);
     let deep = matches.get_flag("deep");
-    let answer = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
-    let Checked { files, problems } = serde_json::from_value(answer).context("parse the response")?;
+    let response = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
+    let Checked { files, problems } = serde_json::from_value(response).context("parse the response")?;
     if problems.is_empty() {
         output
             .result(&json!({"files": files, "problems": []}), format_args!("{files} data files, nothing to repair"))?;
@@ -75,7 +75,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         let repaired = client.post("admin/store/repair", &form).await;
         result["repaired"] = repaired.is_ok().into();
         let done = match repaired {
-            Ok(answer) => text(&answer["data"]["done"]),
+            Ok(response) => text(&response["data"]["done"]),
             Err(error) => {
                 left += 1;
                 format!("not repaired: {error}")
@@ -110,7 +110,7 @@ fn confirmed(output: Output) -> anyhow::Result<bool> {
     } else {
         print_text(PROMPT)?;
     }
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    let mut reply = String::new();
+    std::io::stdin().lock().read_line(&mut reply)?;
+    Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
 }

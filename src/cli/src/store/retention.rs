@@ -18,7 +18,7 @@ use super::super::table::{bytes, plain, right, shown, time};
 use super::super::{eprint_line, print_line};
 
 /// Timeout of the request. It is long because the node may have to read the indexes of all files.
-const ANSWER_MAX: Duration = Duration::from_secs(600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a push waits for the preview.
 const REPORT_MAX: Duration = Duration::from_secs(20);
 
@@ -43,12 +43,12 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let client = Client::new(matches)?.with_timeout(ANSWER_MAX);
+    let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
     let read = |file: &PathBuf| read_text(&Disk, Path::new(file)).with_context(|| format!("read {}", file.display()));
     let rules = matches.get_one::<PathBuf>("file").map(read).transpose()?;
     let form: Vec<_> = rules.into_iter().map(|rules| ("rules", rules)).collect();
-    let answer = client.post("status/retention", &form).await?;
-    let data = &answer["data"];
+    let response = client.post("status/retention", &form).await?;
+    let data = &response["data"];
     if Output::of(matches).is_json() {
         print_line(serde_json::to_string_pretty(data)?)?;
     } else {
@@ -62,7 +62,7 @@ pub(crate) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 pub(crate) async fn report_deletions(client: &Client, text: &str) {
     let form = [("rules", text.to_owned())];
     let problem = match tokio::time::timeout(REPORT_MAX, client.post("status/retention", &form)).await {
-        Ok(Ok(answer)) => return eprint_line(table(answer["data"]["rules"].as_array().map_or(&[], Vec::as_slice))),
+        Ok(Ok(response)) => return eprint_line(table(response["data"]["rules"].as_array().map_or(&[], Vec::as_slice))),
         // The write that follows is rejected too, and reports the reason.
         Ok(Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. })) => return,
         Ok(Err(error)) => format!("{:#}", anyhow::Error::new(error)),

@@ -6,8 +6,8 @@ use pharos_model::labels::quote;
 use pharos_model::regex::{REQUEST_BYTES_MAX, with_budget};
 use serde::de::DeserializeOwned;
 
-use super::answer::Rejection;
 use super::go_json;
+use super::response::Rejection;
 use crate::body::{BodyReader, Buffered};
 
 const JSON: &str = "application/json";

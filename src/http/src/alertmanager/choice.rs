@@ -5,7 +5,7 @@ use pharos_alertmanager::matcher::{Grammar, matcher, parse_matcher};
 use pharos_model::{MatchOp, Matcher};
 
 use super::super::params::Params;
-use super::answer::Rejection;
+use super::response::Rejection;
 
 /// Parses the filter for alerts and groups. `muted` applies only to groups.
 pub(super) fn of_alerts(params: &Params, grammar: Grammar) -> Result<AlertFilter, Rejection> {

@@ -12,9 +12,9 @@ use pharos_node::AlertmanagerInstance;
 use serde::de::MapAccess;
 use tracing::info;
 
-use super::answer::{self, Rejection};
 use super::body;
 use super::go_json::{Object, deserialize_object};
+use super::response::{self, Rejection};
 use super::silences::PostableSilence;
 use super::time::Time;
 use crate::HttpState;
@@ -50,7 +50,7 @@ pub(super) async fn silences(
     let (silences, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silences", convert).await?;
     let taken = instance.silences.take_over(silences).await?;
     info!(silences = taken.silences, written = taken.written, "imported silences from another Alertmanager");
-    Ok(answer::json(&taken))
+    Ok(response::json(&taken))
 }
 
 impl KnownSilence {

@@ -24,8 +24,8 @@ use tracing::info;
 use super::super::params::UrlParams;
 use super::super::patterns::parse_params;
 use super::alerts::texts;
-use super::answer::{self, Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::go_json::{self, Object, Texts, deserialize_object};
+use super::response::{self, Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::time::Time;
 use super::{body, choice};
 use crate::HttpState;
@@ -41,7 +41,7 @@ pub(super) async fn silences(
     let (choice, _patterns) =
         parse_params(&app, &params, |app, params| choice::of_silences(params, app.flags.alertmanager.grammar)).await?;
     let (silences, now) = (instance.silences.read(Clone::clone), app.clock.now_ms());
-    Ok(off_thread(move || answer::json(&api::silences(&silences, &choice, now))).await)
+    Ok(off_thread(move || response::json(&api::silences(&silences, &choice, now))).await)
 }
 
 pub(super) async fn silence(
@@ -51,7 +51,7 @@ pub(super) async fn silence(
 ) -> Result<Response, Rejection> {
     let (id, now) = (uuid(id)?, app.clock.now_ms());
     let seen = instance.silences.read(|all| all.get(&id).map(|silence| api::silence(silence, now)));
-    Ok(answer::json(&seen.ok_or(Rejection::NotFound)?))
+    Ok(response::json(&seen.ok_or(Rejection::NotFound)?))
 }
 
 pub(super) async fn expire(
@@ -81,7 +81,7 @@ pub(super) async fn post(
     let (posted, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silence", convert).await?;
     let id = instance.silences.post(posted).await?;
     log(&app, &instance, &id, "silence written");
-    Ok(answer::json(&json!({"silenceID": id})))
+    Ok(response::json(&json!({"silenceID": id})))
 }
 
 /// Logs a change of a silence if `--log.silences` is set.

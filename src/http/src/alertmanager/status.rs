@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::super::params::UrlParams;
 use super::super::patterns::parse_params;
-use super::answer::{self, Rejection};
 use super::choice;
+use super::response::{self, Rejection};
 use crate::alerting_tenant::AlertingTenant;
 
 pub(super) async fn status(
@@ -25,7 +25,7 @@ pub(super) async fn status(
     let alertmanager = &instance.alertmanager;
     let (config, cluster) =
         alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view, &tenant)));
-    Ok(answer::json(&json!({
+    Ok(response::json(&json!({
         "cluster": cluster,
         "config": {"original": config.config.to_yaml()},
         "uptime": api::shown(app.started_ms),
@@ -66,5 +66,5 @@ pub(super) async fn receivers(
     let (matchers, _patterns) =
         parse_params(&app, &params, |app, params| choice::of_receivers(params, app.flags.alertmanager.grammar)).await?;
     let active_config = alertmanager.inspect(|view| view.dispatcher.active_config().clone());
-    Ok(answer::json(&api::receivers(&active_config.config, &matchers)))
+    Ok(response::json(&api::receivers(&active_config.config, &matchers)))
 }

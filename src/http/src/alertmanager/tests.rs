@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::super::params::Params;
 use super::alerts::PostableAlert;
-use super::answer::Rejection;
 use super::import::KnownSilence;
+use super::response::Rejection;
 use super::silences::PostableSilence;
 use super::{body, choice};
 
@@ -132,13 +132,13 @@ async fn alerts_are_refused_as_the_schema_has_it() {
             "0.generatorURL in body must be of type uri: \"no url\"",
         ),
     ] {
-        let (is, answer) = shown(alerts(&json, body).unwrap_err()).await;
-        assert_eq!((is, &answer["code"]), (status, &json!(code)), "{body}");
-        assert!(answer["message"].as_str().unwrap().starts_with(message), "{answer}");
+        let (is, response) = shown(alerts(&json, body).unwrap_err()).await;
+        assert_eq!((is, &response["code"]), (status, &json!(code)), "{body}");
+        assert!(response["message"].as_str().unwrap().starts_with(message), "{response}");
     }
-    let (status, answer) = shown(alerts(&HeaderMap::new(), "[]").unwrap_err()).await;
+    let (status, response) = shown(alerts(&HeaderMap::new(), "[]").unwrap_err()).await;
     let message = r#"unsupported media type "application/octet-stream", only [application/json] are allowed"#;
-    assert_eq!((status, answer), (415, json!({"code": 415, "message": message})));
+    assert_eq!((status, response), (415, json!({"code": 415, "message": message})));
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::json_response;
 use crate::error::{ApiError, ErrorType};
 use crate::guarded_body::until_sent;
-use crate::json::list_answer;
+use crate::json::list_response;
 use crate::params::Params;
 use crate::patterns::{PatternMemory, parse_params};
 use crate::read_scope::Scope;
@@ -27,16 +27,16 @@ const SELECTOR_BYTES_MAX: usize = 64 << 10;
 /// A series is active for this long after its newest sample.
 const ACTIVE_MS: i64 = 20 * 60_000;
 
-type Answer = Result<Response, ApiError>;
+type HandlerResult = Result<Response, ApiError>;
 
-pub(super) async fn label_names(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Answer {
+pub(super) async fn label_names(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
     let (limit, range) = (limit(&params)?, counted_range(&app, &params)?);
     let (matchers, _patterns) = selector(&app, &params).await?;
     let (counts, _memory) = count(&app, &scope, &matchers, range, None).await?;
     Ok(json_response(off_thread(move || names_body(&counts, limit).to_string()).await))
 }
 
-pub(super) async fn label_values(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Answer {
+pub(super) async fn label_values(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
     let (limit, range) = (limit(&params)?, counted_range(&app, &params)?);
     let names: Vec<String> = params.all("label_names[]").map(str::to_owned).collect();
     if !(1..=LABEL_NAMES_MAX).contains(&names.len()) || names.iter().any(String::is_empty) {
@@ -51,7 +51,7 @@ pub(super) async fn label_values(State(app): State<Arc<App>>, Scope(scope): Scop
     Ok(json_response(off_thread(move || values_body(&counts, limit).to_string()).await))
 }
 
-pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> Answer {
+pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
     if params.get("selector").is_none() {
         return Err(ApiError::invalid_parameter("selector", "a series selector is required"));
     }
@@ -59,7 +59,7 @@ pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Sco
     let (index, range) = (app.node.scoped(&scope), active_range(&app));
     let found = look_up(&app, scope.first(), |memory| index.series(request(&scope, &matchers, range, memory))).await;
     let (series, memory) = found.map_err(too_large)?;
-    Ok(until_sent(json_response(list_answer(series, Vec::new(), Vec::new())), memory))
+    Ok(until_sent(json_response(list_response(series, Vec::new(), Vec::new())), memory))
 }
 
 async fn count(

@@ -30,15 +30,15 @@ pub(crate) async fn status(State(app): State<Arc<App>>) -> Response {
 /// Returns the status with its `problems`, with each node's configuration report, and with `config_differences` for
 /// nodes whose configurations differ.
 fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) -> Value {
-    let mut answer = json!(status);
+    let mut response = json!(status);
     for (at, node) in status.nodes.iter().enumerate() {
         if let Some((_, config)) = configs.iter().find(|(name, _)| *name == node.id) {
-            answer["nodes"][at]["config"] = json!(config);
+            response["nodes"][at]["config"] = json!(config);
         }
     }
-    answer["problems"] = json!(status.problems());
-    answer["config_differences"] = json!(differences(configs));
-    answer
+    response["problems"] = json!(status.problems());
+    response["config_differences"] = json!(differences(configs));
+    response
 }
 
 pub(crate) async fn drain(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {

@@ -46,7 +46,7 @@ pub(crate) async fn instant(
     };
     app.node.limits().check_scoped_query(&scope, query, 0)?;
     let outcome = app.engine.instant(scope.first(), query, ts, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
+    Ok(json_response(json::query_response(annotated(&app, &scope, limited(outcome, limit)), stats)))
 }
 
 pub(crate) async fn range(
@@ -68,7 +68,7 @@ pub(crate) async fn range(
     };
     app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
     let outcome = app.engine.range(scope.first(), query, range, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(json_response(json::query_answer(annotated(&app, &scope, limited(outcome, limit)), stats)))
+    Ok(json_response(json::query_response(annotated(&app, &scope, limited(outcome, limit)), stats)))
 }
 
 /// Parses and validates the start, end and step of a range query.
@@ -150,13 +150,13 @@ fn limited(mut outcome: QueryOutcome, limit: Option<usize>) -> QueryOutcome {
 }
 
 pub(crate) async fn format(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.pretty()));
-    Ok(parse_params(&app, &params, answer).await?.0)
+    let response = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.pretty()));
+    Ok(parse_params(&app, &params, response).await?.0)
 }
 
 pub(crate) async fn parse(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let answer = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.to_json()));
-    Ok(parse_params(&app, &params, answer).await?.0)
+    let response = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.to_json()));
+    Ok(parse_params(&app, &params, response).await?.0)
 }
 
 fn parsed(app: &App, params: &Params) -> Result<Expr, ApiError> {
@@ -176,12 +176,12 @@ pub(crate) async fn exemplars(
     let mut selectors = Vec::new();
     let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
     collect_selectors(&tree, &mut selectors);
-    let asked = |memory| {
+    let requested = |memory| {
         let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
     };
     let (found, memory) =
-        look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(asked(memory))).await?;
+        look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))

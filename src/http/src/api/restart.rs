@@ -24,9 +24,9 @@ pub(super) async fn partitions(State(app): State<Arc<App>>, params: Params) -> R
         let invalid = |_| ApiError::bad_data(format!("invalid parameter \"partition\": {text:?} is not a partition"));
         text.parse().map(PartitionId).map_err(invalid)
     };
-    let asked: BTreeSet<PartitionId> = params.all("partition").map(parse).collect::<Result<_, _>>()?;
+    let requested: BTreeSet<PartitionId> = params.all("partition").map(parse).collect::<Result<_, _>>()?;
     let dry_run = params.flag("dry_run")?;
-    let restarts = app.node.plan_restarts(asked).await.map_err(api_error)?;
+    let restarts = app.node.plan_restarts(requested).await.map_err(api_error)?;
     if !dry_run {
         app.node.commit_restarts(&restarts).await.map_err(api_error)?;
     }

@@ -175,8 +175,8 @@ impl Choice {
 
     /// Returns the group with only the selected rules, or `None` if no rule is selected.
     fn of_group(&self, group: &GroupStatus) -> Option<GroupStatus> {
-        let is_asked = |asked: &[String], name: &String| asked.is_empty() || asked.contains(name);
-        if !is_asked(&self.groups, &group.name) || !is_asked(&self.files, &group.file) {
+        let is_requested = |requested: &[String], name: &String| requested.is_empty() || requested.contains(name);
+        if !is_requested(&self.groups, &group.name) || !is_requested(&self.files, &group.file) {
             return None;
         }
         let has_kind = |rule: &RuleStatus| match rule {
@@ -190,7 +190,9 @@ impl Choice {
             }
         };
         let mut group = group.clone();
-        group.rules.retain(|rule| has_kind(rule) && is_asked(&self.names, &rule.name().to_owned()) && matches(rule));
+        group
+            .rules
+            .retain(|rule| has_kind(rule) && is_requested(&self.names, &rule.name().to_owned()) && matches(rule));
         if self.exclude_alerts {
             for rule in &mut group.rules {
                 if let RuleStatus::Alerting(rule) = rule {
@@ -239,7 +241,7 @@ mod tests {
     }
 
     /// Returns the rule names by group and the token of the next page, or the error.
-    fn ask(query: &str) -> Result<(String, Option<String>), String> {
+    fn list(query: &str) -> Result<(String, Option<String>), String> {
         let read = Choice::read(&Params::of(query), &ParserOptions::default());
         let page = read.and_then(|choice| choice.page(groups())).map_err(|error| error.message)?;
         let names = |group: &GroupStatus| group.rules.iter().map(RuleStatus::name).collect::<Vec<_>>().join(",");
@@ -257,21 +259,21 @@ mod tests {
             ("file[]=other", ""),
             ("match[]={team=\"x\"}", "A"),
         ] {
-            assert_eq!(ask(query).unwrap().0, chosen, "{query}");
+            assert_eq!(list(query).unwrap().0, chosen, "{query}");
         }
-        assert!(ask("type=x").unwrap_err().contains("not supported value \"x\""));
+        assert!(list("type=x").unwrap_err().contains("not supported value \"x\""));
     }
 
     #[test]
     fn groups_come_in_pages() {
-        let (first, token) = ask("group_limit=2").unwrap();
+        let (first, token) = list("group_limit=2").unwrap();
         let token = token.unwrap();
         assert_eq!((first.as_str(), token.as_str()), ("r,A B", &*token_of(&groups()[2])));
         assert_eq!(token.len(), 64);
-        assert_eq!(ask(&format!("group_limit=2&group_next_token={token}")).unwrap(), ("r".to_owned(), None));
-        assert!(ask("group_limit=0").unwrap_err().contains("greater than 0"));
-        assert!(ask("group_next_token=x").unwrap_err().contains("group_limit needs to be present"));
-        assert!(ask("group_limit=1&group_next_token=x").unwrap_err().contains("were rule groups changed?"));
+        assert_eq!(list(&format!("group_limit=2&group_next_token={token}")).unwrap(), ("r".to_owned(), None));
+        assert!(list("group_limit=0").unwrap_err().contains("greater than 0"));
+        assert!(list("group_next_token=x").unwrap_err().contains("group_limit needs to be present"));
+        assert!(list("group_limit=1&group_next_token=x").unwrap_err().contains("were rule groups changed?"));
     }
 
     #[test]

@@ -28,13 +28,14 @@ pub(crate) async fn labels(
     Scope(scope): Scope,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let asked = SeriesRequest::of(&app, scope, &params).await?;
-    let (mut names, memory) =
-        look_up(&app, asked.scope.first(), |memory| app.node.scoped(&asked.scope).label_names(asked.paid_by(memory)))
-            .await?;
-    let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
-    warnings.extend(asked.labels_elsewhere(&app).await?);
-    Ok(asked.answer(&app, names, warnings, memory))
+    let request = SeriesRequest::of(&app, scope, &params).await?;
+    let (mut names, memory) = look_up(&app, request.scope.first(), |memory| {
+        app.node.scoped(&request.scope).label_names(request.paid_by(memory))
+    })
+    .await?;
+    let mut warnings = truncate(names.len(), request.limit, |limit| names.truncate(limit));
+    warnings.extend(request.labels_elsewhere(&app).await?);
+    Ok(request.respond(&app, names, warnings, memory))
 }
 
 pub(crate) async fn label_values(
@@ -47,14 +48,14 @@ pub(crate) async fn label_values(
     if name.is_empty() {
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
-    let asked = SeriesRequest::of(&app, scope, &params).await?;
-    let (mut values, memory) = look_up(&app, asked.scope.first(), |memory| {
-        app.node.scoped(&asked.scope).label_values(&name, asked.paid_by(memory))
+    let request = SeriesRequest::of(&app, scope, &params).await?;
+    let (mut values, memory) = look_up(&app, request.scope.first(), |memory| {
+        app.node.scoped(&request.scope).label_values(&name, request.paid_by(memory))
     })
     .await?;
-    let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
-    warnings.extend(asked.labels_elsewhere(&app).await?);
-    Ok(asked.answer(&app, values, warnings, memory))
+    let mut warnings = truncate(values.len(), request.limit, |limit| values.truncate(limit));
+    warnings.extend(request.labels_elsewhere(&app).await?);
+    Ok(request.respond(&app, values, warnings, memory))
 }
 
 pub(crate) async fn series(
@@ -65,12 +66,12 @@ pub(crate) async fn series(
     if params.all("match[]").next().is_none() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
-    let asked = SeriesRequest::of(&app, scope, &params).await?;
+    let request = SeriesRequest::of(&app, scope, &params).await?;
     let ((mut found, elsewhere), memory) =
-        look_up(&app, asked.scope.first(), |memory| asked.series(&app, memory)).await?;
-    let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
+        look_up(&app, request.scope.first(), |memory| request.series(&app, memory)).await?;
+    let mut warnings = truncate(found.len(), request.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
-    Ok(asked.answer(&app, found, warnings, memory))
+    Ok(request.respond(&app, found, warnings, memory))
 }
 
 /// The parameters that the three endpoints share.
@@ -113,9 +114,9 @@ impl SeriesRequest {
     }
 
     /// Builds the response, which stays charged to `memory` until it is sent.
-    fn answer(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
+    fn respond(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
-        until_sent(json_response(json::list_answer(list, warnings, annotation.into_iter().collect())), memory)
+        until_sent(json_response(json::list_response(list, warnings, annotation.into_iter().collect())), memory)
     }
 
     fn paid_by(&self, memory: Arc<Account>) -> IndexRequest {

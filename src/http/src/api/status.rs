@@ -101,11 +101,11 @@ pub(crate) async fn tsdb(
         }
     };
     let tenant = authorized.tenant()?;
-    let asked = |memory| {
+    let requested = |memory| {
         let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
         IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory }
     };
-    let (stats, _memory) = look_up(&app, &tenant, |memory| app.node.head_stats(asked(memory))).await?;
+    let (stats, _memory) = look_up(&app, &tenant, |memory| app.node.head_stats(requested(memory))).await?;
     let entries = |list: &[NamedCount]| -> Vec<Value> {
         list.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
     };

@@ -174,10 +174,10 @@ mod tests {
         while let Some(event) = parser.next().unwrap() {
             match event {
                 Event::Sample(sample) => floats.push((sample.value, sample.ts)),
-                Event::Histogram(told) => {
-                    let labels = told.sample.labels(&LabelLimits::CEILING).unwrap().build();
-                    assert_eq!((labels.get("zone"), told.sample.ts), (Some("z"), Some(7)));
-                    histograms.push(told.histogram);
+                Event::Histogram(parsed) => {
+                    let labels = parsed.sample.labels(&LabelLimits::CEILING).unwrap().build();
+                    assert_eq!((labels.get("zone"), parsed.sample.ts), (Some("z"), Some(7)));
+                    histograms.push(parsed.histogram);
                 }
                 _ => {}
             }

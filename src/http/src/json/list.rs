@@ -44,7 +44,7 @@ impl List for Vec<LabelSet> {
 }
 
 /// Returns the body of a success response whose data is a list.
-pub(crate) fn list_answer(list: impl List, warnings: Vec<String>, infos: Vec<String>) -> Body {
+pub(crate) fn list_response(list: impl List, warnings: Vec<String>, infos: Vec<String>) -> Body {
     let mut pieces = Pieces { list, warnings, infos, next: Next::Beginning };
     let first = pieces.next().expect("a list has a beginning");
     if pieces.next == Next::Nothing {

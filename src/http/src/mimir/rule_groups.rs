@@ -21,17 +21,17 @@ use crate::error::ApiError;
 const NO_GROUP: &str = "group does not exist";
 const NO_NAMESPACE: &str = "no rule groups found";
 
-type Answer = Result<Response, PlainError>;
+type HandlerResult = Result<Response, PlainError>;
 
-pub(super) async fn all(store: ConfigStore) -> Answer {
+pub(super) async fn all(store: ConfigStore) -> HandlerResult {
     Ok(listing(store.read().await?.rules.iter()))
 }
 
-pub(super) async fn list(store: ConfigStore, Path(namespace): Path<String>) -> Answer {
+pub(super) async fn list(store: ConfigStore, Path(namespace): Path<String>) -> HandlerResult {
     Ok(listing(store.read().await?.rules.get_key_value(&namespace).into_iter()))
 }
 
-pub(super) async fn show(store: ConfigStore, Path((namespace, name)): Path<(String, String)>) -> Answer {
+pub(super) async fn show(store: ConfigStore, Path((namespace, name)): Path<(String, String)>) -> HandlerResult {
     Ok(yaml(store.read().await?.group(&namespace, &name).ok_or_else(|| not_found(NO_GROUP))?.content.to_string()))
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn set(
     Path(namespace): Path<String>,
     authorized: Authorized,
     body: Body,
-) -> Answer {
+) -> HandlerResult {
     let (parsed, content) = store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
     let (name, interval_ms) = (parsed.name, parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
@@ -57,12 +57,12 @@ pub(super) async fn set(
     accept(&store, TenantChange::PutGroup { namespace, name, group, groups_max }).await
 }
 
-pub(super) async fn remove(store: ConfigStore, Path((namespace, name)): Path<(String, String)>) -> Answer {
+pub(super) async fn remove(store: ConfigStore, Path((namespace, name)): Path<(String, String)>) -> HandlerResult {
     store.read().await?.group(&namespace, &name).ok_or_else(|| not_found(NO_GROUP))?;
     accept(&store, TenantChange::DeleteGroup { namespace, name }).await
 }
 
-pub(super) async fn clear(store: ConfigStore, Path(namespace): Path<String>) -> Answer {
+pub(super) async fn clear(store: ConfigStore, Path(namespace): Path<String>) -> HandlerResult {
     store.read().await?.rules.get(&namespace).ok_or_else(|| not_found(NO_NAMESPACE))?;
     accept(&store, TenantChange::DeleteNamespace(namespace)).await
 }
@@ -71,7 +71,7 @@ pub(super) async fn remove_all(store: ConfigStore) -> Result<(), PlainError> {
     Ok(store.change(TenantChange::DeleteRules).await?)
 }
 
-async fn accept(store: &ConfigStore, change: TenantChange) -> Answer {
+async fn accept(store: &ConfigStore, change: TenantChange) -> HandlerResult {
     store.change(change).await?;
     Ok((StatusCode::ACCEPTED, success(&())).into_response())
 }

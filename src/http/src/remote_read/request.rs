@@ -15,7 +15,7 @@ pub(super) const BODY_LIMITS: BodyLimits =
 /// Maximum numbers of queries, of matchers in all queries, and of bytes in the list of accepted response types.
 const QUERIES_MAX: usize = 1_000;
 const MATCHERS_MAX: usize = 100_000;
-const ANSWER_TYPES_BYTES_MAX: usize = 1_000;
+const RESPONSE_TYPES_BYTES_MAX: usize = 1_000;
 
 /// The reason why a request is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(super) enum RequestError {
     #[error(
         "server does not support any of the requested response types: {0:?}; supported: SAMPLES, STREAMED_XOR_CHUNKS"
     )]
-    AnswerTypes(Vec<i32>),
+    ResponseTypes(Vec<i32>),
     #[error("invalid matcher type")]
     MatcherType,
     #[error("{0}")]
@@ -38,7 +38,7 @@ pub(super) enum RequestError {
 
 /// The encoding of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AnswerType {
+pub(super) enum ResponseType {
     /// All samples in one message.
     Samples,
     /// A stream of encoded chunks, series by series.
@@ -48,7 +48,7 @@ pub(super) enum AnswerType {
 /// A decompressed and validated request.
 #[derive(Debug)]
 pub(super) struct Request {
-    pub(super) answer_type: AnswerType,
+    pub(super) response_type: ResponseType,
     pub(super) queries: Vec<Selection>,
 }
 
@@ -69,10 +69,10 @@ impl Request {
         let message = snappy_block(body, &BODY_LIMITS, &mut buffer)?;
         check_counts(message)?;
         let request = ReadRequest::decode(message)?;
-        let answer_type = answer_type(&request.accepted_response_types)?;
+        let response_type = response_type(&request.accepted_response_types)?;
         let queries: Result<Vec<_>, _> =
             request.queries.into_iter().map(|query| Selection::of(query, external)).collect();
-        Ok(Self { answer_type, queries: queries? })
+        Ok(Self { response_type, queries: queries? })
     }
 }
 
@@ -92,7 +92,7 @@ fn check_counts(message: &[u8]) -> Result<(), RequestError> {
         }
         2 => {
             type_bytes += query.len();
-            check(type_bytes, "bytes of response types", ANSWER_TYPES_BYTES_MAX)
+            check(type_bytes, "bytes of response types", RESPONSE_TYPES_BYTES_MAX)
         }
         _ => Ok(()),
     })
@@ -117,16 +117,16 @@ fn each_field(
 }
 
 /// Returns the first accepted response type that is supported.
-fn answer_type(accepted: &[i32]) -> Result<AnswerType, RequestError> {
+fn response_type(accepted: &[i32]) -> Result<ResponseType, RequestError> {
     if accepted.is_empty() {
-        return Ok(AnswerType::Samples);
+        return Ok(ResponseType::Samples);
     }
     let known = accepted.iter().find_map(|number| match number {
-        0 => Some(AnswerType::Samples),
-        1 => Some(AnswerType::Chunks),
+        0 => Some(ResponseType::Samples),
+        1 => Some(ResponseType::Chunks),
         _ => None,
     });
-    known.ok_or_else(|| RequestError::AnswerTypes(accepted.to_vec()))
+    known.ok_or_else(|| RequestError::ResponseTypes(accepted.to_vec()))
 }
 
 impl Selection {
@@ -177,11 +177,11 @@ mod tests {
     fn the_first_known_type_of_answer_is_taken() {
         let types = |accepted: &[i32]| {
             let request = ReadRequest { accepted_response_types: accepted.to_vec(), ..ReadRequest::default() };
-            read(&request).map(|request| request.answer_type)
+            read(&request).map(|request| request.response_type)
         };
-        assert_eq!(types(&[]), Ok(AnswerType::Samples));
-        assert_eq!(types(&[7, 1, 0]), Ok(AnswerType::Chunks));
-        assert_eq!(types(&[0, 1]), Ok(AnswerType::Samples));
+        assert_eq!(types(&[]), Ok(ResponseType::Samples));
+        assert_eq!(types(&[7, 1, 0]), Ok(ResponseType::Chunks));
+        assert_eq!(types(&[0, 1]), Ok(ResponseType::Samples));
         let refused =
             "server does not support any of the requested response types: [7]; supported: SAMPLES, STREAMED_XOR_CHUNKS";
         assert_eq!(types(&[7]), Err(refused.into()));

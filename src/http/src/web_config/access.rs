@@ -288,8 +288,8 @@ fn parse(path: &Path, text: &str) -> Result<WebConfig, WebConfigError> {
 /// Returns whether this is a CORS preflight request. Browsers never send credentials with one, and the response is the
 /// same for every path.
 fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
-    let asks = [header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD];
-    method == Method::OPTIONS && asks.iter().all(|name| headers.contains_key(name))
+    let required = [header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD];
+    method == Method::OPTIONS && required.iter().all(|name| headers.contains_key(name))
 }
 
 /// Returns a response whose body is only the status text, as in Go.
@@ -417,11 +417,11 @@ mod tests {
         let headers = |names: &[header::HeaderName]| -> HeaderMap {
             names.iter().map(|name| (name.clone(), HeaderValue::from_static("GET"))).collect()
         };
-        let (origin, asked) = (header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD);
-        assert!(is_preflight(&Method::OPTIONS, &headers(&[origin.clone(), asked.clone()])));
-        assert!(!is_preflight(&Method::GET, &headers(&[origin.clone(), asked.clone()])));
+        let (origin, requested) = (header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD);
+        assert!(is_preflight(&Method::OPTIONS, &headers(&[origin.clone(), requested.clone()])));
+        assert!(!is_preflight(&Method::GET, &headers(&[origin.clone(), requested.clone()])));
         assert!(!is_preflight(&Method::OPTIONS, &headers(&[origin])));
-        assert!(!is_preflight(&Method::OPTIONS, &headers(&[asked])));
+        assert!(!is_preflight(&Method::OPTIONS, &headers(&[requested])));
     }
 
     #[test]

@@ -14,11 +14,11 @@ use tokio_rustls::server::TlsStream;
 const PARTING_MAX: Duration = Duration::from_secs(1);
 const PARTING_BYTES_MAX: u64 = 64 << 10;
 
-const HTTP_ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
+const HTTP_RESPONSE: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
 pub(super) async fn accept(server: Arc<ServerConfig>, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let (error, stream) = if speaks_http(&stream).await? {
-        stream.write_all(HTTP_ANSWER).await?;
+        stream.write_all(HTTP_RESPONSE).await?;
         (io::Error::other("an HTTP request to an HTTPS server"), stream)
     } else {
         match TlsAcceptor::from(server).accept(stream).into_fallible().await {
@@ -61,21 +61,21 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         client.write_all(&sent).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let reading = async {
-            let read = client.read_to_end(&mut answer).await;
+            let read = client.read_to_end(&mut response).await;
             drop(client);
             read
         };
         let (accepted, read) = tokio::join!(accept(Arc::new(server), stream), reading);
         assert!(accepted.is_err());
-        read.map(|_| answer)
+        read.map(|_| response)
     }
 
     #[tokio::test]
     async fn a_client_that_is_turned_away_hears_why() {
         let request = [b"POST /api/v1/write HTTP/1.1\r\n\r\n".as_slice(), &[b'x'; 10_000]].concat();
-        assert_eq!(heard(request).await.unwrap(), HTTP_ANSWER);
+        assert_eq!(heard(request).await.unwrap(), HTTP_RESPONSE);
         // The server has no certificate, and more data follows the client's first record.
         let noise = [client_hello().as_slice(), &[0; 10_000]].concat();
         assert_eq!(heard(noise).await.unwrap().first(), Some(&ALERT));

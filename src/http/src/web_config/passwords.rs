@@ -146,8 +146,8 @@ mod tests {
         }
         assert_eq!(passwords.wrong.lock().len(), WRONG_MAX);
         let _all_taken = passwords.waiting.try_acquire_many(CHECKS_WAITING_MAX as u32).unwrap();
-        let answers = [b"one".as_slice(), b"1", b"0"].map(|password| passwords.is_right(&all, "ann", password));
-        assert_eq!(futures::future::join_all(answers).await, [Ok(true), Ok(false), Err(Busy)]);
+        let responses = [b"one".as_slice(), b"1", b"0"].map(|password| passwords.is_right(&all, "ann", password));
+        assert_eq!(futures::future::join_all(responses).await, [Ok(true), Ok(false), Err(Busy)]);
     }
 
     #[tokio::test]

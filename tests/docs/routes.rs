@@ -59,7 +59,7 @@ fn updated(page: &str, routes: &BTreeSet<String>) -> String {
 }
 
 #[test]
-fn reference_of_routes_is_what_the_router_has() {
+fn the_reference_of_routes_matches_the_router() {
     let routes = routes();
     assert!(routes.len() > 70, "this test reads the router wrongly: {routes:?}");
     page::check(PAGE, &updated(&page::read(PAGE), &routes));

@@ -121,7 +121,7 @@ fn help_has_examples_and_exits_0() {
 }
 
 #[test]
-fn check_config_tells_good_from_bad() {
+fn check_config_accepts_a_valid_file_and_refuses_an_invalid_one() {
     let folder = tempfile::tempdir().unwrap();
     let (good, bad) = (folder.path().join("good.yml"), folder.path().join("bad.yml"));
     std::fs::write(&good, "scrape_configs:\n  - job_name: a\n    static_configs: [{targets: ['x:1']}]\n").unwrap();
@@ -285,14 +285,14 @@ fn called_prometheus_it_is_a_server() {
 }
 
 #[test]
-fn a_changed_configuration_is_reloaded_where_that_is_asked_for() {
+fn auto_reload_applies_a_changed_configuration() {
     let node = Node::start(NO_SCRAPES, &["--config.auto-reload", "--config.auto-reload-interval=1s"]);
     std::fs::write(node.folder.join("config.yml"), "scrape_configs: [{job_name: fresh}]\n").unwrap();
     eventually("the job is there", || node.get("/api/v1/scrape_pools").1.contains("fresh"));
 }
 
 #[test]
-fn a_server_is_asked_whether_it_works() {
+fn check_healthy_and_ready_probe_a_server() {
     let node = Node::start(NO_SCRAPES, &[]);
     for (command, response) in [("healthy", "Prometheus Server is Healthy."), ("ready", "Prometheus Server is Ready.")]
     {

@@ -99,7 +99,7 @@ fn the_api_is_off_by_default() {
 }
 
 #[test]
-fn an_upload_without_the_prefix_is_told_of_it() {
+fn an_upload_without_the_prefix_gets_an_error_that_names_it() {
     let node = Node::start(NO_SCRAPES, &[MIMIR_API]);
     assert_error(node.post("/api/v1/alerts", &[], b"alertmanager_config: ''"), 405, "/mimir/api/v1/alerts");
 }

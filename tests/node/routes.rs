@@ -6,7 +6,7 @@ const JOB: &str = "scrape_configs:\n  - job_name: j\n    static_configs: [{targe
     relabel_configs: [{target_label: zone, replacement: a}]\n";
 
 #[test]
-fn every_route_of_prometheus_answers() {
+fn every_route_of_prometheus_responds() {
     let node = Node::start(JOB, &["--web.enable-admin-api"]);
     for path in [
         "query?query=1",
@@ -63,7 +63,7 @@ fn every_route_of_prometheus_answers() {
 }
 
 #[test]
-fn slashes_too_many_lead_to_the_route_that_was_meant() {
+fn extra_slashes_redirect_to_the_intended_route() {
     let node = Node::start(NO_SCRAPES, &[]);
     for (line, expected, location) in [
         ("GET //api/v1/query?query=1", "307", "/api/v1/query?query=1"),
@@ -96,7 +96,7 @@ fn a_form_may_come_in_parts() {
 }
 
 #[test]
-fn an_answer_that_is_empty_because_of_its_tenant_says_so() {
+fn an_empty_response_notes_that_its_tenant_has_no_series() {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.write(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]).0, 204);
     for path in ["query?query=a", "query_exemplars?query=a", "labels", "series?match[]=a"] {

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_what_sha256sum_prints() {
+    fn a_hash_matches_the_output_of_sha256sum() {
         let expected = TokenHash::parse("b58b42f3a17b4cbd5d2de7de0707fdc9b61a7901f3f04eba2baf4d26a4573838").unwrap();
         assert_eq!(TokenHash::of(new_token([0; 32]).as_bytes()), Some(expected));
     }

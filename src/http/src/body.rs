@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_room_a_client_is_told_to_come_again() {
+    async fn without_memory_a_body_is_refused_as_retryable() {
         let reader = reader(Duration::from_secs(60));
         let _taken = reader.budget.free.try_acquire_many(BUFFERED_BYTES_MAX as u32 - 5).unwrap();
         let refused = reader.read(pieces(&[3, 3]), 100).await.unwrap_err();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_does_not_end_is_given_up() {
+    async fn a_body_that_does_not_end_times_out() {
         let reader = reader(Duration::ZERO);
         let endless = futures::stream::pending::<std::io::Result<Bytes>>();
         let refused = reader.read(Body::from_stream(endless), 7).await.unwrap_err();

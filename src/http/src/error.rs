@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_that_may_succeed_later_is_worth_another_try_and_damage_is_not() {
+    fn a_transient_read_error_is_retryable_and_corruption_is_not() {
         let elsewhere = ReadError::Elsewhere { partition: PartitionId(3), reason: "nobody leads it".to_owned() };
         for error in [elsewhere, ReadError::ObjectStore("timeout".to_owned()), ReadError::Stopped("it ends".to_owned())]
         {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_others_have_is_worth_another_try_and_what_never_fits_is_not() {
+    fn a_full_memory_budget_is_retryable_and_an_oversized_request_is_not() {
         let busy = ApiError::from(QueryError::from(MemoryError::Busy { limit_bytes: 7 }));
         assert_eq!((busy.status().as_u16(), busy.retry_after), (503, Some(RETRY_AFTER)));
         let never = ApiError::from(QueryError::from(MemoryError::TooMuch { limit_bytes: 7 }));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_metadata_group_says_becomes_an_answer() {
+    fn errors_of_the_metadata_group_map_to_responses() {
         let refused = ApiError::from(MetaError::Refused { reason: "drain it first".to_owned() });
         assert_eq!((refused.status().as_u16(), refused.message.as_str()), (422, "drain it first"));
         let nobody = MetaReadError::NotLeader { group: GroupId(0), leader: None };

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn histograms_are_told_apart_by_their_keys() {
+    fn histograms_have_their_own_keys() {
         let histogram = Arc::new(FloatHistogram { count: 1.0, ..FloatHistogram::default() });
         let point = Point::Histogram(Arc::clone(&histogram));
         let element = VectorElement { labels: LabelSet::empty(), ts: 1000, point };
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_answer_comes_in_pieces() {
+    fn a_long_response_is_streamed_in_chunks() {
         let samples: Vec<_> = (0..20_000).map(|i| Sample { ts: i * 500, value: i as f64 / 4.0 }).collect();
         let histogram = HistogramSample { ts: 0, histogram: Arc::new(FloatHistogram::default()) };
         let histograms = vec![histogram; 5_000];

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn slashes_too_many_are_taken_out() {
+    fn extra_slashes_are_removed() {
         let to = |status, location: &str| Some((status, location.to_owned()));
         for (uri, expected) in [
             ("//api/v1/query?query=up", to(307, "/api/v1/query?query=up")),
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_a_proxy_changes_is_told_as_users_have_it() {
+    fn a_redirect_uses_the_external_prefix() {
         let location = |prefixes| sent(Method::GET, "/in/metrics/", prefixes).unwrap().1;
         assert_eq!(location(("/in", "/out")), "/out/metrics");
         assert_eq!(location(("", "/out")), "/out/in/metrics");

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_people_type_is_escaped_in_every_request_and_nowhere_else() {
+    async fn unescaped_characters_are_escaped_only_in_request_lines() {
         check(
             "GET /q?query=up{a=\"b\"}>0 HTTP/1.1\r\nx: ?\"<>\r\n\r\nPOST /w?a=<1 HTTP/1.1\r\nContent-Length: 12\r\n\r\nGET /?\">\r\n\r\n\r\nGET /?> HTTP/1.1\n\n",
             "GET /q?query=up{a=%22b%22}%3E0 HTTP/1.1\r\nx: ?\"<>\r\n\r\nPOST /w?a=%3C1 HTTP/1.1\r\nContent-Length: 12\r\n\r\nGET /?\">\r\n\r\n\r\nGET /?%3E HTTP/1.1\n\n",

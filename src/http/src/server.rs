@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn over_http2_an_answer_of_which_nothing_is_taken_is_given_up() {
+    async fn over_http2_an_unread_response_is_aborted() {
         let registry = Registry::new();
         let (_response, is_free) = send_request(&registry).await;
         tokio::time::sleep(LIMIT / 2).await;
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn over_http2_a_slow_client_gets_its_answer() {
+    async fn over_http2_a_slow_client_gets_its_response() {
         let registry = Registry::new();
         let (mut response, is_free) = send_request(&registry).await;
         let mut taken = 0;

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_is_told_what_is_waited_for() {
+    fn a_starting_node_reports_what_it_waits_for() {
         assert_eq!(unavailable(&Phase::Opening), "Service Unavailable");
         let nodes = vec!["a:1".to_owned(), "b:1".to_owned()];
         let waiting = Phase::Waiting { nodes, reason: WaitReason::ForAnswers };

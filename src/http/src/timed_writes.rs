@@ -89,7 +89,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(60);
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_is_given_up_and_a_slow_one_is_not() {
+    async fn a_stalled_client_times_out_and_a_slow_one_does_not() {
         let (near, mut far) = duplex(1);
         let send_timeout = SendTimeout::register(LIMIT, &Registry::new()).unwrap();
         let mut near = TimedWrites::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()));

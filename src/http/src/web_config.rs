@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_toolkit_refuses_is_refused() {
+    fn files_that_the_exporter_toolkit_refuses_are_refused() {
         for (text, reason) in [
             ("tls_config: {}", "tls_config"),
             ("basic_auth_users: {a: secret}", "basic_auth_users: the password of \"a\" is not a bcrypt hash"),

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn files_give_what_the_command_line_does_not() {
+    fn configuration_files_supply_missing_flags() {
         let folder = tempfile::tempdir().unwrap();
         let [user, system, missing] = ["user.yml", "system.yml", "missing.yml"].map(|name| folder.path().join(name));
         std::fs::write(&user, "alertmanager.url: http://user\ncomment_required: false\n").unwrap();

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_is_well_is_said_to_be() {
+    fn a_healthy_cluster_is_reported_as_healthy() {
         let text = show(&status(), &[], false);
         assert!(text.contains("all well: 2 partitions on 3 nodes, at rest"), "{text}");
         assert!(!text.contains("part "), "no partition is remarkable: {text}");
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_heard_in_gossip_has_a_line_for_each_node() {
+    fn gossip_has_a_line_for_each_node() {
         let mut status = status();
         assert!(!show(&status, &[], false).contains("gossip"), "none gossips");
         let load = Load { cpu: 0.1234, samples: 1200.4, series: 98_765, leads: 8, free_bytes: None };
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_amiss_has_a_line() {
+    fn each_problem_has_a_line() {
         let mut status = status();
         status.nodes[0].clock_ahead_ms = Some(-200);
         status.nodes[2].clock_ahead_ms = Some(86_400_300);

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_is_waited_for_until_every_node_that_is_heard_has_taken_or_refused_it() {
+    fn a_push_waits_until_every_live_node_has_applied_or_refused_it() {
         let wanted = ExpectedConfig::Document(3);
         let waits = look(&[document(2), document(3), Value::Null], wanted);
         assert!(

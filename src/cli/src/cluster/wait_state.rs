@@ -212,7 +212,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_in_the_way_is_said() {
+    fn the_obstacle_to_a_change_is_reported() {
         let mut status = drained(1, false);
         status.nodes[1].alive = false;
         status.partitions[0].state = PartitionState::NoLeader;
@@ -225,7 +225,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_removal_ends_when_others_hold_what_the_node_held() {
+    fn a_removal_ends_when_its_replicas_are_rebuilt() {
         let mut status = status();
         assert!(matches!(removal(&status, &name(3)), WaitState::Failed(_)), "it is a member");
         status.nodes.pop();
@@ -252,7 +252,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn rest_is_when_nothing_is_left() {
+    fn a_rebalance_ends_when_no_move_is_left() {
         assert_eq!(
             rebalance(&status()),
             WaitState::Done("all is where it should be: 2 replicas on each of 3 nodes".to_owned())

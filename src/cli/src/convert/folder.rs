@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_objects_that_are_gone_go_and_others_stay() {
+    fn only_the_files_of_deleted_objects_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let of = |names: &[&str]| Converted {
             rule_files: names.iter().map(|name| (format!("{name}.yaml"), "groups: []\n".to_owned())).collect(),

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_has_a_line_and_what_goes_is_summed_up() {
+    fn each_rule_has_a_line_and_deletions_are_summed() {
         let usage = |bytes: u64| json!({"series": 1, "samples": 1, "bytes": bytes});
         let rules = [
             json!({"tenant": "a", "match": "{job=\"b\"}", "keep_ms": null, "usage": usage(3 << 20), "expired": usage(0)}),

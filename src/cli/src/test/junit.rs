@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_what_ci_systems_read() {
+    fn results_are_written_as_junit_xml() {
         let mut good = Suite::new("a.yml".into());
         good.timestamp = "2026-01-02T03:04:05".into();
         good.add("one".into(), Vec::new());

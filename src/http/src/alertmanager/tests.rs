@@ -70,7 +70,7 @@ async fn shown_rejection<T: std::fmt::Debug>(result: Result<T, Rejection>) -> (u
 }
 
 #[tokio::test]
-async fn silences_that_lack_something_are_told_what() {
+async fn an_incomplete_silence_is_refused_with_the_missing_field() {
     let whole = json!({
         "matchers": [{"name": "a", "value": "b", "isRegex": false}], "startsAt": "2026-01-01T00:00:00Z",
         "endsAt": "2027-01-01T00:00:00Z", "createdBy": "", "comment": ""

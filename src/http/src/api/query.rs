@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_results_cache_is_passed_over_on_demand() {
+    fn the_results_cache_is_skipped_on_request() {
         let bypasses = |query: &str, cache_control: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.extend(cache_control.map(|value| (header::CACHE_CONTROL, HeaderValue::from_static(value))));

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_tells_what_it_leaves() {
+    fn each_relabeling_rule_reports_its_output() {
         let rule = |action: &str, target: &str| -> RelabelConfig {
             let text = format!("{{source_labels: [a], regex: (x), action: {action}, target_label: {target}}}");
             load::parse(&text).unwrap().unwrap()

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_chosen_by_what_they_are() {
+    fn rules_are_filtered_by_their_properties() {
         for (query, chosen) in [
             ("", "r,A B r"),
             ("type=Alert", "A B"),

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_about_one_metric_is_answered_without_its_name() {
+    fn metadata_requested_for_one_metric_omits_its_name() {
         let metadata = Metadata { metric_type: MetricType::Counter, help: "Help.".into(), unit: "s".into() };
         let gathered = TargetMetadata {
             pool: "j".into(),

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_told_only_to_scrapers_that_want_it_most() {
+    fn protobuf_is_sent_only_to_scrapers_that_prefer_it() {
         for (accept, expected) in [
             ("application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;q=0.6,text/plain;q=0.5", true),
             ("application/openmetrics-text;q=0.6,application/vnd.google.protobuf;q=0.5", false),

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_what_any_other_data_would_be() {
+    fn streamed_lists_equal_serialized_ones() {
         check(StringList::default(), &[], r#"{"status":"success","data":[]}"#);
         let names = StringList::from_iter(["a", "b\"c"]);
         check(names, &["cut"], r#"{"status":"success","data":["a","b\"c"],"warnings":["cut"]}"#);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_comes_in_pieces() {
+    fn a_long_list_is_streamed_in_chunks() {
         let names: Vec<String> = (0..50_000).map(|i| format!("name_{i}")).collect();
         let pieces = pieces(names.iter().map(String::as_str).collect::<StringList>(), &[]);
         assert!(pieces.len() > 5 && pieces.iter().all(|piece| piece.len() < 2 * PIECE_BYTES));

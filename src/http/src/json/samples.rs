@@ -96,7 +96,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn kept_texts_equal_formatted_ones(series in vec(vec((
+        fn cached_texts_equal_formatted_ones(series in vec(vec((
             select(vec![0, 1_500, -1, i64::MIN, i64::MAX]),
             select(vec![0.0, -0.0, f64::NAN, f64::MIN, -1.234_567_890_123_456_7e-6, -9.999_999_999_999_999e20]),
         ), 0..8), 0..8)) {

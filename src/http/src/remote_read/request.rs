@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_known_type_of_answer_is_taken() {
+    fn the_first_known_response_type_is_used() {
         let types = |accepted: &[i32]| {
             let request = ReadRequest { accepted_response_types: accepted.to_vec(), ..ReadRequest::default() };
             read(&request).map(|request| request.response_type)
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn external_labels_are_not_looked_for_in_what_is_stored() {
+    fn external_labels_are_not_matched_against_stored_series() {
         let matcher =
             |r#type, value| read(&matching(r#type, "zone", value)).unwrap().queries.remove(0).matchers.remove(0);
         assert_eq!(matcher(0, "a"), Matcher::equal("zone", ""));

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_health_checks_may_be_open_and_only_if_asked_for() {
+    async fn only_health_checks_may_be_open_and_only_if_configured() {
         let fs = Arc::new(InMemory::new([(FILE, users("one"))]));
         let (closed, open) = (access(&fs, None).unwrap(), access(&fs, Some("/prom")).unwrap());
         for (path, expected) in [
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_question_of_a_browser_needs_no_password() {
+    fn only_a_cors_preflight_needs_no_password() {
         let headers = |names: &[header::HeaderName]| -> HeaderMap {
             names.iter().map(|name| (name.clone(), HeaderValue::from_static("GET"))).collect()
         };

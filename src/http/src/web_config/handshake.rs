@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_is_turned_away_hears_why() {
+    async fn a_refused_client_receives_the_reason() {
         let request = [b"POST /api/v1/write HTTP/1.1\r\n\r\n".as_slice(), &[b'x'; 10_000]].concat();
         assert_eq!(heard(request).await.unwrap(), HTTP_RESPONSE);
         // The server has no certificate, and more data follows the client's first record.

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_library_does_not_speak_is_left_out_with_a_warning() {
+    fn unsupported_tls_settings_are_skipped_with_a_warning() {
         let config = config(|config| {
             config.min_version = Some("TLS10".into());
             config.cipher_suites =
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_nothing_to_speak_is_refused() {
+    fn settings_without_a_supported_choice_are_refused() {
         for (config, reason) in [
             (
                 config(|config| config.max_version = Some("TLS11".into())),

@@ -194,7 +194,7 @@ fn dependencies(folder: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn crates_use_only_what_the_map_allows() {
+fn crates_use_only_the_dependencies_that_the_map_allows() {
     for (folder, allowed) in ALLOWED {
         let ours: BTreeSet<String> =
             dependencies(folder).iter().filter_map(|name| name.strip_prefix("pharos-").map(str::to_owned)).collect();

@@ -253,7 +253,7 @@ fn released_protocol(node: &Node) -> u64 {
 }
 
 #[test]
-fn a_rolling_upgrade_answers_throughout() {
+fn a_rolling_upgrade_serves_queries_throughout() {
     let released =
         std::env::var_os(RELEASED).map(PathBuf::from).expect("run this with `make test-upgrade RELEASED=FILE`");
     let own = tempdir().unwrap();

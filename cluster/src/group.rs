@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_leader_of_the_term_wrote_is_not_ones_own() {
+    fn an_entry_of_another_leader_in_the_same_term_does_not_count_as_own() {
         let id = |term, node, index| Some(LogId { term, node, index });
         let leader = LeaderTerm { term: 2, node: NodeId(7) };
         assert!(!has_applied_own_entry(None, leader, None));

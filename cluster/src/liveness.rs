@@ -75,7 +75,7 @@ mod tests {
     use crate::meta::PartitionPlacement;
 
     #[test]
-    fn gossip_tells_of_nodes_that_nothing_has_to_come_from() {
+    fn gossip_decides_liveness_only_for_nodes_that_share_no_group() {
         let placed = |replicas: &[NodeId]| PartitionPlacement {
             epoch: 1,
             revision: 1,

@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_may_not_name_what_looks_like_a_pattern() {
+    fn a_document_rejects_tenant_ids_that_look_like_patterns() {
         assert_eq!(["team-*", "*-prod", "a/b", "a*b"].map(|id| in_document(id).is_ok()), [false, false, false, true]);
     }
 }

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_learnt_is_found_and_nothing_else() {
+    fn only_inserted_series_are_found() {
         let cache = SeriesCache::new(16 << 20);
         let (known, unknown) = (keys(0, 50_000), keys(50_000, 60_000));
         assert_eq!(found(&cache, &known), 0);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn generations_wrap_without_losing_what_is_used() {
+    fn generations_wrap_without_evicting_used_entries() {
         let cache = SeriesCache::new(1 << 20);
         let used = keys(0, 100);
         remember(&cache, &used);

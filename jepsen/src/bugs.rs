@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_bug_fits_the_tree_and_says_what_it_is() {
+    async fn every_bug_applies_to_the_tree_and_is_described() {
         let bugs = list(&tree().join("jepsen/bugs")).unwrap();
         assert!(bugs.len() >= 20, "{bugs:?}");
         for bug in bugs {

@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_features_are_told_and_the_others_hold() {
+    fn unknown_features_cause_a_warning_and_known_ones_apply() {
         let flags =
             parse(&["--enable-feature=nope,type-and-unit-labels", "--enable-feature=promql-at-modifier"]).unwrap();
         assert_eq!((flags.unknown_features.as_slice(), flags.warnings.len()), (["nope".to_owned()].as_slice(), 1));

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_relied_on_is_noted() {
+    fn only_changes_to_tracked_ranges_are_recorded() {
         let (tenant, change_log) = (TenantId::anonymous(), ChangeLog::default());
         change_log.note_samples(&tenant, [1, 2].into_iter());
         change_log.note(&tenant, range(1, 5));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_relied_on_a_store_that_is_gone_has_changed() {
+    fn revisions_of_a_previous_store_invalidate_everything() {
         let tenant = TenantId::anonymous();
         let gone = ChangeLog::default();
         let before = gone.track(&tenant, 100, None).revision;

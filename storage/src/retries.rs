@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_is_said_once_and_counted_until_it_works() {
+    fn a_failure_is_logged_once_and_counted_until_it_succeeds() {
         let count = IntGauge::new("count", "-").unwrap();
         let retries = Retries::new(count.clone());
         assert_eq!(

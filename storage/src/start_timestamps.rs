@@ -221,7 +221,7 @@ mod tests {
         }
 
         #[test]
-        fn padding_is_pushing_what_is_not_known(start_timestamps in start_timestamps(), len in 0..400_usize) {
+        fn padding_equals_pushing_unknown_start_timestamps(start_timestamps in start_timestamps(), len in 0..400_usize) {
             let (mut padded, mut pushed) = (column(&start_timestamps), column(&start_timestamps));
             padded.pad(len);
             (start_timestamps.len()..len).for_each(|_| pushed.push(0));

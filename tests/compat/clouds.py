@@ -66,7 +66,7 @@ MORE_ANSWERS: dict[str, dict[str, Any]] = {
 
 
 class Cloud(ThreadingHTTPServer):
-    """A fake cloud API that responds like `ingest/discovery/src/tests/answers.rs`.
+    """A fake cloud API that responds like `ingest/discovery/src/tests/mock_service.rs`.
 
     It serves requests directly, with or without TLS, and as a proxy.
     """

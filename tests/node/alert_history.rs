@@ -19,7 +19,7 @@ fn rows(tenant: Tenant<'_>, sql: &str) -> Value {
 }
 
 #[test]
-fn the_history_has_what_was_sent_and_silenced_and_survives_a_crash() {
+fn the_history_records_notifications_and_silences_and_survives_a_crash() {
     let webhook = Webhook::start();
     let mut node = Node::start(NO_SCRAPES, &[MIMIR_API, "--alerts.history", "--web.enable-admin-api"]);
     set_limits(std::slice::from_ref(&node), "");

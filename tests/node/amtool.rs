@@ -145,7 +145,7 @@ async fn a_server_of_another_release_is_warned_of() {
 }
 
 #[tokio::test]
-async fn times_are_shown_as_it_is_asked_for() {
+async fn times_are_shown_in_the_requested_format() {
     let server = TestServer::start(recorded).await;
     let output = ask(&server, "amtool", &["alert", "--date.format=Jan _2, 15:04 -07:00"]).await;
     let expected = "Alertname  Starts At             Summary           State       \n\
@@ -222,7 +222,7 @@ async fn silences_are_added_and_imported() {
 }
 
 #[tokio::test]
-async fn what_is_refused_says_why_and_ends_with_1() {
+async fn a_rejection_prints_the_reason_and_exits_with_1() {
     let server = TestServer::start(|_| json_answer(400, r#""silence invalid: no""#)).await;
     let output = ask(&server, "amtool", &["silence", "expire", "a/b"]).await;
     let url = server.url("/api/v2/silence/a%2Fb");

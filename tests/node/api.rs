@@ -49,7 +49,7 @@ fn a_node_that_scrapes_itself_shows_up() {
 }
 
 #[test]
-fn format_and_parse_query_answer() {
+fn format_query_and_parse_query_work() {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.data("/api/v1/format_query?query=foo/bar"), "foo / bar");
     let tree = node.data("/api/v1/parse_query?query=foo/bar");
@@ -58,7 +58,7 @@ fn format_and_parse_query_answer() {
 }
 
 #[test]
-fn status_endpoints_tell_what_runs() {
+fn status_endpoints_describe_the_running_node() {
     let node = Node::start(NO_SCRAPES, &["--query.timeout=77s"]);
     assert_eq!(node.data("/api/v1/status/flags")["query.timeout"], "77s");
     let runtime = node.data("/api/v1/status/runtimeinfo");
@@ -160,7 +160,7 @@ fn everything_can_be_federated_and_deleted() {
 }
 
 #[test]
-fn browsers_of_other_origins_are_told_what_they_may() {
+fn cors_headers_are_sent_only_to_allowed_origins() {
     let node = Node::start(NO_SCRAPES, &["--web.cors.origin=https?://(good|fine)"]);
     let ask = |method: &str, origin| {
         let line = format!("{method} /api/v1/query?query=1 HTTP/1.1");
@@ -199,7 +199,7 @@ fn the_path_of_the_external_url_is_the_prefix_of_everything() {
 }
 
 #[test]
-fn a_proxy_may_take_the_prefix_away() {
+fn a_proxy_may_strip_the_prefix() {
     let node = Node::start(NO_SCRAPES, &["--web.external-url=http://example.org/prom/", "--web.route-prefix=/"]);
     assert_eq!(node.redirect("/"), "/prom/query");
     let (status, page) = node.get("/query");
@@ -238,7 +238,7 @@ fn explain_shows_the_plan_with_reckoned_and_measured_figures() {
 }
 
 #[test]
-fn a_range_query_that_comes_again_is_answered_from_the_results_cache() {
+fn a_repeated_range_query_is_served_from_the_results_cache() {
     let node = Node::start(NO_SCRAPES, &["--web.enable-admin-api"]);
     let now = now_ms() / 1000 * 1000;
     let samples: Vec<(i64, f64)> = (0..=240).map(|k| (now - 3_600_000 + k * 15_000, k as f64)).collect();

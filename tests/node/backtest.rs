@@ -90,7 +90,7 @@ impl Yesterday {
 }
 
 #[test]
-fn a_backtest_equals_what_the_live_node_has_sent() {
+fn a_backtest_equals_the_notifications_of_the_live_node() {
     let (folder, all, db) = (tempfile::tempdir().unwrap(), Webhook::start(), Webhook::start());
     let rules = "groups: [{name: g, interval: 300ms, rules: [
         {record: 'level:max', expr: max(level)},

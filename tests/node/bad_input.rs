@@ -110,7 +110,7 @@ fn a_label_of_a_megabyte_is_refused_by_name() {
 }
 
 #[test]
-fn what_the_headers_forbid_is_said_without_reading_the_body() {
+fn invalid_headers_are_rejected_without_reading_the_body() {
     let node = node();
     // The request declares a body that it never sends, so a response proves that the node did not wait for the body.
     let head = |media: &str, bytes: usize| {
@@ -206,7 +206,7 @@ fn an_empty_range_is_empty_and_no_error() {
 }
 
 #[test]
-fn a_second_process_on_the_same_folder_is_turned_away() {
+fn a_second_process_on_the_same_folder_fails_to_start() {
     let node = node();
     let output = binary()
         .arg("server")

@@ -41,7 +41,7 @@ fn a_node_alone_leads_all_partitions() {
 }
 
 #[test]
-fn orders_are_refused_with_what_to_do() {
+fn invalid_admin_requests_are_rejected_with_advice() {
     let closed = Node::start(NO_SCRAPES, &[]);
     let (status, body) = closed.post("/api/v1/admin/cluster/drain?node=1234", &[], b"");
     assert!(status == 503 && error_of(&body).contains("--web.enable-admin-api"), "{body}");
@@ -68,7 +68,7 @@ fn orders_are_refused_with_what_to_do() {
 }
 
 #[test]
-fn the_command_line_shows_the_cluster_and_what_is_refused() {
+fn the_command_line_shows_the_cluster_and_its_rejections() {
     let node = Node::start(NO_SCRAPES, &[ADMIN]);
     let output = cluster(&node, &["status"]);
     let table = text(&output.stdout);
@@ -94,7 +94,7 @@ fn the_command_line_shows_the_cluster_and_what_is_refused() {
 }
 
 #[test]
-fn looking_on_ends_when_nobody_answers_in_time() {
+fn waiting_times_out_if_no_node_responds() {
     let mut node = Node::start(NO_SCRAPES, &[]);
     node.kill();
     let output = cluster(&node, &["rebalance", "--timeout=1s"]);
@@ -246,7 +246,7 @@ fn answers(node: &Node, value: f64) {
 }
 
 #[test]
-fn a_node_that_ends_says_that_it_is_not_ready_and_answers_until_load_balancers_know() {
+fn a_node_reports_not_ready_and_keeps_serving_during_the_shutdown_delay() {
     // With this delay only a second signal stops the node, so the test does not depend on the machine's speed.
     let mut node = Node::start(NO_SCRAPES, &["--web.shutdown-delay=1h"]);
     answers(&node, 1.0);
@@ -258,7 +258,7 @@ fn a_node_that_ends_says_that_it_is_not_ready_and_answers_until_load_balancers_k
 }
 
 #[test]
-fn a_node_that_ends_has_handed_over_what_it_leads_while_it_still_answers() {
+fn a_node_transfers_its_leadership_while_it_serves_during_the_shutdown_delay() {
     let mut several = TestCluster::begin_with(3, &["--web.shutdown-delay=1h"]);
     let output = several.run(&["rebalance", "--timeout=2m"]);
     assert!(output.status.success(), "{output:?}");

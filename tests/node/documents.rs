@@ -109,7 +109,7 @@ fn versions_are_kept_compared_and_taken_back() {
 }
 
 #[test]
-fn a_node_that_cannot_take_the_document_says_so_and_keeps_what_it_has() {
+fn a_node_that_cannot_apply_the_document_reports_it_and_keeps_its_configuration() {
     let mut node = Node::start(&interval(31), &[ADMIN, "--web.enable-lifecycle"]);
     let job = node.folder.join("a.job.yml");
     std::fs::write(&job, "scrape_configs: [{job_name: a}]\n").unwrap();
@@ -138,7 +138,7 @@ fn a_node_that_cannot_take_the_document_says_so_and_keeps_what_it_has() {
 }
 
 #[test]
-fn what_is_in_documents_is_for_those_who_may_write_them() {
+fn reading_the_content_of_documents_needs_the_admin_api() {
     let mut node = Node::start(&interval(31), &[ADMIN]);
     assert_eq!(put(&node, 0, &interval(32)), Ok(1));
     assert_eq!(node.terminate(), 0);

@@ -31,7 +31,7 @@ fn path(query: &str, start: i64, more: &str) -> String {
 }
 
 #[test]
-fn the_answer_names_the_resolution_that_was_read() {
+fn the_response_names_the_resolution_that_was_read() {
     let (node, start, _store) = node_with_copies(&[]);
     let (exact, near) = ("rate(m_total[10m10s])", "rate(m_total[32m])");
     for (query, asked, read) in [
@@ -53,7 +53,7 @@ fn the_answer_names_the_resolution_that_was_read() {
 }
 
 #[test]
-fn a_query_that_reads_too_much_from_the_store_is_told_what_to_do() {
+fn a_query_that_reads_too_much_from_the_store_fails_with_advice() {
     let (node, start, _store) = node_with_copies(&["--query.max-store-bytes=10B"]);
     let (status, answer) = node.get(&path("rate(m_total[30m])", start, ""));
     assert!(status == 422 && answer.contains("--query.max-store-bytes"), "{status}: {answer}");

@@ -83,7 +83,7 @@ pub fn large_request(number: usize, series: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_full_disk_turns_writes_away_until_there_is_room() {
+fn a_full_disk_rejects_writes_until_there_is_space() {
     let folder = tempfile::tempdir().unwrap();
     let Some((_disk, filler, node)) = start(folder.path(), NO_SCRAPES, &[]) else { return };
     assert_eq!(node.write(&[(&[("__name__", "witness")], &[(now_ms(), 1.0)])]).0, 204);

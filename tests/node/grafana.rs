@@ -97,7 +97,7 @@ fn label_endpoints_take_limits_and_escaped_names() {
 }
 
 #[test]
-fn an_empty_answer_is_a_list() {
+fn an_empty_result_is_a_list() {
     let node = Node::start(NO_SCRAPES, &[]);
     let (_, body) = node.post_form("/api/v1/query", &[("query", "nothing")]);
     assert_eq!(body, r#"{"status":"success","data":{"resultType":"vector","result":[]}}"#);
@@ -122,7 +122,7 @@ fn build_info_looks_like_prometheus_without_features() {
 }
 
 #[test]
-fn rules_alerts_and_metadata_answer() {
+fn rules_alerts_and_metadata_are_served() {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.data("/api/v1/rules"), serde_json::json!({"groups": []}));
     assert_eq!(node.data("/api/v1/alerts"), serde_json::json!({"alerts": []}));
@@ -137,7 +137,7 @@ fn rules_alerts_and_metadata_answer() {
 }
 
 #[test]
-fn the_api_answers_below_mimirs_prefix_too() {
+fn the_api_is_also_served_below_the_prefix_of_mimir() {
     let (node, _) = with_data();
     let (status, body) = node.post_form("/prometheus/api/v1/query", &[("query", "count(up)")]);
     assert_eq!(status, 200);
@@ -154,7 +154,7 @@ fn tenants_do_not_see_each_other() {
 }
 
 #[test]
-fn stats_are_given_when_asked_for() {
+fn stats_are_included_on_request() {
     let (node, _) = with_data();
     let (_, body) = node.post_form("/api/v1/query", &[("query", "up"), ("stats", "all")]);
     let stats = &json(&body)["data"]["stats"];
@@ -163,7 +163,7 @@ fn stats_are_given_when_asked_for() {
 }
 
 #[test]
-fn answers_are_compressed_when_the_client_asks() {
+fn responses_are_compressed_if_the_client_accepts_gzip() {
     let (node, _) = with_data();
     // Test a short response and a streamed one.
     for path in ["/api/v1/status/flags", "/api/v1/query_range?query=vector(1)&start=0&end=10999&step=1"] {
@@ -203,7 +203,7 @@ fn a_step_may_be_shorter_than_a_second() {
 }
 
 #[test]
-fn warnings_and_infos_come_with_the_answer() {
+fn warnings_and_infos_come_with_the_response() {
     let (node, _) = with_data();
     let (_, body) = node.post_form("/api/v1/query", &[("query", "quantile(2, up)")]);
     assert!(

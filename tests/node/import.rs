@@ -90,7 +90,7 @@ pub fn check(found: &BTreeMap<String, Vec<(i64, Vec<f64>)>>) {
 }
 
 #[test]
-fn answers_are_those_of_the_samples_that_a_block_was_made_of() {
+fn queries_return_the_samples_of_an_imported_block() {
     let node = Node::start(NO_SCRAPES, &[]);
     let listed = import(&kept_block(), &node, &["--dry-run"]);
     let table = text(&listed);
@@ -199,7 +199,7 @@ fn an_import_goes_on_after_a_kill_of_either_side() {
 }
 
 #[test]
-fn what_cannot_be_imported_is_said_with_its_reason() {
+fn a_failed_import_reports_its_reason() {
     let node = Node::start(NO_SCRAPES, &["--storage.tsdb.retention.time=30d"]);
     assert_eq!(node.write(&[(&[("__name__", "now")], &[(now_ms(), 1.0)])]).0, 204);
     let old = import(&kept_block(), &node, &[]);

@@ -3,7 +3,7 @@
 
 mod auth;
 mod backfill;
-mod bad_day;
+mod degraded;
 mod deltas;
 mod growth;
 mod ha_pairs;
@@ -184,7 +184,7 @@ fn blocks_are_imported_by_way_of_any_node() {
 }
 
 #[test]
-fn any_node_takes_writes_and_answers_for_all() {
+fn any_node_accepts_writes_and_serves_all_partitions() {
     let cluster = Cluster::of(3);
     for (at, node) in cluster.nodes.iter().enumerate() {
         let metric = format!("m{at}");
@@ -272,7 +272,7 @@ fn check_reads_of_one_target(cluster: &Cluster) {
 }
 
 #[test]
-fn nodes_that_have_not_all_ask_each_other() {
+fn nodes_without_all_partitions_query_each_other() {
     let mut cluster = Cluster::of(3);
     write(&cluster.nodes[0], "early", now_ms());
     cluster.join();
@@ -381,7 +381,7 @@ fn nodes_hear_each_other_in_gossip_sealed_by_one_secret() {
 }
 
 #[test]
-fn a_secret_that_is_none_is_refused_with_what_to_do() {
+fn an_empty_or_short_secret_is_rejected_with_advice() {
     let own = tempfile::tempdir().unwrap();
     for (text, said) in [("", "the file contains no secret"), ("12345\n", "has 5 bytes, it needs at least 32")] {
         let file = own.path().join("secret");
@@ -396,7 +396,7 @@ fn a_secret_that_is_none_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn nodes_that_do_not_belong_together_are_told_so() {
+fn nodes_with_mismatched_settings_fail_with_the_reason() {
     let cluster = Cluster::of(1);
     let other = |folder: &str, change: &dyn Fn(&mut Vec<String>)| {
         let mut flags = flags(cluster.own.path(), free_port(), "test");

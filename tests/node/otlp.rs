@@ -26,7 +26,7 @@ fn gauge(name: &str) -> String {
 }
 
 #[test]
-fn metrics_are_there_after_the_answer_and_a_kill() {
+fn acknowledged_metrics_survive_a_kill() {
     let mut node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.post(PATH, &[PROTOBUF], REQUEST), (200, String::new()));
     let metadata = node.data("/api/v1/metadata?metric=room_temperature_celsius");

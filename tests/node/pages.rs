@@ -42,7 +42,7 @@ pub fn can_look() -> bool {
 }
 
 #[test]
-fn every_page_shows_what_the_node_has() {
+fn every_page_shows_the_data_of_the_node() {
     if !can_look() {
         return;
     }

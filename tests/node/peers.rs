@@ -250,7 +250,7 @@ fn prometheus_scrapes_our_metrics_and_federates() {
 }
 
 #[test]
-fn promtool_asks_and_is_answered() {
+fn promtool_can_query_a_node() {
     if !installed("promtool") {
         return;
     }
@@ -286,7 +286,7 @@ fn python_with_client() -> Option<String> {
 }
 
 #[test]
-fn the_python_client_is_answered() {
+fn the_python_client_can_query_a_node() {
     let Some(python) = python_with_client() else {
         return skip("neither PYTHON nor python3 has the package prometheus-api-client");
     };

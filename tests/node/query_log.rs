@@ -17,7 +17,7 @@ fn lines(file: &Path) -> Vec<Value> {
 }
 
 #[test]
-fn queries_are_logged_with_who_asked() {
+fn queries_are_logged_with_their_origin() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("my.rules"), RULES).unwrap();
     let config = format!("global: {{query_log_file: queries.log}}\n{WITHOUT}");

@@ -117,7 +117,7 @@ fn stores_that_read_from_each_other_come_to_an_end() {
 }
 
 #[test]
-fn a_store_that_is_away_is_a_warning() {
+fn an_unavailable_store_causes_a_warning() {
     let mut there = Node::start(NO_SCRAPES, &[]);
     let node = Node::start(&config(&there, "read_recent: true, name: other"), &[]);
     let start = long_ago();

@@ -103,7 +103,7 @@ fn difference(name: &str, run: &Run, said: &str, expected: &str) -> Option<Strin
 }
 
 #[test]
-fn tests_of_rules_say_what_promtool_says() {
+fn rule_tests_print_the_same_output_as_promtool() {
     let mut differences = Vec::new();
     for scenario in scenarios() {
         for run in &scenario.runs {
@@ -115,7 +115,7 @@ fn tests_of_rules_say_what_promtool_says() {
 }
 
 #[test]
-fn promtool_says_what_is_kept_of_it() {
+fn promtool_matches_its_recorded_output() {
     if !installed("promtool") {
         return;
     }

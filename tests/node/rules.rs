@@ -90,7 +90,7 @@ fn a_server_does_not_start_with_a_rule_file_that_does_not_hold() {
 }
 
 #[test]
-fn rules_of_a_group_read_equal_series_once_and_see_what_those_before_them_wrote() {
+fn rules_of_a_group_share_scans_and_see_the_output_of_earlier_rules() {
     let folder = tempfile::tempdir().unwrap();
     let rules = "[{record: evaluated, expr: time()}, {record: a, expr: sum(m)}, {record: b, expr: 2 * sum(m)}, {record: behind, expr: time() - evaluated}]";
     put(folder.path(), &format!("groups: [{{name: g, interval: 1s, rules: {rules}}}]"));

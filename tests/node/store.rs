@@ -82,7 +82,7 @@ fn data_files_are_listed_measured_checked_and_repaired() {
 }
 
 #[test]
-fn what_is_no_store_is_said() {
+fn a_folder_without_a_store_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let output = store(&["ls", folder.path().to_str().unwrap()]);
     assert!(

@@ -83,7 +83,7 @@ fn whatever_fails_all_is_sent_and_nothing_twice_without_a_cause() {
 }
 
 #[test]
-fn so_it_is_for_hours_while_nodes_are_away_for_longer_than_ends_are_remembered() {
+fn the_guarantees_hold_when_outages_outlast_the_retention_of_resolutions() {
     check(Plan::long, seeds(10));
 }
 

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_evaluation_skips_what_went_by() {
+    fn a_late_evaluation_skips_missed_slots() {
         let slots = Slots::new("a.yml", "g", 1000);
         let last = slots.newest(50_000);
         assert_eq!(slots.due(last, last + 999), None);

@@ -43,7 +43,7 @@ fn an_empty_file_is_one_without_groups() {
 }
 
 #[test]
-fn what_prometheus_refuses_is_refused_in_its_words() {
+fn invalid_rules_are_rejected_with_the_errors_of_prometheus() {
     for (rule, error) in [
         (
             "record: a\nexpr: sum(",
@@ -102,7 +102,7 @@ fn all_decoding_errors_are_reported_at_once() {
 }
 
 #[test]
-fn anchors_and_merges_stand_for_what_they_name() {
+fn anchors_and_merge_keys_are_expanded() {
     let text = "groups:\n- name: g\n  rules:\n  - &down {alert: A, expr: up == 0, for: 1m, labels: &l {a: b}}\n  \
                 - {<<: *down, alert: B, labels: {<<: *l, a: c, d: e}}\n";
     let rules = &read(text)[0].rules;
@@ -116,7 +116,7 @@ fn anchors_and_merges_stand_for_what_they_name() {
 }
 
 #[test]
-fn what_is_no_yaml_is_refused_at_its_line() {
+fn invalid_yaml_is_rejected_with_its_line() {
     for (text, error) in [
         ("groups:\n- name: a: b\n", "yaml: line 2: mapping values are not allowed in this context"),
         ("groups:\n- name: a\n rules: x\n", "yaml: line 3: did not find expected key"),

@@ -29,7 +29,7 @@ const REJECTED: [(&str, &str); 14] = [
 ];
 
 #[test]
-fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
+fn upstream_rule_files_are_accepted_or_rejected_as_by_prometheus() {
     let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
     let (mut read, mut wrong) = (Vec::new(), Vec::new());
     for part in ["model/rulefmt/testdata", "rules/fixtures", "cmd/promtool/testdata"] {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_what_the_api_takes() {
+    fn bodies_follow_the_alertmanager_api() {
         let annotations = BTreeMap::from([("summary".to_owned(), "\"x\" is down".to_owned())]);
         let alert = Alert { annotations, starts_at: 1_500, ..firing("A", &[("job", "x")]) };
         let postable = PostableAlert::new(alert.labels.clone(), &alert, 2_000, 242_000);

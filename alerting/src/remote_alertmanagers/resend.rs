@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fires_anew_is_sent_at_once() {
+    fn an_alert_that_fires_again_is_sent_immediately() {
         let mut resend_schedule = ResendSchedule::new(60 * SECOND);
         let again = Alert { starts_at: 20 * SECOND, ..firing("A", &[]) };
         for (slot, alert) in [(0, firing("A", &[])), (10, over("A", &[], 10 * SECOND)), (20, again)] {

@@ -177,7 +177,7 @@ async fn an_older_state_is_not_sent_again_after_a_newer_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waited_too_long_does_not_end_an_alert() {
+async fn alerts_that_expire_in_the_queue_are_dropped() {
     let failures = (0..100).map(|_| Err("timeout"));
     let (fixture, post) = (Fixture::new(|options| options.batch_size = 1), Scripted::responding(failures));
     fixture.send_to(&post, &["a"]);
@@ -202,7 +202,7 @@ async fn a_full_queue_drops_the_oldest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reload_keeps_what_waits() {
+async fn a_reload_keeps_queued_alerts() {
     let (fixture, before, after) = (Fixture::new(|_| {}), Scripted::responding([]), Scripted::responding([]));
     fixture.send_to(&before, &["a", "b"]);
     fixture.notify(0, alerts("A B C"));

@@ -203,7 +203,7 @@ fn errors_say_where_and_why_as_in_prometheus() {
 }
 
 #[test]
-fn what_go_does_not_read_is_refused() {
+fn invalid_templates_are_rejected_with_the_errors_of_go() {
     for (text, error) in [
         ("{{ if true }}x", "template: __alert_A:1: unexpected EOF"),
         ("x{{ end }}", "template: __alert_A:1: unexpected {{end}}"),

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_cannot_grow_without_bound() {
+    fn the_decompressed_size_is_limited() {
         let bomb = zstd::bulk::compress(&vec![0; 100 << 20], 1).unwrap();
         assert_eq!(unpack(&[&[ZSTD], &bomb[..]].concat()), None);
         assert_eq!(unpack(&[]), None);

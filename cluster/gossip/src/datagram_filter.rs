@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_on_is_told_once_a_minute_and_what_passes_is_not() {
+    fn only_persistent_drops_are_logged_and_only_once_a_minute() {
         let mut complaint = DropLog::default();
         let mut warnings = Vec::new();
         let seconds = (5..8).chain(100..105).chain(200..350);

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_is_read_and_what_another_version_says_is_left_out() {
+    fn the_state_round_trips_and_unreadable_values_are_skipped() {
         let published = GossipState {
             info: Some(NodeInfo { address: "a:1".into(), version: "0.1.0".into(), ..NodeInfo::default() }),
             load: Some(Load { cpu: 0.25, samples: 1e6, series: 7, leads: 8, free_bytes: Some(9) }),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_is_what_came_between_two_looks() {
+    fn the_load_is_the_rate_between_two_readings() {
         let counters = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, free_bytes: None };
         let at = Duration::from_secs;
         let now = (counters(3.5, 1500, 9), at(10));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_thing_is_refused_for_what_it_is() {
+    fn each_invalid_caller_is_rejected_with_its_own_reason() {
         assert_eq!(rejected(None), "no_caller");
         assert_eq!(rejected(Some(Caller { cluster: "other".to_owned(), ..caller() })), "cluster_name");
         assert_eq!(rejected(Some(Caller { cluster_id: "78".to_owned(), ..caller() })), "cluster_id");
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_speak_the_protocol_in_force_is_refused_and_told_what_to_do() {
+    fn a_caller_without_the_active_protocol_is_rejected_with_upgrade_advice() {
         let members: Members = Arc::new(|_| PeerMembership::Unknown);
         let raised = Identity { spoken: Arc::new(|| Versions::default().since(2)), ..here() };
         let old = Caller { protocol_min: 1, protocol_max: 1, ..caller() };

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_certainly_not_begun_is_unreachable() {
+    fn only_calls_that_certainly_did_not_start_are_unreachable() {
         let check = |status: Status| call_error(NodeId(1), &status);
         let reason = "why".to_owned();
         assert_eq!(check(Status::aborted("why")), CallError::Rejected { reason: reason.clone() });

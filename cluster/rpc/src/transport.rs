@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_of_an_address_is_what_a_certificate_names() {
+    fn the_host_of_an_address_has_no_port_or_brackets() {
         assert_eq!(host_of("node-1.example:9097"), "node-1.example");
         assert_eq!(host_of("10.0.0.1:9097"), "10.0.0.1");
         assert_eq!(host_of("[::1]:9097"), "::1");
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_told_by_the_address_alone() {
+    fn loopback_is_recognized_by_the_address_alone() {
         for address in ["127.0.0.1:1", "127.9.9.9:1", "[::1]:1", "localhost:1"] {
             assert!(is_loopback(address), "{address}");
         }

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_was_kept_the_newest_sample_tells_the_time() {
+    fn without_a_saved_clock_the_time_starts_at_the_newest_sample() {
         let begin =
             |newest_ms| SettledTime::begin(Some(SavedClock::of_sample(newest_ms)), BEGAN, Duration::ZERO).start_ms();
         assert_eq!(begin(BEGAN - HOUR), BEGAN - HOUR);

@@ -163,7 +163,7 @@ fn one_node_settles_no_time_for_others_nor_keeps_it_back() {
 }
 
 #[test]
-fn nothing_is_settled_before_the_node_has_begun_and_others_have_answered() {
+fn no_time_is_settled_before_the_node_has_started_and_peers_have_responded() {
     let own = Arc::new(ManualClock::at(BEGAN));
     let clock = AgreedClock::new(own, ClockMetrics::register(&Registry::new()).unwrap());
     assert_eq!(clock.settled_ms(), TimestampMs::MIN);

@@ -105,7 +105,7 @@ fn joins(routes: &[(&str, Option<NodeId>)]) -> Decision {
 }
 
 #[test]
-fn nobody_founds_while_one_does_not_answer() {
+fn no_node_bootstraps_while_one_does_not_respond() {
     let answers = [("b:1", Some(fresh("b:1"))), ("c:1", None)];
     assert_eq!(decide_fresh(&flags("a:1"), &answers), waits(&["c:1"], WaitReason::ForAnswers));
     assert_eq!(decide_fresh(&flags("a:1"), &[]), waits(&["b:1", "c:1"], WaitReason::ForAnswers), "nor before it asked");
@@ -221,7 +221,7 @@ fn flags_that_cannot_be_meant_are_refused() {
 }
 
 #[test]
-fn an_address_at_which_somebody_else_answers_is_refused() {
+fn an_address_at_which_another_node_responds_is_rejected() {
     let other_member = ProbeAnswer::InCluster(ProbedMember { process: 99, ..cluster_member("a:1") });
     refused(
         decide_fresh(&flags("a:1"), &[("a:1", Some(other_member.clone()))]),
@@ -257,7 +257,7 @@ fn all_answers(address: &str) -> Vec<Option<ProbeAnswer>> {
 }
 
 #[test]
-fn whatever_others_answer_only_the_first_founds_and_only_if_all_are_fresh() {
+fn only_the_first_node_bootstraps_and_only_if_all_are_fresh() {
     let mut decisions = 0;
     for own in LIST {
         let others: Vec<&str> = LIST.into_iter().filter(|address| *address != own).collect();

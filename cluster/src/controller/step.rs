@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operators_read_what_a_step_does_and_to_which_nodes() {
+    fn a_step_displays_its_action_and_its_nodes() {
         let partition = PartitionId(3);
         let replica_move = ReplicaMove { add: Some(NodeId(0xab)), remove: Some(NodeId(1)) };
         let begin = Step::BeginMove { partition, epoch: 1, replica_move };

@@ -286,7 +286,7 @@ fn dead_nodes_keep_their_replicas() {
 }
 
 #[test]
-fn dead_nodes_lose_their_replicas_if_that_is_asked_for() {
+fn dead_nodes_lose_their_replicas_if_that_is_configured() {
     let mut scene = four();
     scene.limits.dead_after = Some(Duration::from_secs(1800));
     scene.silent(NodeId(3), 1799);
@@ -462,7 +462,7 @@ fn new_members_become_learners_of_the_metadata_and_removed_ones_leave() {
 }
 
 #[test]
-fn what_is_left_is_told_until_nothing_is() {
+fn the_imbalance_counts_unfinished_moves() {
     let left = |scene: &Scene| imbalance(&scene.topology, &scene.observed, &scene.limits);
     assert_eq!(left(&three()), Imbalance::default());
     let mut scene = four();

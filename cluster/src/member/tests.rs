@@ -1,12 +1,12 @@
 //! Tests of clusters with several members in one process. They use the real RPC code over an in-memory transport, and a
 //! simulated disk per member.
 
-mod bad_day;
-mod comings;
 mod damage;
-mod goings;
+mod degraded;
+mod joins;
 mod protocols;
 mod refusals;
+mod removals;
 mod silences;
 mod slow_link;
 

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_encoded_decodes() {
+    fn checkpoints_round_trip() {
         let found = decode(Bytes::from(encode(b"position", b"content"))).unwrap();
         let whole = Checkpoint { raft_state: Bytes::from("position"), content: Bytes::from("content") };
         assert_eq!(found, (VERSION, whole));

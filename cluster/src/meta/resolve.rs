@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_none_or_several_says_so() {
+    fn unknown_and_ambiguous_names_are_errors() {
         let mut topology = topology();
         for name in ["", "123", "a", "d:9090", "abcd00000000000101"] {
             assert_eq!(topology.resolve_node(name), Err(ResolveError::Unknown { name: name.to_owned() }), "{name}");

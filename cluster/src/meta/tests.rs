@@ -144,7 +144,7 @@ fn a_newer_document_is_refused_by_its_version() {
 }
 
 #[test]
-fn the_protocol_in_force_rises_when_all_members_were_asked_and_never_falls() {
+fn the_active_protocol_rises_only_if_all_members_support_it_and_never_falls() {
     let mut state = state(&[1, 2].map(NodeId), &[NodeId(3)]);
     let raise = |to, speakers: &[NodeId]| Command::RaiseProtocol { to, speakers: speakers.iter().copied().collect() };
     assert!(
@@ -167,7 +167,7 @@ fn metadata_of_a_protocol_that_this_program_does_not_speak_is_refused() {
 }
 
 #[test]
-fn a_node_may_change_what_it_says_of_itself_but_not_take_an_address() {
+fn a_node_may_update_its_spec_but_not_take_the_address_of_another() {
     let mut state = state(&[NodeId(1)], &[NodeId(2)]);
     let moved = NodeSpec { zone: "b".to_owned(), peer: "elsewhere:1".to_owned(), ..spec(NodeId(2)) };
     let command = Command::PutNode { node: moved.clone(), replaces: None, force: false, at_ms: 9 };
@@ -394,7 +394,7 @@ fn documents_are_bounded_in_number_size_and_history() {
 }
 
 #[test]
-fn readers_see_what_was_applied_and_only_changes() {
+fn readers_see_applied_state_and_are_notified_only_of_changes() {
     let fs = Arc::new(Sim::new());
     let (machine, _) = open(&fs);
     let apply = |command: &Command| machine.apply(&[Bytes::from(serde_json::to_vec(command).unwrap())]);
@@ -409,7 +409,7 @@ fn readers_see_what_was_applied_and_only_changes() {
 }
 
 #[test]
-fn what_is_kept_and_what_is_refused_is_counted() {
+fn stored_items_and_rejected_commands_are_counted() {
     let fs = Arc::new(Sim::new());
     let (machine, _) = open(&fs);
     let apply = |command: &Command| machine.apply(&[Bytes::from(serde_json::to_vec(command).unwrap())]);

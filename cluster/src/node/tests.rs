@@ -99,7 +99,7 @@ fn numbered(count: usize) -> Vec<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_answered_is_there_after_a_kill_or_power_loss() {
+async fn acknowledged_commands_survive_a_kill_or_power_loss() {
     let sim = Sim::new();
     let running = start(&sim).await;
     for (at, command) in numbered(50).into_iter().enumerate() {
@@ -289,7 +289,7 @@ async fn a_queue_takes_no_more_than_its_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timeouts_tell_what_was_written_from_what_was_not() {
+async fn timeouts_distinguish_unknown_outcomes_from_unwritten_commands() {
     let sim = Sim::new();
     let running = try_start(&sim, options(1)).await.unwrap();
     sim.hold_syncs(true);
@@ -345,7 +345,7 @@ async fn a_full_disk_refuses_commands_and_takes_them_again_without_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_sync_is_told_and_nothing_more_is_acknowledged() {
+async fn a_failed_sync_is_reported_and_nothing_more_is_acknowledged() {
     let sim = Sim::new();
     let running = start(&sim).await;
     while running.metrics.log.spare_segments.get() == 0 {
@@ -524,7 +524,7 @@ async fn power_loss_at_any_moment_of_the_first_start_leaves_a_directory_that_sta
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_to_the_first_entries_starts_a_group_anew_and_leaves_the_others() {
+async fn damage_to_the_first_entries_resets_only_the_affected_group() {
     let sim = Sim::new();
     let running = start(&sim).await;
     for partition in 0..PARTITIONS {

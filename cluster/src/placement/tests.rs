@@ -149,7 +149,7 @@ fn a_node_that_comes_gets_its_share_and_nothing_else_moves() {
 }
 
 #[test]
-fn when_a_node_goes_little_moves_but_what_was_on_it() {
+fn removing_a_node_moves_few_replicas_besides_its_own() {
     each_case(|seed, nodes, zones, partitions| {
         let all = hosts(seed, nodes + 1, zones);
         let before = place(&all, partitions, &[]);
@@ -181,7 +181,7 @@ fn a_node_that_goes_and_comes_back_leaves_no_trace_in_the_balance() {
 }
 
 #[test]
-fn many_small_changes_do_not_drift_away_from_balance() {
+fn many_small_changes_keep_the_placement_balanced() {
     for zones in ZONES {
         for partitions in [24, 128] {
             for seed in 0..4 {

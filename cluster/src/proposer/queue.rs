@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_leave_at_common_moments_within_what_they_may_linger() {
+    fn commands_are_due_at_aligned_times_within_their_linger() {
         let ms = Duration::from_millis;
         assert_eq!(due(ms(1234), ms(0)), ms(1234));
         for now in [1200, 1201, 1234, 1299] {

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_sent_is_what_was_measured() {
+    async fn the_sent_bytes_match_the_measured_size_and_checksum() {
         let export: Arc<dyn Export> = Arc::new(Large(5));
         let measured = measure(&export, u64::MAX).await.unwrap();
         let (moved, moves) = watch::channel(());

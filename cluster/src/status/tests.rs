@@ -63,7 +63,7 @@ fn status(topology: &Topology, observed: &Observed) -> ClusterStatus {
 }
 
 #[test]
-fn nodes_are_told_with_what_they_do() {
+fn nodes_are_listed_with_their_liveness_leaders_and_replicas() {
     let status = status(&topology(), &observed());
     let nodes: Vec<_> =
         status.nodes.iter().map(|node| (node.id.as_str(), node.alive, node.leaders, node.replicas)).collect();
@@ -98,7 +98,7 @@ fn a_partition_is_as_good_as_its_replicas() {
 }
 
 #[test]
-fn a_move_and_its_lag_are_told() {
+fn a_move_and_its_lag_are_reported() {
     let (mut topology, mut observed) = (topology(), observed());
     topology.begin_move(0, 2, ReplicaMove { add: Some(NodeId(3)), remove: Some(NodeId(2)) }).unwrap();
     let with_learner = observed.partitions.get_mut(&PartitionId(0)).unwrap();
@@ -111,7 +111,7 @@ fn a_move_and_its_lag_are_told() {
 }
 
 #[test]
-fn a_drain_tells_what_is_left_until_nothing_is() {
+fn a_drain_reports_its_remaining_work_until_it_is_done() {
     let (mut topology, mut observed) = (topology(), observed());
     topology.drain(NodeId(2), 8).unwrap();
     topology.begin_move(0, 2, ReplicaMove { add: Some(NodeId(3)), remove: Some(NodeId(2)) }).unwrap();
@@ -204,7 +204,7 @@ fn it_is_json_that_reads_back() {
 }
 
 #[test]
-fn short_names_are_told_apart() {
+fn short_names_are_unique() {
     let names = [0x1234_5678_0000_0001, 0x1234_5678_0a00_0002, 3].map(|id| NodeName::from(NodeId(id)));
     let short: Vec<&str> = names.iter().map(|name| name.short(names.iter())).collect();
     assert_eq!(short, ["1234567800", "123456780a", "00000000"]);

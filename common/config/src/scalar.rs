@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_what_go_takes_for_one() {
+    fn urls_are_validated_as_in_go() {
         for (text, is_url) in [
             ("", true),
             ("host/path", true),

@@ -137,7 +137,7 @@ fn rules_between_sections_are_checked() {
 
 /// Each case is the text after `- job_name: a` in a job, and the expected error without its position.
 #[test]
-fn a_job_refuses_what_cannot_work_together() {
+fn a_job_rejects_invalid_and_conflicting_options() {
     for (keys, expected) in [
         (
             "bearer_token: x\n  bearer_token_file: y",
@@ -379,7 +379,7 @@ fn the_log_level_of_the_file_wins_over_the_flag() {
 }
 
 #[test]
-fn keys_without_effect_are_named_once_with_what_that_means() {
+fn each_key_without_effect_causes_one_warning() {
     let loaded = load_text(
         "global: {query_max_series: 5}\nruntime: {gogc: 50}\n\
          storage: {exemplars: {max_exemplars: 5}, tsdb: {stale_series_compaction_threshold: 0.5, chunk_encoding: {floats: xor2}}}\n",
@@ -401,7 +401,7 @@ fn keys_without_effect_are_named_once_with_what_that_means() {
 }
 
 #[test]
-fn what_clients_of_jobs_cannot_do_is_said() {
+fn unsupported_tls_versions_of_jobs_cause_a_warning() {
     let loaded = load_text(
         "scrape_configs:\n- {job_name: a, tls_config: {min_version: TLS10}}\n- {job_name: b, proxy_url: 'socks5://p:1'}\n",
     );
@@ -409,7 +409,7 @@ fn what_clients_of_jobs_cannot_do_is_said() {
 }
 
 #[test]
-fn what_has_no_effect_on_alertmanagers_is_said() {
+fn alertmanager_options_without_effect_cause_warnings() {
     let loaded = load_text(
         "alerting:\n  alertmanagers:\n  - static_configs: [{targets: ['h:1']}]\n  - sigv4: {region: x}\n    tls_config: {min_version: TLS10, server_name: x.test}\n",
     );
@@ -607,7 +607,7 @@ fn a_missing_file_is_named() {
 }
 
 #[test]
-fn native_histograms_ask_for_protobuf_first() {
+fn native_histograms_make_protobuf_the_preferred_protocol() {
     let protocols = |text: &str| load_text(text).unwrap().scrape_configs[0].scrape_protocols[0];
     assert_eq!(protocols("scrape_configs: [{job_name: a}]"), ScrapeProtocol::OpenMetricsText1_0_0);
     assert_eq!(

@@ -37,7 +37,7 @@ fn printed_problem(path: &Path, loaded: &Loaded) -> Option<String> {
 }
 
 #[test]
-fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
+fn upstream_configurations_are_accepted_or_rejected_as_by_prometheus() {
     let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
     let found = |pattern: &str| Disk.glob(&folder.join(pattern).to_string_lossy()).unwrap();
     let files = [found("config/testdata/*.yml"), found("documentation/examples/prometheus*.yml")].concat();

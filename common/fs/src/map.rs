@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_read_is_zeros_and_the_process_lives() {
+    fn unreadable_pages_read_as_zeros_without_a_crash() {
         let page = 1 << 16;
         let file = tempfile::tempfile().unwrap();
         std::os::unix::fs::FileExt::write_all_at(&file, &vec![7; 3 * page], 0).unwrap();

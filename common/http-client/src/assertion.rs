@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_says_who_wants_what_of_whom() {
+    fn an_assertion_has_the_configured_header_and_claims() {
         for (more, header, own) in [
             ("", json!({ "alg": "RS256", "typ": "JWT" }), json!({ "iss": "me", "aud": "http://t/token" })),
             (

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_program_has_started_ends_at_its_timeout() {
+    async fn the_children_of_a_program_are_killed_at_its_timeout() {
         let folder = tempfile::tempdir().unwrap();
         let pipe = folder.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().await.unwrap().success());

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_nowhere_is_the_answer() {
+    fn a_response_without_a_usable_redirect_is_final() {
         let to = |location: &str| HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]);
         for (status, headers) in [(200, to("/b")), (300, to("/b")), (302, HeaderMap::new()), (302, to("ftp://a/"))] {
             let mut course = RedirectChain::new(&Url::parse("http://a/").unwrap());

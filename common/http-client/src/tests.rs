@@ -170,7 +170,7 @@ async fn credentials_of_the_url_go_before_configured_ones() {
 }
 
 #[tokio::test]
-async fn a_socket_is_asked_in_place_of_the_host() {
+async fn a_unix_socket_replaces_the_host() {
     let dir = tempfile::tempdir().unwrap();
     let (a, b) = (dir.path().join("a"), dir.path().join("b"));
     let _servers = [
@@ -315,7 +315,7 @@ async fn a_signed_statement_gets_a_token_too() {
 }
 
 #[tokio::test]
-async fn a_refused_token_is_an_error_without_the_answer() {
+async fn the_error_of_a_rejected_token_request_omits_the_response_body() {
     let server = ok_server().await;
     let (tokens, _) = token_server(true).await;
     let url = server.url("/");
@@ -337,7 +337,7 @@ async fn requests_go_through_the_proxy_unless_the_host_is_excepted() {
 }
 
 #[tokio::test]
-async fn proxies_of_the_environment_are_used_when_asked_for() {
+async fn proxies_of_the_environment_are_used_only_if_configured() {
     let proxy = ok_server().await;
     let mut world = world();
     let url = proxy.url("/").to_string();
@@ -397,7 +397,7 @@ async fn read_bytes(from: &mut TcpStream, count: usize) -> io::Result<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_socks_proxy_is_asked_for_hosts_by_name() {
+async fn a_socks_proxy_receives_unresolved_host_names() {
     let server = ok_server().await;
     let (proxy, asked, _serving) = socks_proxy(server.address).await;
     let url = |url: &str| Url::parse(url).unwrap();

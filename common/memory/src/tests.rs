@@ -29,7 +29,7 @@ fn large_accounts_leave_room_for_small_ones() {
 }
 
 #[test]
-fn who_waits_gets_what_others_give_back() {
+fn a_waiting_reservation_gets_released_memory() {
     let budget = MemoryBudget::new(LIMIT);
     let holder = budget.account(MemoryKind::Query);
     holder.try_grow(ONE).unwrap();
@@ -94,7 +94,7 @@ fn the_cache_gives_way_to_queries() {
 }
 
 #[test]
-fn the_cache_does_not_take_what_others_wait_for() {
+fn the_cache_does_not_take_memory_that_a_query_waits_for() {
     let budget = MemoryBudget::new(LIMIT);
     let [holder, cache] = [MemoryKind::Query, MemoryKind::ResultsCache].map(|kind| budget.account(kind));
     holder.try_grow(ONE / 2 + 1).unwrap();

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn invalid_sizes_are_rejected() {
         for (text, error) in [
             ("", "units: invalid "),
             ("-", "units: invalid -"),

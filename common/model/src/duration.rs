@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_is_refused_with_prometheus_words() {
+    fn invalid_durations_are_rejected_with_the_errors_of_prometheus() {
         for (text, error) in [
             ("", "empty duration string"),
             ("1", r#"not a valid duration string: "1""#),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sign_is_read_only_where_asked_for() {
+    fn signed_durations_are_parsed_and_formatted() {
         assert_eq!(parse_signed_ms("-1h30m"), Ok(-5_400_000));
         assert_eq!(parse_signed_ms("5m"), Ok(300_000));
         assert_eq!(parse_signed_ms("-"), Err(DurationError::Empty));

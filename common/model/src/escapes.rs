@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_does_not_take_for_an_escape_is_none() {
+    fn escapes_that_go_rejects_are_rejected() {
         for inner in [r"\'", r"\", r"\ ", r"\ä", r"\x+f", r"\x1", r"\400", r"\u12", r"\xää", r"\ud800", r"\U00110000"]
         {
             assert_eq!(unescape(inner, b'"'), None, "{inner}");

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_matcher_selects_in_storage_what_it_matches_in_the_result() {
+    fn a_matcher_selects_the_same_series_in_storage_and_in_the_result() {
         let names = [TENANT_LABEL, "original___tenant_id__", "original_original___tenant_id__", "original_job"];
         let stored = LabelSet::from_pairs([(names[0], "b"), (names[1], "c"), (names[3], "a")]);
         for scope in [scope("a"), scope("a|b")] {

@@ -45,7 +45,7 @@ mod tests {
     use super::{hint, odd_quote};
 
     #[test]
-    fn typographic_quotes_of_values_are_told_and_those_of_texts_are_not() {
+    fn typographic_quotes_are_reported_only_at_the_start_of_values() {
         let odd = odd_quote("a: 1\njobs: [\u{201c}b\u{201d}]\n").unwrap();
         assert_eq!(odd, "line 2, column 8: U+201C looks like a quote but is not one: it is a part of the value");
         assert_eq!(odd_quote("# \u{201c}a\u{201d}\nb: 1 # \u{201c}c\u{201d}\nd: it\u{2019}s\n"), None);

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_without_end_is_refused() {
+    async fn an_endless_response_is_rejected() {
         let piece = Bytes::from(vec![b' '; 1 << 20]);
         let endless = move |_: &_| streamed("application/json", futures::stream::repeat(piece.clone()));
         let server = TestServer::start(endless).await;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_server_is_asked_again_and_others_are_quoted() {
+    async fn throttled_requests_are_retried_and_errors_quote_the_response() {
         for (status, asked, expected) in [
             (429, 3, "server returned HTTP status 429 Too Many Requests: slow down"),
             (503, 3, "server returned HTTP status 503 Service Unavailable: slow down"),

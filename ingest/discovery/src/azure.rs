@@ -299,7 +299,7 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::TestServer;
 
-    use super::super::tests::answers::{Service, recorded_answers};
+    use super::super::tests::mock_service::{Service, recorded_answers};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn interfaces_are_asked_for_once_in_some_refreshes() {
+    async fn interfaces_are_cached_for_several_refreshes() {
         let server = TestServer::start(recorded_answers(ANSWERS)).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);

@@ -126,7 +126,7 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::{TestServer, respond};
 
-    use super::super::tests::answers::{Service, recorded_answers};
+    use super::super::tests::mock_service::{Service, recorded_answers};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;

@@ -87,8 +87,8 @@ fn declared(application: &Value, has_own_network: bool) -> Vec<Declared<'_>> {
 #[cfg(test)]
 mod tests {
     use super::super::Discovery;
-    use super::super::tests::answers::Service;
     use super::super::tests::job;
+    use super::super::tests::mock_service::Service;
 
     #[tokio::test]
     async fn a_server_that_is_gone_is_passed_over_and_a_new_token_used() {

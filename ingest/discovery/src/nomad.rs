@@ -102,7 +102,7 @@ fn target(instance: &Instance, separator: &str) -> (String, LabelSet) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::answers::Service;
+    use super::super::tests::mock_service::Service;
     use super::super::tests::promtool::assert_labels;
 
     #[tokio::test]

@@ -1,8 +1,8 @@
 //! Tests discovery against real files, loopback servers and a mock DNS server. The tests wait for state changes, not
 //! for fixed durations.
 
-pub(crate) mod answers;
 mod credentials;
+pub(crate) mod mock_service;
 pub(crate) mod promtool;
 mod services;
 
@@ -210,7 +210,7 @@ async fn labels_that_only_discovery_sees_are_news_and_empty_files_have_no_target
 }
 
 #[tokio::test]
-async fn a_http_server_is_asked() {
+async fn targets_are_fetched_from_an_http_server() {
     let body = r#"[{"targets": ["h:1", "h:2"], "labels": {"x": "1"}}]"#;
     let server = TestServer::start(move |_| respond(200, "application/json; charset=utf-8", body)).await;
     let (options, registry) = options();
@@ -268,7 +268,7 @@ async fn failures_of_a_http_server_change_nothing() {
 }
 
 #[tokio::test]
-async fn answers_that_are_no_target_list_are_refused() {
+async fn responses_that_are_not_target_lists_are_rejected() {
     for (content_type, body, problem) in [
         ("text/plain", "[]", "unsupported content type \"text/plain\""),
         ("application/json", "{}", "line 1, column 1: invalid type: map, expected a sequence"),
@@ -417,7 +417,7 @@ async fn mechanisms_that_stay_configured_keep_running_and_replaced_ones_leave_no
 }
 
 #[tokio::test]
-async fn jobs_with_the_same_configuration_share_what_is_found() {
+async fn jobs_with_the_same_configuration_share_one_discoverer() {
     let server = TestServer::start(|_| respond(200, "application/json", r#"[{"targets": ["h:1"]}]"#)).await;
     let discovery = Discovery::start(options().0);
     let config = |name: &str| job(&format!("{{job_name: {name}, http_sd_configs: [{{url: '{}'}}]}}", server.url("/")));

@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_fail_the_scrape_of_all_groups_is_refused() {
+    fn a_push_that_would_break_the_scrape_of_all_groups_is_rejected() {
         let histogram = "# TYPE h histogram\nh_count 1\n";
         for (found, expected) in [
             (check("job", "x 1\n", |own| own.name = Some(String::new())), "invalid metric name"),

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_none_is_refused_as_by_the_pushgateway() {
+    fn invalid_group_paths_are_rejected_as_by_the_pushgateway() {
         for (path, error) in [
             ("", "404 page not found"),
             ("/job", "404 page not found"),

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_sample_of_a_scrape_is_told_from_the_first() {
+    fn a_repeated_series_within_a_scrape_is_detected() {
         let mut cache = cache();
         for _ in 0..2 {
             assert!(!cache.look_up(b"a", true).again);

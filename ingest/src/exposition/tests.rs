@@ -493,7 +493,7 @@ fn quotes_that_end_no_label_fail_when_the_labels_are_read() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_back(series in prop::collection::vec(series(), 0..6)) {
+    fn text_and_openmetrics_samples_round_trip(series in prop::collection::vec(series(), 0..6)) {
         let (mut text, mut openmetrics) = (String::new(), String::new());
         for (labels, value, ts) in &series {
             for (out, ts) in [(&mut text, ts.map(|ts| ts.to_string())), (&mut openmetrics, ts.map(|ts| format!("{:.3}", ts as f64 / 1000.0)))] {

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_or_prometheus_refuses_is_refused_in_their_words() {
+    fn invalid_values_are_rejected_with_the_errors_of_go_and_prometheus() {
         for (text, error) in [
             ("true", r#"strconv.ParseFloat: parsing "true": invalid syntax"#),
             ("", r#"strconv.ParseFloat: parsing "": invalid syntax"#),

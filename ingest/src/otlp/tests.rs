@@ -257,7 +257,7 @@ async fn values_of_every_kind_are_texts() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_translated_is_refused_and_the_rest_stored() {
+async fn untranslatable_points_are_rejected_and_the_rest_is_stored() {
     let sum = |temporality: &str| {
         format!(
             r#"{{"name": "d", "sum": {{"aggregationTemporality": {temporality}, "dataPoints": [{{{TIME}, "asInt": 1}}]}}}}"#

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_clocks_say_decides() {
+    fn the_certainty_of_the_clock_decides_whether_a_sender_must_wait() {
         for (certainty, at_first, after_an_hour) in
             [(Certainty::Agreed, false, false), (Certainty::Unknown, true, false), (Certainty::Disputed, true, true)]
         {

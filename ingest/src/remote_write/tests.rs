@@ -320,7 +320,7 @@ async fn series_with_invalid_labels_are_left_out_and_counted() {
 }
 
 #[tokio::test]
-async fn what_the_store_refuses_is_named() {
+async fn the_error_names_the_sample_that_the_store_rejected() {
     let bench = Bench::new();
     let round = |ts| {
         request(vec![
@@ -358,7 +358,7 @@ async fn senders_that_are_all_ahead_come_again_until_the_clock_is_right() {
 }
 
 #[tokio::test]
-async fn a_sender_that_is_ahead_of_others_is_told_so_and_a_single_one_after_an_hour() {
+async fn a_sender_that_is_ahead_is_rejected_at_once_or_after_an_hour_if_it_is_alone() {
     let now = request(vec![series(&[("__name__", "a")], &[(NOW_MS, 1.0)])]);
     let ahead = request(vec![series(&[("__name__", "a")], &[(NOW_MS + 1_000_000_000, 1.0)])]);
     let refused = [r#"pharos_remote_write_refused_samples_total{reason="too_far_ahead"} 1"#];
@@ -436,7 +436,7 @@ async fn a_store_without_room_makes_the_sender_come_again() {
 }
 
 #[tokio::test]
-async fn what_never_fits_the_log_is_not_asked_for_again() {
+async fn a_request_that_can_never_fit_the_log_is_not_retryable() {
     let bench = Bench::new();
     bench.store.0.lock().fail = Some(AppendError::TooLarge { reason: "2 MiB".into() });
     let error = bench.send(&request(vec![series(&[("__name__", "a")], &[(1, 1.0)])])).await.unwrap_err();

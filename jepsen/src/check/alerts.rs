@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alert_is_told_and_so_is_its_end() {
+    fn an_alert_and_its_resolution_must_be_notified() {
         let good = [fires(1), notice(2, "a", &[7], &[]), over(100), notice(105, "a", &[], &[7])];
         assert_eq!(violations(&good), [""; 0]);
         assert_eq!(violations(&good[..3]), ["never ended"]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn each_receiver_that_was_told_hears_the_end() {
+    fn each_notified_receiver_must_get_the_resolution() {
         let told = [fires(1), notice(2, "a", &[7], &[]), notice(9, "b", &[7], &[]), over(100)];
         let ended = |receivers: &[&str]| {
             let ends = receivers.iter().map(|receiver| notice(105, receiver, &[], &[7]));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_twice_needs_a_cause() {
+    fn a_duplicate_notification_needs_a_cause() {
         let twice = [fires(1), notice(2, "a", &[7], &[]), notice(30, "a", &[7], &[])];
         assert_eq!(violations(&twice), ["twice"]);
         let struck = |fault: &str, node: &str| {

@@ -121,12 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sent_is_a_phantom() {
+    fn an_element_that_was_never_sent_is_a_phantom() {
         assert_eq!(check(&three().read_list(&[1, 2, 3, 9]).events).violated("phantom"), 1);
     }
 
     #[test]
-    fn a_flagged_answer_may_be_short() {
+    fn a_flagged_response_may_be_incomplete() {
         let flagged = Read { flagged: true, ..read(&[1]) };
         assert_eq!(check(&three().op(Kind::Ok, Action::ReadList(flagged)).events).outcome, Outcome::Holds);
     }

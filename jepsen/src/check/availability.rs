@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silence_is_as_long_as_somebody_could_have_answered() {
+    fn the_longest_unavailability_is_judged_against_the_limit() {
         let judged = |judged| Some(Limit { promised: Duration::from_secs(5), judged: Duration::from_secs(judged) });
         assert_eq!(verdict(&[1, 5, 9, 23], judged(5)).outcome, Outcome::Holds);
         assert_eq!(verdict(&[1, 7, 9, 23], judged(5)).violated("silent"), 1);

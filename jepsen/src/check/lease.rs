@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_one_term_after_the_other_hold_also_when_they_are_told_late() {
+    fn one_leader_per_term_holds_even_if_it_is_reported_late() {
         let found = verdict(&[(0, 1, "a"), (0, 2, "b"), (0, 1, "a"), (1, 1, "b")]);
         assert_eq!((found.outcome, found.figures["partitions"], found.figures["terms"]), (Outcome::Holds, 2.0, 3.0));
     }
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_told_anything() {
+    fn without_reports_the_outcome_is_unknown() {
         assert_eq!(verdict(&[]).outcome, Outcome::Unknown);
     }
 }

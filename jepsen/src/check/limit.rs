@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_beyond_the_promise_is_broken_where_times_are_strict() {
+    fn exceeding_the_promise_is_a_violation_under_strict_bounds() {
         let beyond = |bounds: TimeBounds, seconds: u64| {
             let ns = seconds * 1_000_000_000;
             let limit = bounds.silence().and(Duration::from_secs(1));

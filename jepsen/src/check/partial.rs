@@ -65,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn a_complete_answer_lies_between_acknowledged_and_sent() {
+    fn a_complete_response_lies_between_acknowledged_and_sent() {
         assert_eq!(counted(Kind::Ok, 2, false).outcome, Outcome::Holds);
         assert_eq!(counted(Kind::Ok, 3, false).outcome, Outcome::Holds);
     }
 
     #[test]
-    fn a_short_answer_must_say_so() {
+    fn an_incomplete_response_must_be_flagged() {
         assert_eq!(counted(Kind::Ok, 1, false).violated("silently short"), 1);
         let flagged = counted(Kind::Ok, 1, true);
         assert_eq!((flagged.outcome, flagged.figures["flagged"]), (Outcome::Unknown, 1.0));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_an_honest_answer() {
+    fn an_error_is_not_a_violation() {
         let found = counted(Kind::Fail, 0, false);
         assert_eq!((found.violations.len(), found.figures["errors"]), (0, 1.0));
     }

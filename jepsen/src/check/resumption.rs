@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_fail_until_one_is_answered() {
+    fn a_query_outage_lasts_until_a_query_succeeds() {
         let count = || Action::Count(Count::default());
         let mut script = Script::default();
         script.op(Kind::Ok, count()).op(Kind::Info, count()).op(Kind::Info, count()).op(Kind::Ok, count());

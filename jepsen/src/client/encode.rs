@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_what_the_protocol_wants() {
+    fn a_body_follows_the_remote_write_protocol() {
         let sample = Sample { series: 1000, ts_ms: 300, value: 2 };
         let body = snap::raw::Decoder::new().decompress_vec(&encode("m", 1, &[sample])).unwrap();
         let labels = b"\n\r\n\x08__name__\x12\x01m\n\x17\n\x08instance\x12\x0bseries-1000\n\r\n\x03job\x12\x06jepsen\n\x0e\n\x06series\x12\x041000\n\x0b\n\x06writer\x12\x011";

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_flag_an_answer_and_errors_are_none() {
+    fn warnings_flag_a_response_and_an_error_status_fails() {
         let text = br#"{"status":"success","warnings":["n2 is away"],"data":{"result":[{"value":[1,"5"]}]}}"#;
         assert_eq!(Reading::parse(text).unwrap().into_count(), Ok((5, true)));
         assert!(Reading::parse(br#"{"status":"error"}"#).is_err());

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_plain_setting_cannot_do_has_a_reason() {
+    fn each_missing_ability_has_a_reason() {
         let plain = Setting::PLAIN;
         let found = Abilities::find(plain);
         assert_eq!(found.missing(&[]), None);

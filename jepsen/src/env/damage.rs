@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_and_newest_is_damaged() {
+    fn the_newest_written_files_are_damaged() {
         assert_eq!(
             damaged(Files::Checkpoints),
             ["head/0000/0000000000000002-00000001.checkpoint", "head/0001/0000000000000001-00000001.checkpoint"]

@@ -80,7 +80,7 @@ mod tests {
     use crate::history::Mark;
 
     #[test]
-    fn what_is_recorded_is_read_back_in_order() {
+    fn recorded_events_are_read_back_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
         let recorder = Recorder::create(&path).unwrap();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_went_in_comes_out_in_order_and_counts_the_same() {
+    fn samples_round_trip_in_order() {
         let (one, two) = (sample(7, 10, 5), sample(8, 10, 6));
         let lists = [
             vec![],
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_run_is_refused() {
+    fn invalid_runs_are_rejected() {
         for text in ["[[1,2]]", "[[1,2,3,4]]", "[[1,2,3,4,2]]", "[[-1,2,3]]", "[[1,2,3,-4,0]]"] {
             assert!(serde_json::from_str::<Samples>(text).is_err(), "{text}");
         }

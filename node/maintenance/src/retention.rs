@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_surprise_is_said() {
+    fn surprising_settings_cause_warnings() {
         let texts = |flags: &RetentionConfig, section: &str, knows_capacity| {
             let limits = file(section).storage.tsdb.unwrap().retention.unwrap_or(flags.clone());
             warnings(flags, &limits, knows_capacity).join("\n")

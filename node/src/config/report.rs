@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_go_by_another_configuration_are_told_apart() {
+    fn nodes_are_grouped_by_their_configuration() {
         let name = |node| NodeName::from(NodeId(node));
         assert_eq!(differences(&[]), []);
         assert_eq!(differences(&[(name(1), report(3, true)), (name(2), report(3, true))]), []);

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_said() {
+    fn invalid_flag_combinations_are_rejected_with_the_reason() {
         assert_eq!(read(&[]), Ok(None));
         let (name, store) = (("cluster.name", "a"), ("object-store", "s3://bucket"));
         for (given, expected) in [

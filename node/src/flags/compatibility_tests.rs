@@ -140,7 +140,7 @@ fn flags_of_rules_and_notifications_may_be_zero() {
 }
 
 #[test]
-fn the_configuration_is_looked_at_again_where_that_is_asked_for() {
+fn the_configuration_is_polled_only_if_auto_reload_is_enabled() {
     let looks = |args: &[&str]| parse(args).unwrap().config_auto_reload.map(|interval| interval.as_secs());
     assert_eq!(looks(&["--config.auto-reload-interval=10s"]), None);
     assert_eq!(looks(&["--config.auto-reload"]), Some(30));

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_nothing_is_said_with_its_reason() {
+    fn features_without_effect_cause_a_warning_with_the_reason() {
         let chosen = choose("nope,promql-extended-range-selectors, old-ui,st-storage");
         assert_eq!((chosen.unknown, chosen.features), (vec!["nope".to_owned()], vec!["st-storage".to_owned()]));
         let warnings = [

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_peers_is_alone_unless_it_is_told_to_listen() {
+    fn a_node_without_peers_is_standalone_unless_it_has_a_listen_flag() {
         let own = OwnAddress { listen: "0.0.0.0:9094", advertise: "", host_name: "a", ip: None };
         let is_alone = |own: &OwnAddress<'_>, peers, listens| {
             cluster(own, peers, listens, "", false).contains(&("cluster.listen-address", String::new()))

@@ -46,7 +46,7 @@ fn tables(flags: &[Flag]) -> String {
 }
 
 #[test]
-fn reference_of_flags_is_what_the_tables_say() {
+fn reference_of_flags_matches_the_tables() {
     let agent: Vec<String> =
         FLAGS.iter().filter(|flag| flag.effect == Effect::Agent).map(|flag| format!("`--{}`", flag.name)).collect();
     let expected = format!(

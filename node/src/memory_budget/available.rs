@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_it_is_what_the_machine_has() {
+    fn without_a_limit_the_memory_of_the_machine_is_available() {
         assert_eq!(found(&[]), Some(16 << 20));
         let unlimited = [("/proc/self/cgroup", "0::/a\n"), ("/sys/fs/cgroup/a/memory.max", "max\n")];
         assert_eq!(found(&unlimited), Some(16 << 20));

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_worker_for_the_same_partitions_goes_on_from_what_it_noted() {
+    fn a_revision_is_reused_only_for_the_same_worker_and_partitions() {
         let worker_revision = |incarnation| WorkerRevision { incarnation, revision: Revision::Whole(0) };
         let of =
             |share: WorkerUnits, incarnation| WorkerVersion { share, worker_revision: worker_revision(incarnation) };

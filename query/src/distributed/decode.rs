@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fuzzer_begins_with_what_is_written_today() {
+    fn the_fuzz_seeds_match_the_current_encoding() {
         let seeds: Vec<String> = examples().iter().map(|bytes| escaped(bytes)).collect();
         assert!(SEEDS.lines().eq(&seeds), "tests/fuzz/seeds/query_part.txt should be\n{}\n", seeds.join("\n"));
     }

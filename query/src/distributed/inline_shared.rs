@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_all_places_reduce_is_reduced_where_it_lies() {
+    fn a_subplan_that_all_consumers_reduce_is_inlined() {
         check("sum(x) / count(x)", 2, 0);
         check("sum by (a) (rate(x[5m])) / on (a) group_left () stddev by (a) (rate(x[5m]))", 2, 0);
         check("sum(abs(x)) / count(abs(x))", 2, 0);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_on_workers_stays_shared() {
+    fn subplans_that_do_not_run_on_workers_stay_shared() {
         check("max(sum by (a) (x)) / min(sum by (a) (x))", 2, 2);
         check("max(x + y) / min(x + y)", 2, 2);
         check("sum(x) + sum(x)", 2, 2);

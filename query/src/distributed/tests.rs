@@ -225,7 +225,7 @@ fn both_sides_of_a_join_come_from_workers() {
 }
 
 #[test]
-fn what_is_said_twice_is_reduced_twice_on_workers() {
+fn a_repeated_selector_is_reduced_twice_on_workers() {
     let plan = over_two_workers("sum(x) / count(x)");
     assert_eq!(plan.matches("NetworkCoalesceExec").count(), 2, "{plan}");
     assert_eq!((plan.matches("Aggregate:Combine").count(), plan.matches("Share").count()), (2, 0), "{plan}");
@@ -326,7 +326,7 @@ fn limits_hold_on_both_sides_of_the_boundary() {
 }
 
 #[test]
-fn what_reads_no_series_needs_no_worker() {
+fn queries_that_need_no_remote_series_contact_no_worker() {
     let nobody = FixedPlacement { replicas: vec![vec![worker("nobody")]; 6], local_worker: None };
     let engine = alone(series(1), EngineOptions::default());
     let engine = engine.with_workers(Arc::new(nobody), Arc::new(InProcess::default())).unwrap();

@@ -174,7 +174,7 @@ fn a_result_is_charged_for_its_times_and_values() {
 }
 
 #[test]
-fn what_a_scan_reads_counts_as_memory() {
+fn scanned_data_counts_as_memory() {
     // An aggregation into one group holds almost no memory itself.
     let engine = engine(series(3000), EngineOptions { memory_limit: 15_000, ..EngineOptions::default() });
     assert!(matches!(instant(&engine, "count(m)"), Err(QueryError::MemoryLimit { .. })));
@@ -196,7 +196,7 @@ fn the_heaps_of_a_pick_are_paid_for_and_cover_some_steps_at_a_time() {
 }
 
 #[test]
-fn a_pick_keeps_no_more_than_what_may_still_be_picked() {
+fn topk_and_its_relatives_buffer_only_candidate_rows() {
     let evaluate = |memory_limit, text: &str| {
         let (parser, parallelism) = (ParserOptions::ALL, 1);
         let engine =
@@ -468,7 +468,7 @@ fn the_step_of_subqueries_can_be_changed_while_running() {
 }
 
 #[test]
-fn what_is_not_promql_is_refused_with_its_place() {
+fn invalid_promql_is_rejected_with_its_position() {
     let engine = engine(series(1), EngineOptions::default());
     let error = instant(&engine, "sum(").unwrap_err();
     assert!(matches!(&error, QueryError::Parse(text) if text.starts_with("1:5: parse error:")), "{error}");

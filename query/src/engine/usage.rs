@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_have_seen_of_one_client_adds_up() {
+    fn the_usage_of_one_client_is_summed_across_nodes() {
         let seen = |client: &str, queries, last_ms| MetricUse {
             client: client.to_owned(),
             queries,

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_are_told_by_name_or_by_type() {
+    fn counters_are_recognized_by_name_or_by_type() {
         let series =
             |name: &str, metric_type: &str| LabelSet::from_pairs([("__name__", name), ("__type__", metric_type)]);
         let text = |labels: &LabelSet, types| counter_check(labels, types).map(|note| note.to_text());

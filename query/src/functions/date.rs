@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_becomes_the_wrapped_end_of_the_calendar() {
+    fn values_out_of_range_become_the_wrapped_end_of_the_calendar() {
         for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e19, -1e300] {
             assert_eq!(Civil::from_value(value).year, 292_277_026_596, "{value}");
         }

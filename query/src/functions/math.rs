@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_of_one_value_give_what_go_gives() {
+    fn functions_of_one_value_agree_with_go() {
         use FunctionId as F;
         let (inf, nan) = (f64::INFINITY, f64::NAN);
         for (id, value, result) in [
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_math_function_has_no_kernel() {
+    fn other_functions_have_no_math_kernel() {
         for id in [FunctionId::Rate, FunctionId::Time, FunctionId::LabelReplace, FunctionId::HistogramQuantile] {
             assert!(MathKernel::new(id, Vec::new()).is_none());
         }

@@ -19,7 +19,7 @@ fn plan(text: &str, settings: &Settings) -> Plan {
 }
 
 #[test]
-fn start_timestamps_are_read_for_what_follows_from_them() {
+fn start_timestamps_are_read_only_for_functions_that_use_them() {
     for (text, want) in [
         ("rate(x[5m])", true),
         ("increase(x[5m] anchored)", true),
@@ -90,7 +90,7 @@ fn constants_are_folded_into_the_nodes_that_use_them() {
 }
 
 #[test]
-fn what_is_the_same_at_each_step_is_evaluated_once() {
+fn step_invariant_expressions_are_evaluated_once() {
     for (text, want) in [
         ("sum(x @ 10)", "Repeat(Aggregate(Scan))"),
         ("x + sum(y @ 10)", "Match(Scan, Repeat(Aggregate(Scan)))"),
@@ -109,7 +109,7 @@ fn what_is_the_same_at_each_step_is_evaluated_once() {
 }
 
 #[test]
-fn what_is_written_more_than_once_is_evaluated_once() {
+fn repeated_subexpressions_are_evaluated_once() {
     for (text, want) in [
         ("rate(x[5m]) / (rate(x[5m]) + rate(y[5m]))", "Match(Share(Scan), Match(Share(Scan), Scan))"),
         ("sum(x) / sum(x)", "Match(Share(Aggregate(Scan)), Share(Aggregate(Scan)))"),
@@ -132,7 +132,7 @@ fn what_is_written_more_than_once_is_evaluated_once() {
 }
 
 #[test]
-fn what_is_shared_says_what_its_last_place_says_and_how_often_it_is_written() {
+fn a_shared_subplan_has_the_span_of_its_last_occurrence_and_counts_all_of_them() {
     // `sum(x) + 1` occurs twice, and `sum(x)` once more on its own.
     let text = "((sum(x) + 1) * (sum(x) + 1)) / sum(x)";
     let plan = plan(text, &RANGE);
@@ -244,7 +244,7 @@ fn partitions_meet_for_names_only_where_series_could_become_equal() {
 }
 
 #[test]
-fn names_are_dropped_or_marked_by_what_changes_a_series_meaning() {
+fn operations_that_change_the_meaning_of_a_series_drop_or_mark_its_name() {
     let names = |text: &str, settings: &Settings| match plan(text, settings).op {
         Op::Map { names, .. } | Op::Match { names, .. } => names,
         Op::Scan(scan) => scan.names,

@@ -260,7 +260,7 @@ fn call(function: &str, range: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_is_exact_is_so_to_the_last_bit_and_reads_copies() {
+async fn exact_functions_read_downsampled_files_and_are_bit_identical() {
     let store = Store::new().await;
     let mut queries = vec![
         ("{job=\"x\"}".to_owned(), true),
@@ -329,7 +329,7 @@ async fn the_rate_of_a_counter_is_exact_from_copies_where_its_range_is_a_scrape_
 }
 
 #[tokio::test]
-async fn what_needs_all_samples_reads_them() {
+async fn functions_that_need_raw_samples_read_them() {
     let store = Store::new().await;
     let (_, functions) = table().into_iter().find(|(accuracy, _)| accuracy.is_none()).unwrap();
     let queries = functions.iter().map(|function| call(function, "2h"));
@@ -341,7 +341,7 @@ async fn what_needs_all_samples_reads_them() {
 }
 
 #[tokio::test]
-async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_ends() {
+async fn approximate_functions_read_downsampled_files_on_request_within_a_tolerance() {
     let store = Store::new().await;
     for (query, tolerance) in [
         ("sum_over_time(temperature[2h])", 1e-12),

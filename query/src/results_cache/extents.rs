@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_extent_has_is_missing() {
+    fn steps_outside_all_extents_are_missing() {
         let requested = steps(100, 200);
         for (have, want) in [
             (&[][..], &[(100, 200)][..]),

@@ -139,7 +139,7 @@ fn lacks_a_hint(failure: &Failure) -> bool {
 }
 
 #[test]
-fn a_script_says_what_it_expected_and_what_it_got() {
+fn a_failure_reports_the_expected_and_the_actual_result() {
     let script = "load 1m\n  m 1 2\n\neval instant at 1m m\n  m 3\n\neval range from 0 to 1m step 1m m\n  m 1 2\n";
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let report = runtime.block_on(run(script, engine_options())).unwrap();

@@ -101,7 +101,7 @@ async fn streaming(body: Vec<u8>) -> TestServer {
 }
 
 #[tokio::test]
-async fn a_store_is_asked_as_prometheus_asks_it() {
+async fn a_read_request_matches_that_of_prometheus() {
     let asked = Arc::<Mutex<Vec<(HeaderMap, ReadRequest)>>>::default();
     let noting = asked.clone();
     let server = TestServer::start_reading(move |request, body| {
@@ -139,7 +139,7 @@ async fn a_store_is_asked_as_prometheus_asks_it() {
 }
 
 #[tokio::test]
-async fn which_selectors_a_store_is_asked_for_is_configured() {
+async fn the_configuration_decides_which_selectors_are_sent_to_a_store() {
     let server = streaming(Vec::new()).await;
     let matchers = |stores: &Arc<[Store]>, selector: &[Matcher]| {
         let query = stores[0].query(selector, RANGE)?;
@@ -156,7 +156,7 @@ async fn which_selectors_a_store_is_asked_for_is_configured() {
 }
 
 #[tokio::test]
-async fn streamed_chunks_are_cut_to_what_was_asked_for() {
+async fn streamed_chunks_are_trimmed_to_the_requested_range() {
     let server = streaming([frame("a", &[500, 1000, 2000]), frame("a", &[5000, 6000]), frame("b", &[3000])].concat());
     let server = server.await;
     let stores = store(&server, "");
@@ -167,7 +167,7 @@ async fn streamed_chunks_are_cut_to_what_was_asked_for() {
 }
 
 #[tokio::test]
-async fn an_answer_is_taken_as_a_whole_or_not_at_all() {
+async fn a_damaged_response_fails_as_a_whole() {
     let (first, second) = (frame("a", &[1000]), frame("b", &[1000]));
     let mut flipped = first.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -200,7 +200,7 @@ async fn a_store_that_hangs_up_is_named() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_as_prometheus_tells_it() {
+async fn a_rejection_is_reported_as_by_prometheus() {
     let server = TestServer::start(|_| respond(500, "text/plain", "out of order\n")).await;
     let url = server.url("/read");
     let expected =

@@ -119,7 +119,7 @@ mod tests {
     const ID: &str = "00000000-0000-0000-0000-000000000001";
 
     #[tokio::test]
-    async fn clouds_are_asked_for_tokens_that_their_stores_take() {
+    async fn cloud_tokens_are_requested_for_the_store_and_cached() {
         let server = TestServer::start_reading(|request, body| {
             let query = request.uri.query().unwrap_or_default();
             let token = format!("{}?{query}{}", request.uri.path(), String::from_utf8_lossy(body));

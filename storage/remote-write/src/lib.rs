@@ -3,7 +3,7 @@
 //! Each partition is sent in *rounds*, each of which covers the next time range of its samples. [`position`] tracks
 //! each destination's progress in a partition's Raft log. `cycle` sends samples from that position on, and
 //! [`manager`] runs a task for each configured destination. Decisions are pure functions: `round` chooses the next
-//! step, `pace` chooses how much to send, and `answer` interprets a response. The node provides access to samples
+//! step, `pace` chooses how much to send, and `response` interprets a response. The node provides access to samples
 //! and Raft logs through [`source`].
 //!
 //! Invariant: a round counts as sent only once the destination has responded for all of its samples. A new leader may
@@ -27,9 +27,9 @@ mod metadata;
 mod metadata_by_name;
 mod metadata_cache;
 
-mod answer;
 mod batch;
 mod encode;
+mod response;
 mod sender;
 
 #[cfg(test)]

@@ -14,12 +14,12 @@ use pharos_model::causes::with_causes;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
-use crate::answer::{RequestSummary, Verdict, judge};
 use crate::batch::{Batch, Counts};
 use crate::destination::Destination;
 use crate::encode::encode;
 use crate::metadata_cache::{KnownMetadata, MetadataCache};
 use crate::metrics::{DestinationMetrics, DropReason};
+use crate::response::{RequestSummary, Verdict, judge};
 
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-write-version");
 const RETRY_ATTEMPT: HeaderName = HeaderName::from_static("retry-attempt");

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn each_level_joins_what_those_before_made() {
+    fn each_level_merges_the_files_of_lower_levels() {
         let days: String = (0..7).map(|day| format!("{}-{}/1 ", day * 12, day * 12 + 12)).collect();
         check(&days, 84, &RULE, "0..7/2");
         check("0-84/2 84-168/2 168-252/2 252-336/2", 336, &RULE, "0..4/3");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_together_is_joined_in_parts_or_not_at_all() {
+    fn oversized_groups_are_merged_in_parts_or_not_at_all() {
         let rule = MergeRule { bytes_max: 10, ..RULE };
         check("0-1/0:4 1-2/0:4 2-3/0:4 3-4/0:4 4-5/0:4", 12, &rule, "2..4/1 0..2/1");
         check("0-1/0:6 1-2/0:6 2-3/0:3", 12, &rule, "1..3/1");

@@ -152,7 +152,7 @@ async fn queries_under_way_end_and_then_the_joined_files_go() {
 }
 
 #[tokio::test]
-async fn what_was_deleted_is_not_in_the_joined_file_and_what_is_deleted_meanwhile_stays_hidden() {
+async fn compaction_drops_deleted_samples_and_keeps_concurrent_deletions() {
     let node = TestNode::new();
     let mut expected = sealed(&node, 1).await;
     delete(&node, "late", TimeRange::new(0, DAY * BLOCK_MS - 1)).await;
@@ -304,7 +304,7 @@ async fn two_leaders_join_the_same_files_once() {
 }
 
 #[tokio::test]
-async fn a_list_that_is_made_anew_has_the_joined_file_in_place_of_its_parts() {
+async fn a_rebuilt_manifest_has_the_merged_file_instead_of_its_parts() {
     let mut node = TestNode::new();
     let expected = sealed(&node, 1).await;
     node.bucket.force_claim().await;
@@ -321,7 +321,7 @@ async fn a_list_that_is_made_anew_has_the_joined_file_in_place_of_its_parts() {
 }
 
 #[tokio::test]
-async fn who_relies_on_samples_has_nothing_to_read_anew_but_what_was_deleted() {
+async fn compaction_reports_only_deleted_ranges_as_changed() {
     let node = TestNode::new();
     sealed(&node, 1).await;
     let reader = node.reader();
@@ -547,7 +547,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_file_with_deleted_samples_is_written_anew_and_the_others_are_left_alone() {
+async fn only_files_with_deleted_samples_are_rewritten() {
     let mut node = TestNode::new();
     node.resolutions_ms = vec![BLOCK_MS];
     let mut expected = sealed(&node, 2).await;

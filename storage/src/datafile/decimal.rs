@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_decimal_is_an_exception_at_every_scale() {
+    fn non_decimal_values_are_exceptions_at_every_scale() {
         let stale = pharos_model::sample::stale_nan();
         for value in [f64::NAN, stale, f64::INFINITY, f64::NEG_INFINITY, -0.0, 1e300, f64::MIN_POSITIVE] {
             assert!((0..=SCALE_MAX).all(|scale| split(value, scale).is_none()), "{value}");

@@ -307,7 +307,7 @@ async fn a_flipped_bit_never_gives_another_value() {
 }
 
 #[tokio::test]
-async fn an_index_that_is_damaged_or_of_another_file_is_made_anew() {
+async fn an_index_that_is_damaged_or_of_another_file_is_rebuilt() {
     let rows: Rows = many_pages().into_iter().step_by(10).collect();
     let (summary, file) = write(&rows);
     let (other, _) = write(&many_pages().into_iter().step_by(11).collect());

@@ -8,7 +8,7 @@ use crate::record::MATCHERS_MAX;
 use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
 #[tokio::test]
-async fn what_is_deleted_while_its_block_is_sealed_stays_deleted() {
+async fn a_series_deleted_while_its_block_is_sealed_stays_deleted() {
     let node = TestNode::new();
     let (gone, kept) = (labels(&[("__name__", "gone")]), labels(&[("__name__", "kept")]));
     for ts in (0..2 * BLOCK_MS).step_by(10_000) {

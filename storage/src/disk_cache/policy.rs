@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_takes_what_is_read_twice() {
+    fn a_full_cache_admits_a_page_on_its_second_read() {
         let mut policy = Policy::new(BLOCK_BYTES);
         assert!(policy.admits(page(0), 1));
         policy.insert(page(0), 1);

@@ -58,7 +58,7 @@ async fn indexes_are_prefetched_and_evicted_with_their_files() {
 }
 
 #[tokio::test]
-async fn what_is_damaged_cut_off_or_gone_is_read_from_the_bucket() {
+async fn damaged_truncated_or_missing_pieces_are_read_from_the_bucket() {
     let flipped = |path: &Path| {
         let mut bytes = std::fs::read(path).unwrap();
         let middle = bytes.len() / 2;

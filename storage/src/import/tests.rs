@@ -83,7 +83,7 @@ async fn a_block_is_imported_once() {
 
 /// A block that is still in the head does not count as sealed just because an imported file covers the same time.
 #[tokio::test]
-async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
+async fn head_samples_that_overlap_an_import_are_still_sealed() {
     let node = TestNode::new();
     import(&node, first_day(), owner(1)).await.unwrap();
     let mut expected = expected(DAY_MS);
@@ -106,7 +106,7 @@ async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
 }
 
 #[tokio::test]
-async fn deletions_hide_what_was_there_and_not_what_is_imported_later() {
+async fn deletions_do_not_hide_later_imports() {
     let node = TestNode::new();
     let delete = async || {
         let (tenant, matchers) = (tenant(), [pharos_model::Matcher::equal("__name__", "old")]);
@@ -122,7 +122,7 @@ async fn deletions_hide_what_was_there_and_not_what_is_imported_later() {
 
 /// A results cache is invalidated by an import, even if it has not seen the intermediate manifest version.
 #[tokio::test]
-async fn who_relies_on_samples_is_told_what_was_imported() {
+async fn an_import_is_reported_as_a_changed_range() {
     let node = TestNode::new();
     node.append(&series("new"), 3 * DAY_MS, 1.0);
     let track = async |since| {
@@ -231,7 +231,7 @@ async fn two_leaders_import_a_part_once() {
 }
 
 #[tokio::test]
-async fn a_list_that_is_made_anew_has_the_imported_files() {
+async fn a_rebuilt_manifest_has_the_imported_files() {
     let mut node = TestNode::new();
     import(&node, first_day(), owner(1)).await.unwrap();
     import(&node, second_day(), owner(1)).await.unwrap();
@@ -268,7 +268,7 @@ async fn imported_days_are_compacted_without_a_head_and_keep_no_later_sample_fro
 }
 
 #[tokio::test]
-async fn copies_of_imported_days_neither_hide_nor_repeat_what_the_head_has_of_their_time() {
+async fn downsampled_imports_neither_hide_nor_duplicate_overlapping_head_samples() {
     let mut node = TestNode::new();
     node.resolutions_ms = vec![BLOCK_MS];
     import(&node, first_day(), owner(1)).await.unwrap();

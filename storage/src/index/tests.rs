@@ -131,7 +131,7 @@ fn stats_name_the_largest_first() {
 }
 
 #[test]
-fn an_index_of_removed_series_asks_to_be_rebuilt() {
+fn an_index_of_mostly_removed_series_needs_a_rebuild() {
     let mut index = Index::new(1);
     let slots: Vec<_> =
         (0..100).map(|i| index.insert(LabelSet::from_pairs([("i", i.to_string())]).as_bytes())).collect();

@@ -165,7 +165,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_come_in_order_and_patterns_find_what_matches(
+        fn values_are_sorted_and_patterns_find_all_matches(
             values in prop::collection::btree_set("(ab|b|é){0,4}", 1..30),
             shuffled in any::<prop::sample::Index>(),
             first in any::<prop::sample::Index>(),

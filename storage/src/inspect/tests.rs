@@ -53,7 +53,7 @@ async fn a_manifest_that_is_lost_is_read_from_its_copy_and_said_where_both_are()
 }
 
 #[tokio::test]
-async fn what_is_no_store_is_said() {
+async fn a_bucket_without_a_store_is_an_error() {
     let node = TestNode::new();
     assert!(matches!(StoreContents::read(&node.bucket).await, Err(InspectError::NoStore)));
 }
@@ -99,7 +99,7 @@ async fn bytes_are_shared_out_by_a_label() {
 }
 
 #[tokio::test]
-async fn an_index_is_made_anew_and_a_lost_file_is_taken_out_and_remembered() {
+async fn repair_rebuilds_an_index_and_records_a_lost_file() {
     let node = store().await;
     let files = node.manifest().await.files.clone();
     node.bucket.delete(&files[0].index_key()).await.unwrap();

@@ -188,7 +188,7 @@ async fn a_torn_published_pointer_is_written_again() {
 }
 
 #[tokio::test]
-async fn a_new_leader_deposes_those_before_and_deletes_what_they_left() {
+async fn a_new_leader_fences_earlier_ones_and_deletes_their_orphans() {
     let (pointers, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
     let (old, new) = (catalog(&pointers, &bucket), catalog(&pointers, &bucket));
     let kept = entry(0, 0);
@@ -287,7 +287,7 @@ fn of_two_leaders_in_one_term_the_greater_node_is_the_later() {
 }
 
 #[tokio::test]
-async fn a_commit_that_fails_anywhere_leaves_nothing_for_good() {
+async fn a_commit_that_fails_at_any_point_leaves_no_permanent_garbage() {
     for (working, takes_effect) in (0..8).flat_map(|working| [(working, false), (working, true)]) {
         let node = TestNode::new();
         node.bucket.force_claim().await;

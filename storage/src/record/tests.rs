@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn answers_round_trip(
+    fn responses_round_trip(
         fresh in prop::collection::vec(prop::option::of(any::<u32>().prop_map(SeriesRef)), 0..20),
         stale in prop::collection::btree_set(any::<u32>(), 0..20),
         rejected in prop::collection::vec((any::<u32>(), any::<bool>(), 0..5_usize), 0..20),
@@ -292,7 +292,7 @@ fn one_start_for_all_samples_takes_a_few_bytes() {
 }
 
 #[test]
-fn a_fully_stored_record_answers_nothing() {
+fn a_fully_stored_record_has_an_empty_response() {
     assert!(AppendResponse::default().encode().is_empty());
     assert_eq!(AppendResponse::decode(&[]), Ok(AppendResponse::default()));
     assert_eq!(AppendResponse::decode(&encode_malformed_answer()), Err(RecordError::RejectedAsMalformed));

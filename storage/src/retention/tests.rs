@@ -54,7 +54,7 @@ fn data_of_the_future_makes_nothing_old() {
 }
 
 #[test]
-fn what_is_dropped_follows_from_the_newest_data_and_the_room() {
+fn expiry_follows_from_the_newest_data_and_the_limits() {
     for (time_ms, after_ms, newest_ms, expected) in [
         (None, None, 1_000_000, vec![]),
         // Files end at 100, 200, 300.

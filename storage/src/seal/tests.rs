@@ -119,7 +119,7 @@ async fn a_deposed_leader_does_not_bring_a_block_in_twice() {
 /// Pauses an old leader before each of its steps in turn. Meanwhile another node becomes the leader, deletes a series
 /// and seals. Then the old leader resumes.
 #[tokio::test]
-async fn an_old_leader_neither_replaces_nor_removes_what_a_newer_one_wrote() {
+async fn an_old_leader_neither_replaces_nor_removes_the_files_of_a_newer_one() {
     let old_owner = WriterTerm { node: 1, term: 5 };
     for new_owner in [WriterTerm { node: 2, term: 6 }, WriterTerm { node: 2, term: 5 }] {
         for k in 0.. {
@@ -158,7 +158,7 @@ async fn an_old_leader_neither_replaces_nor_removes_what_a_newer_one_wrote() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_deleted_listed_or_published_stops_nothing_and_is_tried_again() {
+async fn failed_deletions_listings_and_publications_block_nothing_and_are_retried() {
     let mut node = TestNode::new();
     let expected = fill(&node);
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -188,7 +188,7 @@ async fn what_cannot_be_deleted_listed_or_published_stops_nothing_and_is_tried_a
 }
 
 #[tokio::test]
-async fn a_list_of_files_that_is_lost_is_made_anew_from_the_files() {
+async fn a_lost_manifest_is_rebuilt_from_the_files() {
     let mut node = TestNode::new();
     let expected = fill(&node);
     node.bucket.force_claim().await;
@@ -204,7 +204,7 @@ async fn a_list_of_files_that_is_lost_is_made_anew_from_the_files() {
 }
 
 #[tokio::test]
-async fn a_list_that_is_made_anew_has_files_whose_index_is_lost() {
+async fn a_rebuilt_manifest_has_files_whose_index_is_lost() {
     let mut node = TestNode::new();
     let expected = fill(&node);
     node.bucket.force_claim().await;
@@ -233,7 +233,7 @@ async fn a_list_that_is_made_anew_has_files_whose_index_is_lost() {
 }
 
 #[tokio::test]
-async fn a_list_that_is_made_anew_has_both_parts_of_a_block_that_a_cluster_from_a_copy_went_on_with() {
+async fn a_rebuilt_manifest_has_both_parts_of_a_block_continued_from_a_backup() {
     let before = TestNode::new();
     let mut after = before.peer();
     let steady = labels(&[("__name__", "steady")]);
@@ -275,7 +275,7 @@ fn entries(manifest: &Manifest) -> Vec<FileEntry> {
 }
 
 #[tokio::test]
-async fn a_block_with_lost_chunks_waits_and_is_then_sealed_with_what_is_left() {
+async fn a_block_with_lost_chunks_waits_and_is_then_sealed_without_them() {
     let mut node = TestNode::new();
     let series = ["a", "b"].map(|job| labels(&[("__name__", "lossy"), ("job", job)]));
     for ts in (0..6 * BLOCK_MS).step_by(500) {
@@ -296,7 +296,7 @@ async fn a_block_with_lost_chunks_waits_and_is_then_sealed_with_what_is_left() {
 }
 
 #[tokio::test]
-async fn what_a_query_reads_stays_until_it_ends() {
+async fn files_are_kept_while_a_query_reads_them() {
     let mut node = TestNode::new();
     fill(&node);
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -348,7 +348,7 @@ async fn retired_objects_make_room_when_nothing_can_be_written() {
 }
 
 #[test]
-fn steps_follow_from_what_is_there() {
+fn the_next_step_follows_from_the_head_and_the_manifest() {
     let extent = |sealed_until_ms, dropped_until_ms| HeadExtent {
         min_ts: Some(10),
         max_ts: Some(3 * BLOCK_MS),

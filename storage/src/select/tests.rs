@@ -48,7 +48,7 @@ async fn ranges_cross_the_border_of_head_and_files() {
 }
 
 #[tokio::test]
-async fn an_estimate_is_near_what_is_read() {
+async fn an_estimate_is_close_to_the_actual_read() {
     let node = sealed_node().await;
     for (matchers, range) in [
         (vec![Matcher::equal("__name__", "both")], TimeRange::ALL),
@@ -152,7 +152,7 @@ async fn names_values_and_series_come_from_head_and_files_within_the_range() {
 }
 
 #[tokio::test]
-async fn a_tombstone_hides_what_was_there_and_nothing_that_comes_later() {
+async fn a_tombstone_hides_only_earlier_files() {
     let node = sealed_node().await;
     let delete =
         Edit::Delete { matchers: vec![Matcher::equal("job", "x")], range: TimeRange::new(50_000, 10 * BLOCK_MS) };
@@ -263,7 +263,7 @@ const NOTHING: SampleSlices<'_> = SampleSlices {
 };
 
 #[test]
-fn merged_histograms_forget_what_was_known_of_the_one_before() {
+fn interleaved_histograms_lose_their_counter_reset_hints() {
     let known = |in_bucket| {
         let histogram = FloatHistogram { counter_reset_hint: NotCounterReset, ..counter(in_bucket) };
         Arc::new(histogram)
@@ -319,7 +319,7 @@ async fn histograms_are_the_same_from_the_head_and_from_files() {
 }
 
 #[tokio::test]
-async fn series_of_the_head_alone_are_not_decoded_before_they_are_asked_for() {
+async fn series_that_are_only_in_the_head_are_decoded_lazily() {
     let node = TestNode::new();
     for ts in (0..BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m"), ("i", "0")]), ts, 1.0);

@@ -37,7 +37,7 @@ async fn node_of_copy(copy: Bucket) -> TestNode {
 }
 
 #[tokio::test]
-async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_blocks_of_the_copy() {
+async fn a_node_restored_from_a_backup_keeps_new_samples_in_the_blocks_of_the_backup() {
     let series = labels(&[("__name__", "m"), ("job", "x")]);
     let (node, all) = (TestNode::new(), TestNode::new());
     for ts in (0..BLOCK_MS / 2).step_by(10_000) {

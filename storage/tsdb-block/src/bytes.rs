@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn varints_and_prefixed_bytes_round_trip() {
         for number in [0, 1, -1, 63, -64, 64, 300, i64::MAX, i64::MIN] {
             let mut out = Vec::new();
             put_signed(&mut out, number);

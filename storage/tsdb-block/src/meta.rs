@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_meta_file_is_refused() {
+    fn invalid_meta_files_are_rejected() {
         let decode = |ulid: &str, version: u32| {
             let text = format!(r#"{{"ulid": "{ulid}", "minTime": 1, "maxTime": 2, "version": {version}}}"#);
             Meta::decode(text.as_bytes()).map(|meta| meta.ulid).map_err(|reason| reason.to_string())

@@ -81,7 +81,7 @@ fn named(code: &[String]) -> BTreeSet<String> {
 }
 
 #[test]
-fn reference_of_metrics_is_what_a_node_has() {
+fn reference_of_metrics_matches_a_running_node() {
     let node = Node::start(NO_SCRAPES, &[]);
     let (status, exposition) = node.get("/metrics");
     assert_eq!(status, 200);

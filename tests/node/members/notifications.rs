@@ -19,7 +19,7 @@ fn metric(node: &Node, series: &str) -> Option<f64> {
 }
 
 #[test]
-fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
+fn receivers_are_notified_once_and_get_the_resolution_although_a_node_dies() {
     let webhook = Webhook::start();
     let own = tempfile::tempdir().unwrap();
     std::fs::write(own.path().join("my.rules"), RULES).unwrap();

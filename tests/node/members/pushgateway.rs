@@ -6,7 +6,7 @@ use crate::harness::{NO_SCRAPES, eventually, eventually_some};
 use crate::pushgateway::push;
 
 #[test]
-fn all_nodes_have_what_was_pushed_to_one_that_died() {
+fn pushed_groups_survive_the_death_of_a_node() {
     let flags = |_| vec!["--web.enable-pushgateway".to_owned()];
     let mut cluster = Cluster::with(tempfile::tempdir().unwrap(), 4, NO_SCRAPES, flags);
     for (i, node) in cluster.nodes.iter().enumerate() {

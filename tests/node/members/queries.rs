@@ -42,7 +42,7 @@ fn a_query_is_ended_from_any_node() {
 }
 
 #[test]
-fn any_node_knows_who_has_asked_for_a_metric() {
+fn any_node_reports_which_clients_queried_a_metric() {
     let cluster = Cluster::of(3);
     cluster.nodes[0].query("sum(wanted)", None);
     cluster.nodes[1].query("wanted / wanted", None);

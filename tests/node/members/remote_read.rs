@@ -11,7 +11,7 @@ fn requests(store: &Node) -> f64 {
 }
 
 #[test]
-fn a_cluster_asks_another_store_once_for_a_query() {
+fn a_cluster_sends_one_remote_read_request_per_query() {
     let there = Node::start(NO_SCRAPES, &[]);
     let cluster = Cluster::scraping(4, &config(&there, "read_recent: true"));
     let status = cluster.nodes[0].data("/api/v1/status/cluster");

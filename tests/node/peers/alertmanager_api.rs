@@ -133,7 +133,7 @@ fn wait_dispatched(real: &Peer) {
 }
 
 #[test]
-fn a_node_answers_as_an_alertmanager() {
+fn a_node_responds_like_an_alertmanager() {
     if !installed("prometheus-alertmanager") {
         return;
     }

@@ -48,7 +48,7 @@ fn receiving_prometheus(folder: &std::path::Path, config: &str) -> Peer {
 }
 
 #[test]
-fn prometheus_and_we_answer_remote_read_byte_by_byte() {
+fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
     if !installed("prometheus") {
         return;
     }
@@ -101,7 +101,7 @@ fn prometheus_and_we_answer_remote_read_byte_by_byte() {
 }
 
 #[test]
-fn prometheus_queries_what_is_here() {
+fn prometheus_queries_a_node_through_remote_read() {
     if !installed("prometheus") {
         return;
     }

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_there_after_a_restart() {
+    async fn written_alerts_survive_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let (mut journal, none) = Journal::open(dir.path()).unwrap();
         assert_eq!(none.len(), 0);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_written_anew_once_most_of_it_is_outdated() {
+    async fn the_journal_is_rewritten_once_most_of_it_is_outdated() {
         let dir = tempfile::tempdir().unwrap();
         let (mut journal, _) = Journal::open(dir.path()).unwrap();
         let long = |name: char| alert(&name.to_string().repeat(1 << 20));

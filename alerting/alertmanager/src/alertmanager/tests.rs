@@ -185,7 +185,7 @@ async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_l
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
+async fn notifications_sent_in_isolation_reach_peers_after_a_restart() {
     let (network, inbox): (Arc<Network>, _) = (Arc::default(), Inbox::default());
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let one = start(1, 2, dirs[0].path(), &network, &inbox);
@@ -226,7 +226,7 @@ async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_stays_away_holds_back_no_notification() {
+async fn an_unavailable_disk_does_not_block_notifications() {
     let (network, inbox) = (Arc::default(), Inbox::default());
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("alerts");

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_what_they_were_made_of() {
+    fn annotations_round_trip_in_sorted_order() {
         let annotations = Annotations::from(&BTreeMap::from([("b", ""), ("a", "ä \"x\""), ("", "none")]));
         assert_eq!(annotations.iter().collect::<Vec<_>>(), [("", "none"), ("a", "ä \"x\""), ("b", "")]);
         assert_eq!((annotations.get("b"), annotations.get("c")), (Some(""), None));

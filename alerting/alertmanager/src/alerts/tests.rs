@@ -77,7 +77,7 @@ fn the_zero_time_of_go_is_no_time() {
 }
 
 #[test]
-fn refusals_say_what_is_wrong() {
+fn invalid_alerts_are_rejected_with_the_reason() {
     let rejected = |change: fn(&mut PostedAlert)| {
         let mut alert = posted(None, None);
         change(&mut alert);

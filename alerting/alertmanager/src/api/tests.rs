@@ -113,7 +113,7 @@ fn names(filter: &AlertFilter) -> String {
 }
 
 #[test]
-fn an_alert_has_its_receivers_and_says_what_mutes_it() {
+fn an_alert_lists_its_receivers_silences_and_inhibitors() {
     let alerts = json(snapshot(&[]).alerts(&AlertFilter::default()));
     let of = |text: &str| {
         let fingerprint = fingerprint(&labels(text));

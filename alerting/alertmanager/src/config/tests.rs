@@ -15,7 +15,7 @@ fn rejected(text: &str, message: &str) {
 }
 
 #[test]
-fn what_is_not_said_has_its_default() {
+fn omitted_keys_have_their_defaults() {
     let config = parse("route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: [t/*.tmpl, /x]").unwrap();
     assert_eq!(config.global, Global::default());
     assert_eq!(config.global.resolve_timeout.as_secs(), 300);
@@ -134,7 +134,7 @@ fn a_value_and_its_file_are_not_given_together() {
 }
 
 #[test]
-fn routes_name_what_there_is_and_the_root_takes_everything() {
+fn invalid_routes_and_receivers_are_rejected() {
     for (route, message) in [
         ("", "line 4: root route must specify a default receiver"),
         ("receiver: b", r#"line 4: undefined receiver "b" used in route"#),
@@ -236,7 +236,7 @@ fn a_receivers_own_client_replaces_the_common_one_whole() {
 }
 
 #[test]
-fn what_reads_otherwise_in_the_new_grammar_is_remarked() {
+fn matchers_that_are_invalid_in_utf8_mode_cause_a_warning() {
     let text = "route:\n  receiver: a\n  routes:\n  - matchers: ['a=~\\d+']\nreceivers: [{name: a}]\n---\nmore: 1";
     let warnings = parse(text).unwrap().warnings;
     assert!(warnings[0].starts_with(r#"line 4: the matcher "a=~\\d+" is invalid in utf8-strict-mode"#), "{warnings:?}");

@@ -68,7 +68,7 @@ fn problem(path: &Path, name: &str) -> Option<String> {
 }
 
 #[test]
-fn what_the_alertmanager_loads_loads_and_what_it_refuses_is_refused() {
+fn upstream_configurations_are_accepted_or_rejected_as_by_alertmanager() {
     let Some(folder) = pharos_test_skip::data_folder("PHAROS_ALERTMANAGER") else { return };
     let (mut read, mut wrong) = (Vec::new(), Vec::new());
     for part in ["config/testdata", "cli/testdata", "doc/examples"] {

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_flush_writes_later_wins() {
+    fn a_later_write_has_a_higher_version() {
         let first = Version::default().next(3);
         assert!(first.next(3) > first);
         assert!(first.next(2) > first, "a node whose flushes are behind knows the entry all the same");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_sides_of_a_split_sent_is_merged_whichever_was_the_later() {
+    fn entries_from_both_sides_of_a_split_merge_in_either_order() {
         let (mut one, mut other) = (entry(3, &["a", "b"], 1), entry(4, &["b", "c"], 2));
         other.writes = one.writes.clone();
         one.written_by(2, 0);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_fetch_what_they_lack_until_both_have_the_same() {
+    fn nodes_fetch_missing_entries_until_their_logs_are_equal() {
         let (mut one, mut other) = (Log::default(), Log::default());
         assert!(one.put(&key("a"), &entry(1, &["a"], 1)));
         assert!(one.put(&key("b"), &entry(1, &["b"], 1)));

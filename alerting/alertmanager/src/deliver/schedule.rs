@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_comes_back_opens_anew_and_its_numbers_go_on() {
+    fn a_reopened_group_waits_again_and_continues_its_flush_numbers() {
         let mut schedule = Schedule::open(first(5000, 5000), 4, TIMING);
         assert_eq!(flushes(&mut schedule, TIMING, 5000..5400), "4@5030 5@5330");
     }

@@ -186,7 +186,7 @@ fn each_integration_is_notified_of_each_group() {
 }
 
 #[test]
-fn what_fails_is_tried_again_and_what_is_refused_waits_for_the_next_flush() {
+fn a_failure_is_retried_and_a_rejection_waits_for_the_next_flush() {
     let mut node = SingleNode::new();
     node.send_result = || SendResult::Later {
         retry_after: Some(Duration::from_secs(20)),
@@ -430,7 +430,7 @@ fn an_alert_of_a_removed_group_fires_until_another_group_reports_it_or_it_expire
 }
 
 #[test]
-fn nodes_of_version_4_are_sent_what_they_know() {
+fn nodes_of_version_4_are_sent_messages_without_digests() {
     let mut node = SingleNode::new();
     let ctx = Context { alive_peers: Arc::new([2].into()), members: 2, knows_digests: false, ..context(1) };
     for slot in [1, 2] {

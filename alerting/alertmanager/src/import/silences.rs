@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_counterpart_is_left_out_with_the_reason() {
+    fn unsupported_silences_are_skipped_with_the_reason() {
         let set = MatcherSet { matchers: stored().matchers };
         let matcher =
             |kind, pattern: &str| vec![SilenceMatcher { kind, name: "a".to_owned(), pattern: pattern.to_owned() }];

@@ -16,7 +16,7 @@ fn check(grammar: Grammar, cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn both_grammars_read_what_people_write() {
+fn all_grammars_parse_common_matchers() {
     let cases = [
         ("{}", ""),
         ("", ""),

@@ -61,7 +61,7 @@ fn a_node_that_continues_leaves_the_alert_to_others_too() {
 }
 
 #[test]
-fn a_node_has_what_it_does_not_say_from_above() {
+fn a_route_inherits_unset_options_from_its_parent() {
     let tree = tree(ROUTES);
     let night = tree.find(&alert("service=db env=prod time=night"))[0];
     assert_eq!(night.group_by, crate::config::GroupBy::All);

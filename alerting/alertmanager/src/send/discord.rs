@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn texts_are_cut_to_what_discord_takes() {
+    async fn texts_are_truncated_to_the_limits_of_discord() {
         let texts = ["content", "title", "message"].map(|key| format!("{key}: {}", "x".repeat(5000)));
         let receiver = format!("discord_configs: [{{webhook_url: '{URL}', {}}}]", texts.join(", "));
         let sent = test_context().send_to(&receiver, &message(1), &[(204, "")]).await;

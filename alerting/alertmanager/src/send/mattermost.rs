@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_priority_has_only_what_goes_with_it() {
+    async fn a_priority_has_only_the_options_that_it_supports() {
         for (priority, expected) in [
             ("Urgent", json!({ "priority": "urgent", "requested_ack": true, "persistent_notifications": true })),
             ("important", json!({ "priority": "important", "requested_ack": true })),

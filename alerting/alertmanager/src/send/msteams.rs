@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_long_comes_shorter() {
+    async fn a_message_that_is_too_large_is_resent_truncated() {
         let within = "Microsoft Teams endpoint returned HTTP error 413 with ContextId 1.";
         let text = "x".repeat(30_000);
         for rejection in [(200, within), (413, "")] {

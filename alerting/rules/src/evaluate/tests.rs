@@ -29,7 +29,7 @@ fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampM
 }
 
 #[test]
-fn a_rule_sees_what_the_one_before_it_wrote() {
+fn a_rule_sees_the_output_of_the_previous_rule() {
     let store = Metrics::default();
     store.put("up", "1", 5, 7.0);
     let errors =
@@ -51,7 +51,7 @@ fn rules_that_read_nothing_of_each_other_are_written_at_once() {
 }
 
 #[test]
-fn of_rules_that_are_written_at_once_each_hears_what_became_of_its_own() {
+fn rules_that_share_a_write_each_get_their_own_error() {
     let store = Metrics::default();
     store.put("up", "1", 5, 7.0);
     store.put("up", "2", 5, 7.0);

@@ -166,7 +166,7 @@ async fn a_group_is_evaluated_at_each_slot_of_its_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reload_keeps_what_did_not_change() {
+async fn a_reload_keeps_the_state_of_remaining_rules() {
     let bench = Bench::new();
     bench.apply("{alert: A, expr: up, for: 25s}").await;
     bench.pass(20).await;
@@ -242,7 +242,7 @@ async fn alerts_fire_on_while_an_evaluation_lasts_or_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_goes_on_with_for_and_fills_what_is_missing() {
+async fn a_new_leader_continues_pending_alerts_and_fills_missed_evaluations() {
     let bench = Bench::new();
     bench.apply("{alert: A, expr: up, for: 55s}, {record: r, expr: up}").await;
     bench.pass(30).await;

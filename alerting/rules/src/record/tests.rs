@@ -70,7 +70,7 @@ fn only_a_record_that_follows_the_newest_is_applied() {
 }
 
 #[test]
-fn what_an_evaluation_ended_is_known_until_the_next_slot() {
+fn ended_series_are_remembered_until_the_next_slot() {
     let first = apply(None, &record(None, 10, all_changes())).unwrap().unwrap();
     let same_slot = apply(Some(&first), &record(Some(first.record_id), 10, Vec::new())).unwrap().unwrap();
     assert_eq!(same_slot.rules[1].ended, BTreeSet::from([series("r2")]));
@@ -111,7 +111,7 @@ fn changes_count_once_their_last_record_is_there() {
 }
 
 #[test]
-fn bytes_say_what_was_written() {
+fn commands_round_trip() {
     for before in [None, Some(RecordId { slot: -5, number: u64::MAX - 1 })] {
         let command = Command { group: KEY(), record: record(before, 1_790_000_000_000, all_changes()) };
         let bytes = command.encode();

@@ -51,7 +51,7 @@ fn another_node_goes_on_with_alerts_and_series() {
 }
 
 #[test]
-fn what_several_rules_may_have_written_goes_on_where_it_is_found() {
+fn an_ambiguous_alert_is_restored_to_every_rule_that_could_have_written_it() {
     let configured =
         configured("{alert: A, expr: x, for: 1h}, {alert: A, expr: y, for: 1h}, {alert: A, expr: z, labels: {i: '2'}}");
     let (state, last) = restored(&configured, &[PENDING, SINCE], 0);

@@ -19,7 +19,7 @@ fn failures(expected: &str, shows_difference: bool) -> Vec<String> {
 }
 
 #[test]
-fn what_is_as_expected_fails_nothing() {
+fn met_expectations_cause_no_failures() {
     let alerts = "alert_rule_test:\n- {eval_time: 59s, alertname: Up}\n- {eval_time: 119s, alertname: Up, exp_alerts: \
                   [{exp_labels: {severity: page, a: 1}, exp_annotations: {text: is 2}}]}\n\
                   promql_expr_test: [{expr: copy, eval_time: 90s, exp_samples: [{labels: 'copy{a=\"1\"}', value: 2}]}]";

@@ -115,7 +115,7 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
 }
 
 #[tokio::test]
-async fn another_secret_is_told_on_both_sides_and_mended_without_a_restart() {
+async fn a_secret_mismatch_is_reported_on_both_sides_and_fixed_without_a_restart() {
     let mut street = TestCluster::of(2).await;
     let one = street.start(NodeId(1), secrets(&[SECRET]));
     let two = street.start(NodeId(2), secrets(&[OTHER_SECRET]));

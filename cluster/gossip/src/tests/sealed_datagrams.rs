@@ -58,7 +58,7 @@ fn reason(filter: &mut DatagramFilter, metrics: &GossipMetrics, datagram: &[u8],
 }
 
 #[test]
-fn what_a_member_seals_opens_once() {
+fn a_datagram_of_a_member_is_accepted_only_once() {
     let (mut filter, metrics) = filter(&[SECRET]);
     let there = sealer(THERE, 7, &[SECRET]);
     let all: Vec<Vec<u8>> = (0..3).map(|n| there.seal(format!("hello {n}").as_bytes()).unwrap()).collect();
@@ -78,7 +78,7 @@ fn what_a_member_seals_opens_once() {
 }
 
 #[test]
-fn what_others_seal_does_not_open() {
+fn datagrams_of_non_members_are_dropped() {
     let (mut filter, metrics) = filter(&[SECRET]);
     let other_cluster = Sealer::new(THERE, 7, &Keys::new(&secrets(&[SECRET]), "00000000000000000000000000000002"));
     let cases = [
@@ -159,7 +159,7 @@ fn reading_pauses_when_more_comes_than_is_read() {
 }
 
 #[test]
-fn a_refusal_is_told_with_what_to_do() {
+fn a_rejection_is_reported_with_its_remedy() {
     let (mut filter, _) = filter(&[SECRET]);
     let datagram = sealer(THERE, 7, &[OTHER_SECRET]).seal(b"x").unwrap();
     assert_eq!(take(&mut filter, &datagram, at(100)), None);

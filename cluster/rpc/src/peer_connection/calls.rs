@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn when_the_connection_breaks_only_what_was_sent_is_lost() {
+    fn when_the_connection_breaks_only_sent_calls_have_an_unknown_outcome() {
         let mut calls = calls(10, 100);
         let (_, mut sent) = push(&mut calls, b"1");
         calls.next_frame();

@@ -4,7 +4,7 @@ use super::*;
 use crate::transport::memory::Memory;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_of_many_parallel_calls_gets_its_own_answer() {
+async fn each_of_many_parallel_calls_gets_its_own_response() {
     let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let one = &one;
@@ -72,7 +72,7 @@ async fn a_call_whose_time_is_over_is_dropped_by_its_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_and_panics_are_answers_too() {
+async fn rejections_and_panics_are_returned_to_the_caller() {
     let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let refused = |reason: &str| Err(CallError::Rejected { reason: reason.to_owned() });

@@ -137,7 +137,7 @@ async fn a_peer_that_accepts_and_says_nothing_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_on_a_connection_that_answers_garbage_fails() {
+async fn a_call_fails_if_the_peer_responds_with_garbage() {
     let book = AddressBook::default();
     let one = TestNode::start(NodeId(1), &book).await;
     let liar = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

@@ -65,7 +65,7 @@ async fn nobody_there_is_silence_and_not_a_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn questions_of_strangers_are_small_and_in_a_known_version() {
+async fn probes_of_non_members_must_be_small_and_in_a_known_version() {
     let (outsider, two) = outsider(&AddressBook::default()).await;
     let ask = async |question: wire::Introduction| {
         let opened = open(&outsider.shared, &two.address, RunOn::OwnTask).await.expect("a connection");

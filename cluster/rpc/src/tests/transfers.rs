@@ -56,7 +56,7 @@ async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_reader_bounds_what_is_sent_and_holds_up_nothing() {
+async fn a_slow_reader_applies_backpressure_without_blocking_other_calls() {
     let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut download = one.network.download(NodeId(2), SOURCE, header(2048)).await.expect("a download");

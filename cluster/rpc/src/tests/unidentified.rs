@@ -27,7 +27,7 @@ async fn rejection(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_another_cluster_is_told_so() {
+async fn a_node_of_another_cluster_is_rejected_with_the_reason() {
     let refused = rejection(|setup| setup.cluster = "test".to_owned(), CLUSTER_ID).await;
     assert!(
         refused.contains("in cluster `main`, the caller in cluster `test`: check their cluster names"),
@@ -38,7 +38,7 @@ async fn a_node_of_another_cluster_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_told_how_to_come_back() {
+async fn the_error_for_a_removed_node_explains_how_to_rejoin() {
     let others = AddressBook::default();
     let book = AddressBook::default();
     let two = TestNode::start(NodeId(2), &book).await;

@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_validity() {
+    fn a_truncated_certificate_has_no_validity() {
         let key = KeyPair::generate().expect("a key");
         let whole = CertificateParams::default().self_signed(&key).expect("a certificate");
         for len in 0..100 {

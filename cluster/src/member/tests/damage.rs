@@ -28,7 +28,7 @@ async fn fill_a_segment(village: &TestCluster) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_replica_of_a_partition_is_made_anew_by_itself() {
+async fn a_damaged_replica_of_a_partition_is_rebuilt_automatically() {
     let ports = [1, 2, 3];
     let mut village = TestCluster::of(&ports).await;
     let mut written = fill_a_segment(&village).await;
@@ -55,7 +55,7 @@ async fn a_damaged_replica_of_a_partition_is_made_anew_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_cannot_read_what_it_has_hands_over_and_is_made_anew() {
+async fn a_leader_with_unreadable_data_transfers_leadership_and_is_rebuilt() {
     let ports = [1, 2, 3];
     let village = TestCluster::of(&ports).await;
     village.write(1, "x").await;

@@ -41,7 +41,7 @@ fn a_deletion_fences_earlier_writers_and_its_duplicates_spare_the_next_tenant() 
 }
 
 #[test]
-fn metadata_that_missed_a_deletion_loses_only_what_is_older() {
+fn metadata_that_missed_a_deletion_loses_only_older_documents() {
     for (configured_ms, expected) in [(4000, &["other"][..]), (6000, &["other", "config"][..])] {
         let (mut state, _, finish) = kept();
         assert!(configure(&mut state, configured_ms));

@@ -214,7 +214,7 @@ async fn drop_log_of(group: &Group) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_is_answered_when_a_majority_has_it_and_reaches_all() {
+async fn a_command_is_acknowledged_by_a_quorum_and_reaches_all_replicas() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     for (at, command) in numbered(20).into_iter().enumerate() {
         assert_eq!(town.propose(NodeId(1), 1, command).await.unwrap(), (at + 1).to_string());

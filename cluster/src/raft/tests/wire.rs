@@ -55,7 +55,7 @@ proptest! {
     }
 
     #[test]
-    fn what_else_is_asked_comes_back_as_it_was(
+    fn votes_responses_and_snapshot_headers_round_trip(
         group in any::<u32>(),
         (term, node) in any::<(u64, u64)>(),
         (vote, elected) in (any_vote(), any_elected()),
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn decoders_of_what_comes_in_take_anything(mut bytes in prop::collection::vec(any::<u8>(), 0..200), version in 0..3u8) {
+    fn decoders_do_not_panic_on_arbitrary_input(mut bytes in prop::collection::vec(any::<u8>(), 0..200), version in 0..3u8) {
         if let Some(first) = bytes.first_mut() {
             *first = version;
         }
@@ -107,7 +107,7 @@ proptest! {
 }
 
 #[test]
-fn what_a_leader_may_not_say_is_refused() {
+fn invalid_append_and_vote_requests_are_rejected() {
     let append = |vote: Vote<NodeId>, index: u64| AppendEntriesRequest::<TypeConfig> {
         vote,
         prev_log_id: None,

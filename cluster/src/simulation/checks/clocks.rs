@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_data_is_told() {
+    fn clock_errors_that_would_lose_data_are_reported() {
         const HOUR: i64 = 3_600_000;
         let check = |clock| check(7, &clock, Duration::from_secs(36_000)).unwrap_or_default();
         assert_eq!(check(Fixed(10 * HOUR, Certainty::Agreed, 10 * HOUR)), "");

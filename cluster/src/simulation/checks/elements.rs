@@ -47,13 +47,13 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_was_told_of_may_be_there_or_not() {
+    fn unacknowledged_elements_may_be_present_or_absent() {
         assert_eq!(checked(&[&[2, 1], &[2, 1]]), [""; 0]);
         assert_eq!(checked(&[&[2, 3, 1], &[2, 3, 1]]), [""; 0]);
     }
 
     #[test]
-    fn losses_phantoms_repetitions_and_other_orders_are_told() {
+    fn losses_phantoms_duplicates_and_reorderings_are_reported() {
         assert_eq!(checked(&[&[2]]), ["partition 0 on node 000000000000000a lost [1]"]);
         assert_eq!(checked(&[&[1, 2, 4]]), ["partition 0 on node 000000000000000a has [4], which nobody proposed"]);
         assert_eq!(checked(&[&[1, 2, 1]]), ["partition 0 on node 000000000000000a has something twice"]);

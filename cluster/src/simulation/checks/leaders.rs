@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_two_leaders_is_told() {
+    fn an_entry_of_two_leaders_is_reported() {
         let mut seen = Seen::default();
         assert_eq!(note(&mut seen, 5, 1, NodeId(2)), None);
         assert_eq!(note(&mut seen, 5, 1, NodeId(2)), None);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_of_a_log_that_come_in_another_order_are_told() {
+    fn leaders_that_appear_out_of_order_in_a_log_are_reported() {
         let mut seen = Seen::default();
         for (index, term, leader) in [(1, 1, 1), (8, 2, 3), (5, 2, 2), (9, 3, 1)] {
             assert_eq!(note(&mut seen, index, term, NodeId(leader)), None);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_shrinks_to_one_voter_is_told() {
+    fn a_group_that_shrinks_to_one_voter_is_reported() {
         let mut seen = Seen::default();
         assert_eq!(seen.note(NodeId(1), GROUP, &leads(1, &[NodeId(1)]), None), None);
         assert_eq!(seen.note(NodeId(1), GROUP, &leads(1, &[1, 2, 3].map(NodeId)), None), None);

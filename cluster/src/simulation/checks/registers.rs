@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_order_explains_is_fine() {
+    fn a_linearizable_history_passes() {
         let accesses = [
             access(1, 2, read(0, "")),
             access(3, 6, wrote(1, "a")),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_order_explains_is_told() {
+    fn non_linearizable_histories_are_reported() {
         let stale = [access(1, 2, wrote(1, "a")), access(3, 4, read(0, ""))];
         assert!(check("x", &stale)[0].contains("version 1 was known before"));
         let twice = [access(1, 9, wrote(1, "a")), access(2, 8, wrote(1, "b"))];

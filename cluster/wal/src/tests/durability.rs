@@ -215,7 +215,7 @@ fn an_unwritten_tail_of_another_run_is_zeroed_before_the_log_goes_on() {
 }
 
 #[test]
-fn what_the_last_run_did_not_sync_is_synced_before_it_counts() {
+fn unsynced_records_of_the_last_run_are_synced_before_they_count() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     append_commands(&group(&log, 1), 0..1, 100);

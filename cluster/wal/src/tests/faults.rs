@@ -70,7 +70,7 @@ fn a_checkpoint_makes_room_on_a_full_disk() {
 }
 
 #[test]
-fn a_full_disk_that_copies_on_write_takes_what_it_promised_in_the_room_of_a_spare_segment() {
+fn a_full_copy_on_write_disk_honors_reservations_by_freeing_a_spare_segment() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     let one = group(&log, 1);
@@ -150,7 +150,7 @@ fn a_log_that_cannot_write_still_closes() {
 }
 
 #[test]
-fn a_failed_sync_ends_the_log_for_good() {
+fn a_failed_sync_stops_the_log_permanently() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     while log.shared.metrics.spare_segments.get() == 0 {
@@ -193,7 +193,7 @@ fn a_closed_log_refuses() {
 }
 
 #[test]
-fn a_record_larger_than_a_segment_fails_without_harm_to_what_is_there() {
+fn a_record_larger_than_a_segment_fails_without_harming_earlier_records() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     append_commands(&group(&log, 1), 0..1, 10);
@@ -255,7 +255,7 @@ fn damage_in_an_inner_segment_is_quarantined_and_other_groups_keep_everything() 
 }
 
 #[test]
-fn what_the_disk_cannot_read_any_more_costs_no_more_than_that() {
+fn an_unreadable_sector_affects_only_the_group_with_records_in_it() {
     let sim = three_segments();
     sim.lose_sector(&segment::path(&dir(), 2), 30_000);
     let (log, report) = open(&sim);
@@ -269,7 +269,7 @@ fn what_the_disk_cannot_read_any_more_costs_no_more_than_that() {
 }
 
 #[test]
-fn damage_to_what_a_checkpoint_covers_is_no_loss() {
+fn damage_to_checkpointed_entries_is_no_loss() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     append_commands(&group(&log, 2), 0..3, 100);
@@ -304,7 +304,7 @@ fn a_group_whose_last_record_in_a_segment_is_damaged_shows_no_gap_and_is_found_o
 }
 
 #[test]
-fn what_is_in_later_segments_only_lost_nothing() {
+fn a_group_with_entries_only_in_later_segments_loses_nothing() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     append_commands(&group(&log, 2), 0..3, 100);
@@ -359,7 +359,7 @@ fn an_end_that_cannot_be_read_is_no_torn_tail() {
 }
 
 #[test]
-fn a_missing_segment_costs_what_was_in_it() {
+fn a_missing_segment_affects_only_the_groups_with_entries_in_it() {
     let sim = three_segments();
     sim.delete(&segment::path(&dir(), 2));
     let (log, report) = open(&sim);

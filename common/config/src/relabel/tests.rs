@@ -24,7 +24,7 @@ fn check(yaml: &str, input: &str, expected: &str) {
 }
 
 #[test]
-fn replace_writes_what_the_pattern_found() {
+fn replace_writes_the_captured_groups() {
     check(
         "[{source_labels: [a], regex: 'f(.*)', target_label: d, replacement: 'ch${1}-ch${1}'}]",
         "a=foo b=bar c=baz",

@@ -60,7 +60,7 @@ fn values_of_labels_are_texts_whatever_they_look_like() {
 }
 
 #[test]
-fn what_follows_the_first_document_is_not_read_and_said() {
+fn further_documents_are_ignored_with_a_warning() {
     let loaded = load_bytes("global: {scrape_interval: 5s}\n---\nglobal: {scrape_interval: 9s}\n").unwrap();
     assert_eq!(loaded.config.global.scrape_interval, PromDuration::from_secs(5));
     assert!(loaded.warnings[0].contains("more than one YAML document"), "{:?}", loaded.warnings);

@@ -67,7 +67,7 @@ fn only_the_first_document_counts() {
 }
 
 #[test]
-fn what_is_no_yaml_is_refused_where_it_stands() {
+fn invalid_yaml_is_rejected_with_its_line() {
     for (text, position) in [("a:\n\tb: 1", "line 2"), ("a: *b", "line 1"), ("a: [1", "line 1"), ("a: b: c", "line 1")]
     {
         let error = read::<Value>(text).unwrap_err();

@@ -96,7 +96,7 @@ fn shown(result: Result<(), CloudError>, headers: &HeaderMap) -> String {
 }
 
 #[tokio::test]
-async fn google_is_asked_as_its_own_tools_do() {
+async fn google_tokens_are_requested_as_by_its_own_tools() {
     let case = Case::new().await;
     let jwt =
         "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&me@p+https://oauth2.googleapis.com/token";
@@ -130,7 +130,7 @@ async fn google_is_asked_as_its_own_tools_do() {
 }
 
 #[tokio::test]
-async fn azure_is_asked_with_what_there_is() {
+async fn azure_tokens_are_requested_with_the_available_credentials() {
     let case = Case::new().await;
     let log_in = "Bearer /login.microsoftonline.com/t/oauth2/v2.0/token?grant_type=client_credentials&client_id=c\
                   &scope=https%3A%2F%2Fmanagement.azure.com%2F.default";
@@ -166,7 +166,7 @@ async fn azure_is_asked_with_what_there_is() {
 }
 
 #[tokio::test]
-async fn a_certificate_signs_what_azure_knows_it_by() {
+async fn an_azure_assertion_names_its_certificate_by_thumbprint() {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["me".into()]).unwrap().self_signed(&key).unwrap();
     let mut case = Case::new().await;

@@ -76,7 +76,7 @@ async fn the_configured_server_name_is_sent_through_proxies() {
 }
 
 #[tokio::test]
-async fn the_error_for_a_server_without_a_common_cipher_suite_says_what_is_supported() {
+async fn the_error_for_a_server_without_a_common_cipher_suite_lists_the_requirements() {
     const HANDSHAKE_FAILURE: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = Url::parse(&format!("https://{}/", listener.local_addr().unwrap())).unwrap();

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_rounding_loses_is_added_in_the_end() {
+    fn rounding_errors_are_compensated() {
         let term = |value: f64| exponential(0, &[(0, &[value])]).with_sum(value);
         let terms = [term(1.0), term(1e100), term(1.0), term(-1e100)];
         assert_eq!(sum(&terms).0, term(2.0));

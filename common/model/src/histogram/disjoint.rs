@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_the_zero_bucket_begins_where_it_ends() {
+    fn buckets_that_overlap_the_zero_bucket_are_clipped() {
         let histogram =
             exponential(0, &[(0, &[1.0, 0.0])]).with_negative(&[(0, &[2.0]), (1, &[3.0])]).with_zero(0.75, 4.0);
         assert_eq!(

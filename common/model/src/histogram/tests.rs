@@ -65,7 +65,7 @@ fn compacting_leaves_no_empty_bucket() {
 }
 
 #[test]
-fn what_is_inconsistent_is_refused() {
+fn inconsistent_histograms_are_rejected() {
     assert_eq!(exponential().validate(), Ok(()));
     assert_eq!(custom().validate(), Ok(()));
     type Change = fn(&mut FloatHistogram);

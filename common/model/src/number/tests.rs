@@ -104,7 +104,7 @@ fn numbers_read_as_in_go() {
 }
 
 #[test]
-fn what_is_no_number_in_go_is_refused() {
+fn numbers_that_go_rejects_are_rejected() {
     for text in [
         "", "+", "-", ".", "e5", "1e", "1e+", "1x", "1.1.", " 1", "1 ", "--1", "+-1", "infinit", "infx", "nanx",
         "+nan", "-nan", "_1", "1_", "1__2", "1_.5", "1._5", "1e_5", "1e5_", "0x", "0x1", "0xp0", "0x.p0", "0x1.8",
@@ -116,7 +116,7 @@ fn what_is_no_number_in_go_is_refused() {
 }
 
 #[test]
-fn what_is_too_large_is_an_infinity_and_an_error() {
+fn an_overflow_is_an_infinity_and_a_range_error() {
     for (text, value) in [
         ("1e309", f64::INFINITY),
         ("-1.7976931348623159e308", f64::NEG_INFINITY),

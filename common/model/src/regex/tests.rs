@@ -216,7 +216,7 @@ fn refusals_read_as_in_go() {
 }
 
 #[test]
-fn what_would_take_too_much_memory_is_refused() {
+fn patterns_that_need_too_much_memory_are_rejected() {
     let refused = |pattern: &str, start: &str| {
         let error = LabelRegex::new(pattern).expect_err("too large").to_string();
         assert!(error.starts_with(&format!("error parsing regexp: {start}")), "{}", &error[..error.len().min(200)]);
@@ -236,7 +236,7 @@ fn the_deepest_allowed_nesting_compiles() {
 }
 
 #[test]
-fn the_longest_list_of_literals_compiles_when_captures_are_asked_for() {
+fn the_longest_list_of_literals_compiles_when_captures_are_needed() {
     let words: Vec<String> = (0..PATTERN_BYTES_MAX / 9).map(|i| format!("w{i:07}")).collect();
     let regex = LabelRegex::new(&words.join("|")).unwrap();
     assert_eq!(regex.literal_set().map(<[String]>::len), Some(words.len()));

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_test_server::{TestServer, respond};
 
 use super::super::Discovery;
-use super::super::tests::answers::Service;
+use super::super::tests::mock_service::Service;
 use super::super::tests::promtool::assert_labels;
 use super::super::tests::{await_failures, await_targets, job, options};
 

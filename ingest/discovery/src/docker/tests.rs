@@ -4,7 +4,7 @@ use pharos_test_server::{Body, TestServer, respond};
 use serde_json::{Value, json};
 
 use super::super::Discovery;
-use super::super::tests::answers::Service;
+use super::super::tests::mock_service::Service;
 use super::super::tests::promtool::assert_labels;
 use super::super::tests::{job, options};
 

@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_is_told_as_keystone_wants_it() {
+    fn credentials_are_sent_in_the_format_of_keystone() {
         let account = |yaml: &str| {
             let config = format!("{{role: instance, region: r, {yaml}}}");
             let config: OpenStackSdConfig = pharos_config::load::parse(&config).unwrap().unwrap();

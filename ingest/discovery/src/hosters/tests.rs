@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_http_client::cloud::Clouds;
 use pharos_test_server::{TestServer, respond};
 
-use super::super::tests::answers::{Service, recorded_answers};
+use super::super::tests::mock_service::{Service, recorded_answers};
 use super::super::tests::promtool::{assert_labels, assert_recorded_labels};
 use super::super::tests::{await_failures, job, options};
 use super::super::{Discovery, TargetSets};
@@ -34,7 +34,7 @@ async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
 }
 
 #[tokio::test]
-async fn some_are_asked_at_a_configured_address() {
+async fn some_providers_are_queried_at_a_configured_address() {
     let service = Service::start("hosters").await;
     let server = &service.server;
     let url = server.url("");
@@ -79,7 +79,7 @@ async fn a_service_account_of_stackit_gets_a_token() {
 }
 
 #[tokio::test]
-async fn oracle_is_asked_by_the_key_of_a_user() {
+async fn oracle_requests_are_signed_with_the_key_of_a_user() {
     let service = Service::start("hosters").await;
     let key = concat!(env!("CARGO_MANIFEST_DIR"), "/../../common/http-client/src/testdata/rsa.pem");
     let user = format!("tenancy: t, user: u, fingerprint: f, key_file: '{key}'");

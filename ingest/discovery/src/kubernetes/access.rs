@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_asks_its_own_cluster_with_its_own_account() {
+    fn a_pod_accesses_its_own_cluster_with_its_service_account() {
         let own = access("{role: pod, namespaces: {own_namespace: true}}", "fd00::1").unwrap();
         assert_eq!((own.server.as_str(), own.own_namespace.as_deref()), ("https://[fd00::1]/", Some("monitoring")));
         assert_eq!(own.http.authorization.unwrap().credentials_file, "/sa/token");

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_program_prints_is_in_no_error() {
+    async fn errors_omit_the_output_of_the_program() {
         let error = async |script| shell(script, Arc::default()).header().await.unwrap_err();
         assert_eq!(error("echo secret; exit 3").await, "the kubeconfig's program sh fails: exit status: 3");
         assert!(

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_reads_what_its_labels_need() {
+    fn a_role_watches_the_resources_that_its_labels_need() {
         let check = |config: &str, own: Option<&str>, expected: &[&str]| assert_eq!(planned(config, own), expected);
         check("{role: pod}", None, &["/api/v1/pods"]);
         check("{role: node, attach_metadata: {node: true, namespace: true}}", None, &["/api/v1/nodes"]);

@@ -5,7 +5,7 @@ use pharos_test_server::{TestServer, respond};
 use tokio::sync::watch;
 
 use super::super::Discovery;
-use super::answers::Service;
+use super::mock_service::Service;
 use super::{await_failures, job, options, write};
 
 const TOKEN: &str = "authorization: {credentials_file: 'FILE'}";

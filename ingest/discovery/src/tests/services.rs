@@ -1,6 +1,6 @@
 //! Tests the targets that each mechanism discovers, and that it keeps them while its service fails.
 
-use super::answers::Service;
+use super::mock_service::Service;
 use super::promtool::{assert_labels, assert_recorded_labels};
 
 const OPENSTACK: &str = "identity_endpoint: 'http://SERVER/v3', region: RegionOne, username: u, password: p, domain_name: d, project_name: t";

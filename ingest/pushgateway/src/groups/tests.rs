@@ -76,7 +76,7 @@ fn no_metric_has_the_name_of_a_part_of_another() {
 }
 
 #[test]
-fn what_takes_too_much_is_refused() {
+fn pushes_beyond_the_size_limits_are_rejected() {
     let groups = Groups::default();
     let body = |size: usize| format!("x{{a=\"{}\"}} 1\n", "a".repeat(size));
     // The parser accepts this size, but the push times of the group do not fit beside it.
@@ -185,7 +185,7 @@ fn the_api_shows_the_buckets_of_a_native_histogram() {
 }
 
 #[test]
-fn a_failure_that_is_told_leaves_its_time_and_nothing_else() {
+fn a_failed_push_changes_only_the_failure_time() {
     let groups = Groups::default();
     assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\n", true), Answer::Done);
     groups.apply(&Command { at_ns: 2 * SECOND, change: Change::failure(group(&[("job", "a")])) }.encode());

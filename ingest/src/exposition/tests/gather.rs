@@ -34,7 +34,7 @@ fn series_of_one_histogram_become_one() {
 }
 
 #[test]
-fn their_series_are_told_too_if_they_are_wanted() {
+fn classic_series_are_also_emitted_if_configured() {
     let both = gathered(TWO, HistogramConversion { always_classic: true, ..GATHERED });
     let classic: Vec<_> = both.iter().filter(|line| !line.contains("Unknown")).cloned().collect();
     assert_eq!(classic, gathered(TWO, HistogramConversion::default()));
@@ -42,7 +42,7 @@ fn their_series_are_told_too_if_they_are_wanted() {
 }
 
 #[test]
-fn what_is_no_classic_histogram_stays() {
+fn series_that_form_no_classic_histogram_are_unchanged() {
     for body in [
         "# TYPE h counter\nh_total 3\n# EOF\n",
         "# TYPE h summary\nh_count 3\nh_sum 3\n# EOF\n",

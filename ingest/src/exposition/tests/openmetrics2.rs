@@ -93,7 +93,7 @@ fn a_native_histogram_comes_in_the_form_that_is_wanted() {
 }
 
 #[test]
-fn a_classic_histogram_may_be_told_as_a_native_one() {
+fn a_classic_histogram_can_be_converted_to_a_native_one() {
     let lines = "# TYPE h histogram\nh {count:3,sum:6,bucket:[1:2,+Inf:3]} 5\n# TYPE h gaugehistogram\nh {gcount:3,gsum:6,bucket:[1:2,+Inf:3]}";
     let told = read(CUSTOM, lines);
     let classic =
@@ -165,7 +165,7 @@ fn every_sample_has_series_bytes_of_its_own() {
 }
 
 #[test]
-fn what_prometheus_refuses_is_refused() {
+fn input_that_prometheus_rejects_is_rejected() {
     let of_histogram = |value: &str| format!("# TYPE h histogram\nh {value}");
     let native = |rest: &str| of_histogram(&format!("{{count:1,sum:1,{rest}}}"));
     for (lines, problem) in [

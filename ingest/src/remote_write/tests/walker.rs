@@ -123,13 +123,13 @@ fn has_unread_parts(said: &DecodedEvent) -> bool {
 
 proptest! {
     #[test]
-    fn the_walker_finds_what_prost_wrote(request in request()) {
+    fn the_walker_decodes_requests_that_prost_encoded(request in request()) {
         let body = request.encode_to_vec();
         prop_assert_eq!(walk(&body).unwrap(), expected(&WriteRequest::decode(&body[..]).unwrap()));
     }
 
     #[test]
-    fn what_the_walker_takes_prost_takes_alike(
+    fn the_walker_agrees_with_prost_on_corrupted_requests(
         request in request(),
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in any::<prop::sample::Index>(),

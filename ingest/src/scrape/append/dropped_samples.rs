@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_targets_own_series_tell_of_a_rival() {
+    fn conflicts_in_the_report_series_reveal_a_rival_target() {
         for (places, rival, lines) in [
             (vec![(0, RejectReason::DuplicateTimestamp)], false, 1),
             (vec![(1, RejectReason::DuplicateTimestamp)], true, 0),

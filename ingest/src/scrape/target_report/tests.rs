@@ -52,7 +52,7 @@ fn targets_with_the_same_url_and_other_labels_are_two() {
 }
 
 #[test]
-fn what_one_node_dropped_twice_stays_twice() {
+fn duplicate_dropped_targets_of_one_node_are_kept() {
     let dropped_by = |names: [&str; 2]| merge(names.map(|names| node(&[], 0, names, 3)))["j"].dropped.clone();
     assert_eq!(dropped_by(["xx", "xy"]), dropped("xxy"));
     assert_eq!(dropped_by(["xy", "xx"]), dropped("xyx"));
@@ -84,7 +84,7 @@ fn metadata_is_that_of_the_newest_scrape_up_to_the_limit() {
 }
 
 #[test]
-fn the_wire_form_is_plain_and_what_does_not_fit_is_refused() {
+fn the_wire_form_is_plain_json_and_invalid_values_are_rejected() {
     let metadata = said("a", Some(7), "p");
     let json = serde_json::to_string(&metadata).unwrap();
     let family = r#"{"name":"p","metadata":{"type":"counter","help":"Help.","unit":""}}"#;

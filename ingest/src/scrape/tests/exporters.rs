@@ -17,7 +17,7 @@ async fn stored(body: &'static [u8], keys: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn odd_answers_are_read() {
+async fn unusual_responses_are_parsed() {
     for (body, expected) in [
         (
             &b"probe_ok{site=\"a\"} 1\nprobe_seconds 0.25"[..],
@@ -47,7 +47,7 @@ async fn odd_answers_are_read() {
 }
 
 #[tokio::test]
-async fn odd_answers_that_nobody_can_read_are_refused_with_the_cause() {
+async fn unparsable_responses_are_rejected_with_the_cause() {
     for (body, error) in [
         (
             &b"\xef\xbb\xbf# TYPE queue_length gauge\nqueue_length 3\n"[..],
@@ -82,7 +82,7 @@ async fn a_type_may_be_repeated_before_each_device() {
 }
 
 #[tokio::test]
-async fn an_answer_without_a_content_type_needs_a_fallback() {
+async fn a_response_without_a_content_type_needs_a_fallback() {
     let server = TestServer::start(|_| {
         let mut response = respond(200, "text/plain", "level 4\n");
         response.headers_mut().remove(CONTENT_TYPE);

@@ -148,7 +148,7 @@ async fn a_slow_body_ends_with_the_timeout() {
 }
 
 #[tokio::test]
-async fn a_target_that_never_answers_ends_with_the_timeout() {
+async fn a_target_that_never_responds_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let world = scraping_with_timeout(&address).await;
@@ -242,7 +242,7 @@ async fn relabelling_must_leave_a_valid_name() {
 }
 
 #[tokio::test]
-async fn more_targets_than_allowed_are_all_refused_without_being_asked() {
+async fn no_target_is_scraped_beyond_the_target_limit() {
     let (server, _) = serving("a 1\n").await;
     let world = World::new();
     let address = server.address.to_string();

@@ -88,7 +88,7 @@ fn assert_regular(sink: &Recorder, target: usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_scrapes_and_shows_what_it_owns_alone() {
+async fn a_node_scrapes_and_lists_only_its_own_targets() {
     let (sink, clock) = context();
     let node = Node::start(&sink, &clock, 3, the_first).await;
     sink.wait_for_scrapes(0, 3).await;
@@ -201,7 +201,7 @@ async fn the_scrape_under_way_is_the_last_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_target_that_goes_to_another_node_and_then_away_is_not_ended_here() {
+async fn a_target_that_moves_to_another_node_and_disappears_is_not_marked_stale_here() {
     let (sink, clock) = context();
     let node = Node::start(&sink, &clock, 2, the_first).await;
     hold_first_scrape(&sink).await;
@@ -247,7 +247,7 @@ async fn a_target_regained_after_its_loop_ended_keeps_its_phase() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_asks_for_each_target_once_and_touches_only_those_that_go() {
+async fn an_ownership_change_checks_each_target_once_and_touches_only_moved_ones() {
     const TARGETS: usize = 3000;
     let tenth = |labels: &LabelSet| labels.get("instance").is_some_and(|instance| instance.ends_with("7:1"));
     let (sink, clock) = context();

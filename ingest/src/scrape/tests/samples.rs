@@ -42,7 +42,7 @@ async fn a_steady_target_sends_handles_only() {
 }
 
 #[tokio::test]
-async fn a_request_asks_as_prometheus_does() {
+async fn a_scrape_request_matches_that_of_prometheus() {
     let (server, _) = serving("a 1\n").await;
     let world =
         World::scraping(&server, "metrics_path: /x, params: {m: ['a b', c]}, scrape_timeout: 15ms, bearer_token: t")
@@ -114,7 +114,7 @@ async fn metric_relabelling_drops_and_renames_before_the_store() {
 }
 
 #[tokio::test]
-async fn exposed_times_are_honored_unless_told_otherwise() {
+async fn exposed_timestamps_are_honored_unless_disabled() {
     let now = SystemClock::default();
     let past = Clock::now_ms(&now) - 10_000;
     let (server, _) = serving(&format!("a 1 {past}\n")).await;
@@ -191,7 +191,7 @@ async fn a_second_sample_of_a_series_is_left_out_and_counted_even_when_equal() {
 }
 
 #[tokio::test]
-async fn extra_series_tell_the_limits_and_the_size() {
+async fn extra_series_report_the_limits_and_the_body_size() {
     let (server, _) = serving("a 1\nb 2\n").await;
     let world = World::scraping(&server, "extra_scrape_metrics: true, sample_limit: 5, scrape_timeout: 10ms").await;
     world.sink.wait_for("scraped", |sink| sink.count(UP) >= 1).await;

@@ -7,7 +7,7 @@ use super::target_report::{Family, TargetFilter, families, metadata_of, of_pools
 use super::*;
 
 #[tokio::test]
-async fn a_snapshot_has_what_was_asked_for() {
+async fn a_snapshot_has_only_the_requested_data() {
     let (server, _) = serving("# HELP a Help.\n# TYPE a counter\na 1\n# TYPE b gauge\nb 1\n").await;
     let world = World::new();
     world.discover(&[("j", &server.address.to_string()), ("k", "gone:1")]);

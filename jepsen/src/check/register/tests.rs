@@ -79,7 +79,7 @@ fn a_write_of_unknown_outcome_may_show_late_or_never() {
 }
 
 #[test]
-fn what_failed_had_no_effect() {
+fn a_failed_write_must_have_no_effect() {
     let mut script = Script::default();
     script.op(Kind::Ok, register("k", RegisterCall::Write(1))).op(Kind::Fail, register("k", RegisterCall::Write(2)));
     assert_eq!(check(&script.op(Kind::Ok, register("k", saw(2))).events).outcome, Outcome::Violated);

@@ -8,7 +8,7 @@ fn verdict(script: &mut Script) -> Verdict {
 }
 
 #[test]
-fn what_was_acknowledged_and_read_holds() {
+fn reading_all_acknowledged_samples_holds() {
     let found = verdict(Script::default().add(1, Kind::Ok).add(2, Kind::Ok).read_set(&[1, 2]));
     assert_eq!(found.outcome, Outcome::Holds, "{found:?}");
     assert_eq!((found.figures["acked"], found.figures["reads"]), (2.0, 1.0));
@@ -56,13 +56,13 @@ fn a_sample_read_before_it_was_sent_is_a_phantom() {
 }
 
 #[test]
-fn what_certainly_failed_must_not_be_there() {
+fn a_sample_that_certainly_failed_must_be_absent() {
     let found = verdict(Script::default().add(1, Kind::Fail).add(2, Kind::Ok).read_set(&[1, 2]));
     assert_eq!(found.violated("phantom"), 1, "{found:?}");
 }
 
 #[test]
-fn a_sample_twice_in_one_answer_is_a_duplicate() {
+fn a_sample_twice_in_one_response_is_a_duplicate() {
     let found = verdict(Script::default().add(1, Kind::Ok).read_set(&[1, 1]));
     assert_eq!(found.violated("duplicate"), 1, "{found:?}");
     let sent_twice = verdict(Script::default().add(1, Kind::Info).add(1, Kind::Ok).read_set(&[1]).read_set(&[1]));
@@ -77,7 +77,7 @@ fn an_unknown_outcome_may_go_either_way() {
 }
 
 #[test]
-fn a_flagged_answer_may_miss_samples_but_not_invent_them() {
+fn a_flagged_response_may_miss_samples_but_not_invent_them() {
     let mut script = Script::default();
     script.add(1, Kind::Ok);
     script.op(Kind::Ok, Action::ReadSet(Read { flagged: true, ..read(&[5]) }));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_is_as_the_flags_say() {
+    fn series_without_a_rule_use_the_retention_of_the_flags() {
         let read = |text| RetentionRules::read(text, &ParserOptions::default()).unwrap();
         assert_eq!(read("").of(&TenantId::anonymous(), Some(1)), None);
         let other = read("retention: [{tenant: other, keep: 1d}]");
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_its_place() {
+    fn invalid_rules_are_rejected_with_their_position() {
         let error = |text| RetentionRules::read(text, &ParserOptions::default()).unwrap_err();
         let wrong = error("retention: [{keep: 1d}, {match: '{job=', keep: 1d}]");
         assert!(wrong.starts_with("rule 2 of retention: match: "), "{wrong}");

@@ -220,7 +220,7 @@ mod tests {
     use crate::retention::Retention;
 
     #[test]
-    fn a_file_is_at_most_a_tenth_of_what_is_kept() {
+    fn a_file_covers_at_most_a_tenth_of_the_retention() {
         let day_ms = 24 * HOUR_MS;
         let rule = |time_ms, bytes| merge_rule(1, &RetentionRule { time_ms, bytes }, 24, None);
         assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });

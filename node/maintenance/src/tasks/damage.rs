@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_read_is_left_out_when_nobody_else_had_it_in_time() {
+    fn unreadable_chunks_are_skipped_after_an_hour_without_repair() {
         let damage = Damage::default();
         let head = (PartitionId(0), TenantId::anonymous());
         let secs = Duration::from_secs;

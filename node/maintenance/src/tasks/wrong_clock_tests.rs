@@ -246,7 +246,7 @@ async fn one_clock_of_three_that_is_a_day_off_for_an_hour_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_of_a_single_node_that_is_a_day_off_for_an_hour_costs_nothing_but_what_it_scraped() {
+async fn a_single_node_whose_clock_is_a_day_off_for_an_hour_keeps_pushed_samples() {
     for by_ms in [DAY_MS, -DAY_MS] {
         let mut cluster = wrong_for_an_hour(1, by_ms).await;
         cluster.pass(30 * HOUR_MS).await;

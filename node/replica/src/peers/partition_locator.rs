@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn this_node_reads_what_it_has_and_others_the_rest() {
+    fn local_partitions_are_read_locally_and_the_rest_on_peers() {
         let placed: &[&[NodeId]] =
             &[&[2, 1].map(NodeId), &[2, 3].map(NodeId), &[3, 2].map(NodeId), &[3, 1].map(NodeId)];
         assert_eq!(

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wider_zero_bucket_swallows_what_it_covers() {
+    fn a_wider_zero_bucket_absorbs_the_buckets_that_it_covers() {
         let mut wide = histogram(0, 3, &[1.0]);
         (wide.zero_threshold, wide.zero_count) = (2.0, 5.0);
         let sum = combine(&histogram(0, 0, &[1.0, 2.0, 4.0]), &wide, Combine::Add).unwrap();

@@ -76,7 +76,7 @@ fn characters_without_meaning_are_shown() {
 }
 
 #[test]
-fn numbers_are_refused_with_what_was_read_of_them() {
+fn errors_for_invalid_numbers_quote_the_consumed_text() {
     let nines = "9".repeat(309);
     let error =
         format!("1:1: parse error: error parsing number: strconv.ParseFloat: parsing \"{nines}\": value out of range");
@@ -117,7 +117,7 @@ fn strings_are_refused_with_position() {
 }
 
 #[test]
-fn matchers_say_what_they_expected() {
+fn errors_for_invalid_matchers_name_the_problem() {
     check(&[
         ("{", "1:2: parse error: unexpected end of input inside braces"),
         ("some{", "1:6: parse error: unexpected end of input inside braces"),
@@ -411,7 +411,7 @@ fn operators_are_checked_for_types_and_matching() {
 }
 
 #[test]
-fn what_is_experimental_is_refused_unless_switched_on() {
+fn experimental_syntax_is_rejected_unless_enabled() {
     check_with(
         ParserOptions::NONE,
         &[

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::valid::parse;
 
 #[test]
-fn what_fits_a_line_stays_in_one() {
+fn short_expressions_stay_on_one_line() {
     for text in [
         "foo",
         "-foo",
@@ -17,7 +17,7 @@ fn what_fits_a_line_stays_in_one() {
 }
 
 #[test]
-fn what_does_not_fit_is_split_and_indented() {
+fn long_expressions_are_split_and_indented() {
     let long = "http_requests_total_of_some_very_long_name{code=\"200\",instance=\"localhost:9090\"}";
     let (a, b) = (format!("{long} + {long}"), format!("rate({long}[5m])"));
     for (text, lines) in [
@@ -61,7 +61,7 @@ fn what_does_not_fit_is_split_and_indented() {
 }
 
 #[test]
-fn trees_are_told_as_json() {
+fn syntax_trees_are_serialized_as_json() {
     let selector = json!({
         "type": "vectorSelector", "name": "a", "offset": -300_000, "timestamp": 1500, "startOrEnd": null,
         "anchored": false, "smoothed": false,

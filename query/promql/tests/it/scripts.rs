@@ -237,7 +237,7 @@ fn loads_give_each_sample_its_start_timestamp() {
 }
 
 #[test]
-fn evaluations_say_when_and_what() {
+fn evaluations_have_a_time_an_expression_and_an_expectation() {
     let eval = only_eval("eval instant at 1m30s sum(foo)\n {} 3");
     assert_eq!((eval.text.as_str(), eval.time), ("sum(foo)", EvalTime::Instant { at_ms: 90_000 }));
     let eval = only_eval("eval range from 0 to 10m step 1m foo\n foo{a=\"b\"} 1 _ 3\n foo 1");

@@ -144,7 +144,7 @@ fn matching_prints_as_far_as_it_says_something() {
 }
 
 #[test]
-fn selectors_print_sorted_and_quote_what_they_must() {
+fn selectors_print_sorted_and_quoted_where_necessary() {
     check_same(&[
         "foo",
         "min",

@@ -225,7 +225,7 @@ fn released_workers_get_their_own_request_format_and_are_understood() {
 }
 
 #[test]
-fn what_is_recorded_can_be_replayed() {
+fn recorded_exchanges_can_be_replayed() {
     let record = |text: &str| {
         let workers = Arc::new(Recording::new(Vec::new()));
         assert_eq!(evaluate(&engine(Arc::clone(&workers) as _), text), alone(text), "{text}");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_comes_behind_what_was_before_it() {
+    fn an_error_follows_the_batches_that_preceded_it() {
         let mut pieces = pieces(vec![Ok(batch(2, 2)), exec_err!("no more")]);
         let last = pieces.pop().unwrap();
         assert!(last.unwrap_err().contains("no more"));

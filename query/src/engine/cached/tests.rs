@@ -118,7 +118,7 @@ fn each_way_of_using_the_cache_is_counted() {
 }
 
 #[test]
-fn a_window_that_moves_back_computes_what_is_before_it() {
+fn a_window_that_moves_back_computes_only_the_earlier_steps() {
     let fixture = Fixture::cached();
     let (start, end) = (NOW - 180 * MINUTE, NOW - 120 * MINUTE);
     let whole = fixture.evaluate(QUERY, start, end);
@@ -194,7 +194,7 @@ fn the_ends_of_time_are_no_trouble() {
 }
 
 #[test]
-fn what_has_no_room_is_computed_each_time() {
+fn results_larger_than_the_cache_are_recomputed() {
     let options = EngineOptions { results_cache_bytes: 4000, parallelism: 1, ..EngineOptions::default() };
     let fixture = Fixture::new(options);
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);

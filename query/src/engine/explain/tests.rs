@@ -108,7 +108,7 @@ fn operators_on_workers_show_the_figures_of_each() {
 }
 
 #[test]
-fn what_workers_say_adds_up_to_what_one_node_says() {
+fn the_figures_of_workers_add_up_to_those_of_a_single_node() {
     for text in ["m", "sum by (i) (m)", "topk(2, m) + on (i) m", "sum(m) / count(m)", "quantile(0.5, m)"] {
         let reads = |plan: &Explained| {
             let mut sum = (PlanEstimate::default(), PlanEstimate::default());
@@ -133,7 +133,7 @@ fn what_workers_say_adds_up_to_what_one_node_says() {
 }
 
 #[test]
-fn each_operator_shows_what_was_reckoned_and_what_was_measured() {
+fn each_operator_shows_its_estimate_and_its_measurement() {
     assert_eq!(
         shown("sum(rate(m[30s])) > 1", true),
         [
@@ -167,7 +167,7 @@ fn each_selector_has_its_own_estimate() {
 }
 
 #[test]
-fn what_a_run_has_to_say_comes_with_it() {
+fn an_analyzed_plan_includes_the_annotations_of_its_run() {
     let explained = explain("rate(m[30s])", true);
     assert!(explained.infos[0].contains("might not be a counter"), "{:?}", explained.infos);
     assert_eq!(explain("rate(m[30s])", false).infos, Vec::<String>::new());

@@ -64,7 +64,7 @@ fn a_query_whose_parts_stream_holds_no_more_samples_than_before() {
 }
 
 #[test]
-fn steps_count_what_is_written() {
+fn step_statistics_count_each_occurrence_of_a_shared_subplan() {
     let engine = engine(series(2), EngineOptions::default());
     let options = QueryOptions { per_step_stats: true, ..QueryOptions::default() };
     let range = QueryRange { start_ms: 0, end_ms: 20_000, step: Duration::from_secs(10) };

@@ -96,7 +96,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_operator_gives_what_it_gives_between_scalars() {
+    fn every_operator_agrees_with_its_scalar_form() {
         let (values, others) = ([5.0, 7.0, -3.0], [2.0, 7.0, 4.0]);
         let sides = [(Operand::Values(&values), [5.0, 7.0, -3.0]), (Operand::Fill(7.0), [7.0; 3])];
         for op in OPERATORS {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_computed_is_and_is_compact() {
+    fn supported_operations_return_compact_histograms() {
         for (op, right, expected) in [
             (BinaryOp::Add, Point::from(histogram(1.0)), "{count:4, sum:4, (0.5,1]:4} Unknown"),
             (BinaryOp::Sub, Point::from(histogram(1.0)), "{count:2, sum:2, (0.5,1]:2} Gauge"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_computed_is_said() {
+    fn unsupported_operations_return_an_annotation() {
         let text = |left: Point, op: BinaryOp, right: Point| {
             let (outcome, annotations) = check(op, left, right);
             assert_eq!((outcome, annotations.len()), (Outcome::Nothing, 1));

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_resets_lost_counts_and_what_was_before_them_does_not_matter() {
+    fn resets_are_compensated_and_the_layout_before_them_does_not_matter() {
         assert_eq!(check(true, &[3.0, 5.0, 6.0].map(histogram), &[]), (Some(4.5), vec![]));
         assert_eq!(check(true, &[3.0, 5.0, 2.0].map(histogram), &[]).0, Some(6.0));
         assert_eq!(check(true, &[custom(), histogram(1.0), histogram(2.0)], &[]), (Some(3.0), vec![]));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn gauges_and_counters_are_told_from_each_other() {
+    fn confusing_gauges_and_counters_causes_a_warning() {
         let text = |kind| format!("PromQL warning: this native histogram metric is not a {kind}: \"m\"");
         assert_eq!(check(true, &[histogram(1.0), gauge(2.0), histogram(3.0)], &[]).1, [text("counter")]);
         assert_eq!(check(false, &[gauge(1.0), histogram(2.0), gauge(3.0)], &[]), (Some(3.0), vec![]));

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bitmap_hides_what_it_does_not_have() {
+    fn a_bitmap_hides_absent_steps() {
         let mut steps = HistogramSteps::default();
         steps.set(1, histogram(1.0));
         steps.set(70, histogram(2.0));

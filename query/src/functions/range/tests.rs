@@ -132,7 +132,7 @@ fn a_sample_is_read_by_each_step_that_sees_it() {
 }
 
 #[test]
-fn what_must_be_read_is_what_windows_reach() {
+fn the_read_range_covers_all_windows() {
     let grid = Grid { start_ms: 1_000_000, step_ms: 10_000, n: 4 };
     for (window, start_ms, end_ms) in [
         (plain(60_000), 940_001, 1_030_000),

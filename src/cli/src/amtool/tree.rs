@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_lead_to_what_follows() {
+    fn a_tree_is_drawn_with_connecting_lines() {
         let leaf = |text: &str| Branch { text: text.to_owned(), below: Vec::new() };
         let inner = Branch { text: "b".to_owned(), below: vec![leaf("c"), leaf("d")] };
         let tree = Branch { text: "a".to_owned(), below: vec![inner, leaf("e")] };

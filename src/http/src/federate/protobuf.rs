@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn our_own_scraper_reads_what_was_written() {
+    fn our_own_scraper_parses_the_output() {
         let spans = |length| vec![Span { offset: -2, length }];
         let native = FloatHistogram {
             schema: 1,

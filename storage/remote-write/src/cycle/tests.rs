@@ -144,7 +144,7 @@ async fn a_round_ends_when_another_node_leads() {
 }
 
 #[tokio::test]
-async fn a_destination_that_refuses_everything_is_not_asked_about_each_sample() {
+async fn a_destination_that_rejects_everything_gets_no_request_per_sample() {
     let world = World::new(1).await;
     let mut runner = world.runner("");
     runner.cycle().await;
@@ -215,7 +215,7 @@ async fn version_2_sends_the_metadata_of_a_new_metric_with_its_first_sample() {
 }
 
 #[tokio::test]
-async fn what_is_new_in_a_repeated_round_arrives_however_much_is_refused_before() {
+async fn new_samples_of_a_repeated_round_arrive_despite_earlier_rejections() {
     let world = World::new(1).await;
     let mut runner = world.runner("");
     runner.cycle().await;
@@ -235,7 +235,7 @@ async fn what_is_new_in_a_repeated_round_arrives_however_much_is_refused_before(
 }
 
 #[tokio::test]
-async fn what_was_sent_is_told_when_the_node_ends() {
+async fn the_position_is_committed_at_shutdown() {
     let world = World::new(1).await;
     let mut runner = world.runner("");
     runner.cycle().await;

@@ -71,7 +71,7 @@ fn metadata_goes_alone() {
 }
 
 #[test]
-fn the_second_version_tells_of_metrics_with_their_series() {
+fn version_2_sends_metadata_with_each_series() {
     let metadata = Metadata { metric_type: MetricType::Gauge, help: "h".to_owned(), unit: String::new() };
     let request = encode(WriteMessage::V2, &batch(), &MetadataByName::new(vec![("up".to_owned(), metadata)]));
     // The help string follows the three symbols of the labels, and the unit is the empty string.

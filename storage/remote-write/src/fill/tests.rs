@@ -67,7 +67,7 @@ fn sent(options: &str, sent_ms: i64, again: &[i64], late: &[i64]) -> (Vec<Vec<i6
 }
 
 #[test]
-fn a_round_sends_what_is_new_and_what_came_late_but_not_what_the_next_one_sends() {
+fn a_round_sends_new_and_late_samples_but_not_those_of_the_next_round() {
     assert_eq!(sent("", 0, &[], &[]).0, [[1, 2, 3, 4, 5, 6, 7]]);
     assert_eq!(sent("", 5, &[], &[]).0, [[6, 7]]);
     assert_eq!(sent("", 5, &[2, 3], &[]).0, [[2, 3, 6, 7]]);
@@ -94,7 +94,7 @@ fn histograms_go_where_they_are_wanted_and_known() {
 }
 
 #[test]
-fn what_came_much_later_is_read_apart_and_sent_first() {
+fn very_late_samples_are_read_separately_and_sent_first() {
     let range = |start_ms, end_ms| TimeRange { start_ms, end_ms };
     let read = |late: &[i64], watermark_ms| {
         let mut resend = Behind::default();

@@ -29,7 +29,7 @@ fn range(start_ms: i64, end_ms: i64) -> TimeRange {
 }
 
 #[test]
-fn a_round_sends_what_came_too_late_for_the_one_before() {
+fn a_round_sends_samples_that_missed_the_previous_round() {
     let positions = Positions::default();
     take(&positions, &[("x", 5)]);
     assert_eq!(next(&positions, 0, 10), Verdict::Outdated, "nobody gets anything yet");
@@ -109,7 +109,7 @@ fn a_partition_has_a_bounded_number_of_destinations() {
 }
 
 #[test]
-fn what_the_first_version_wrote_is_read() {
+fn data_of_the_first_version_is_readable() {
     let record = include_bytes!("../../testdata/record.1");
     let change = Change::Next { sent_round: 3, watermark_ms: 1000 };
     assert_eq!(Record::decode(record), Ok(Record { recipient: recipient("a"), change }));

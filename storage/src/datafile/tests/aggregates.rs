@@ -73,7 +73,7 @@ fn is_same(aggregate: Aggregate, found: f64, expected: f64) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn what_samples_stand_for_comes_back(rows in rows()) {
+    fn aggregates_round_trip(rows in rows()) {
         let fewer = downsampled(&rows);
         let (summary, file) = write_downsampled(&fewer);
         for index in [Some(summary.index.clone()), None] {
@@ -94,7 +94,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_range_has_what_its_samples_stand_for() {
+async fn a_range_read_returns_the_aggregates_of_its_windows() {
     let mut rows = Rows::new();
     let ts: Vec<i64> = (1..=400).map(|i| i * 15_000).collect();
     let values = ts.iter().map(|ts| (ts / 15_000 % 40) as f64 / 10.0).collect();

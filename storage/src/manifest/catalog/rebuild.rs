@@ -176,7 +176,7 @@ mod tests {
     use crate::test_node::{PARTITION, tenant};
 
     #[test]
-    fn names_of_data_files_say_what_they_are() {
+    fn names_of_data_files_round_trip() {
         for (start_ms, end_ms) in [(0, 100), (-200, -100), (-100, 0)] {
             let named = Named {
                 span: BlockSpan { start_ms, end_ms },

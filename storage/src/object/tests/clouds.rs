@@ -49,7 +49,7 @@ async fn creates_once(bucket: &Bucket) {
 }
 
 #[tokio::test]
-async fn google_is_asked_by_generation() {
+async fn google_writes_are_conditional_on_the_generation() {
     let server = service(("x-goog-if-generation-match", "0"), 412).await;
     // This account needs no token, so no token service is contacted.
     let account = serde_json::json!({
@@ -65,7 +65,7 @@ async fn google_is_asked_by_generation() {
 }
 
 #[tokio::test]
-async fn azure_is_asked_with_the_key_of_the_account() {
+async fn azure_requests_are_signed_with_the_account_key() {
     let server = service(("if-none-match", "*"), 409).await;
     let endpoint = format!("http://{}/team", server.address);
     let environment =

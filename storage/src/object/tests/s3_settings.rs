@@ -54,7 +54,7 @@ async fn virtual_hosted_style_puts_the_bucket_in_front_of_the_endpoint() {
 }
 
 #[tokio::test]
-async fn every_kind_of_write_asks_for_server_side_encryption() {
+async fn every_kind_of_write_requests_server_side_encryption() {
     let server = TestServer::start(|_| answer(200, "<R><UploadId>1</UploadId><ETag>1</ETag></R>".into())).await;
     let variables = [("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"), ("AWS_SSE_KMS_KEY_ID", "alias/metrics")];
     let bucket = open_s3(server.url("/").as_str(), &variables).unwrap();

@@ -39,7 +39,7 @@ fn a_copy_is_of_one_moment_and_comes_in_pieces_no_larger_than_a_chunk_file() {
 }
 
 #[test]
-fn a_copy_that_is_cut_off_leaves_what_there_was() {
+fn a_truncated_snapshot_leaves_the_old_state() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let source = open(from.path()).partition;
     append_run(&source, 0, 0, 3_000);
@@ -68,7 +68,7 @@ fn a_copy_that_is_cut_off_leaves_what_there_was() {
 }
 
 #[test]
-fn a_copy_tells_that_a_chunk_is_damaged() {
+fn a_snapshot_reports_a_damaged_chunk() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 2_000);

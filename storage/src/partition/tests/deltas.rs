@@ -34,7 +34,7 @@ fn stored(partition: &Partition) -> SampleColumns {
 }
 
 #[test]
-fn differences_add_up_and_what_comes_again_does_not() {
+fn deltas_add_up_and_duplicates_are_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     assert_eq!(add(&partition, HOUR_MS, &floats(&[(2_000, 5.0), (3_000, 1.5)])), (0, vec![]));

@@ -387,7 +387,7 @@ fn a_lost_sector_fails_the_reads_that_need_it_and_ends_with_it() {
 }
 
 #[test]
-fn what_is_left_of_a_damaged_series_is_every_whole_chunk() {
+fn salvaging_a_damaged_series_returns_every_intact_chunk() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 2_000);
@@ -409,7 +409,7 @@ fn what_is_left_of_a_damaged_series_is_every_whole_chunk() {
 }
 
 #[test]
-fn what_is_left_of_a_damaged_series_is_as_old_as_the_selection() {
+fn a_salvaged_series_has_no_samples_newer_than_the_selection() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 2_000);
@@ -426,7 +426,7 @@ fn what_is_left_of_a_damaged_series_is_as_old_as_the_selection() {
 }
 
 #[test]
-fn a_chunk_file_that_no_checkpoint_has_whole_is_opened_with_what_is_left() {
+fn a_chunk_file_that_is_damaged_in_all_checkpoints_is_opened_with_its_intact_chunks() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 2_000);

@@ -403,7 +403,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn answers_and_reads_are_those_of_the_model(ops in prop::collection::vec(ops(), 1..40)) {
+    fn responses_and_reads_match_the_model(ops in prop::collection::vec(ops(), 1..40)) {
         let mut bench = Bench::new();
         for op in ops {
             bench.run(op);

@@ -20,7 +20,7 @@ fn every_bit_of_a_value_is_kept() {
 }
 
 #[test]
-fn a_selection_does_not_see_what_comes_after_it() {
+fn a_selection_does_not_see_later_changes() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 1_000);
@@ -220,7 +220,7 @@ fn a_write_that_is_repeated_is_taken_where_late_samples_are_not() {
 }
 
 #[test]
-fn metrics_tell_what_happened() {
+fn metrics_count_appends_and_rejections() {
     let registry = Registry::new();
     let dir = TempDir::new().unwrap();
     let metrics = Metrics::register(&registry).unwrap();

@@ -50,7 +50,7 @@ async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> 
 }
 
 #[tokio::test]
-async fn files_are_written_anew_without_series_that_are_kept_shorter() {
+async fn files_are_rewritten_without_expired_series() {
     let (node, mut expected) = filled().await;
     let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(None));
     let plan = look(&node, &expiry, &cutoff).await;
@@ -71,7 +71,7 @@ async fn files_are_written_anew_without_series_that_are_kept_shorter() {
 }
 
 #[tokio::test]
-async fn joined_files_lack_what_is_out() {
+async fn merged_files_omit_expired_samples() {
     let (node, mut expected) = filled().await;
     let compactor =
         Compactor { retention: Some(LeftOut { cutoff: cutoff(None), rewrite: Vec::new() }), ..node.compactor() };

@@ -116,7 +116,7 @@ async fn a_copy_that_cannot_be_read_gives_way_to_all_samples() {
 }
 
 #[tokio::test]
-async fn what_is_deleted_is_in_no_copy() {
+async fn deleted_samples_are_hidden_in_downsampled_files() {
     let node = compacted_node().await;
     let deletion =
         Deletion { tenant: &tenant(), matchers: &[Matcher::equal("job", "x")], range: TimeRange::new(1, 250_000) };
@@ -134,7 +134,7 @@ async fn what_is_deleted_is_in_no_copy() {
 }
 
 #[tokio::test]
-async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted() {
+async fn a_downsampled_file_that_outlives_its_raw_file_is_rewritten_without_deleted_samples() {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
     let (secret, native) = (labels(&[("__name__", "secret")]), labels(&[("__name__", "native")]));
@@ -189,7 +189,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
 }
 
 #[tokio::test]
-async fn whoever_needs_all_samples_is_told_that_there_are_copies_alone() {
+async fn a_raw_read_reports_that_only_downsampled_files_remain() {
     let node = compacted_node().await;
     let keys = vec![node.manifest().await.files[0].key.clone()];
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();

@@ -104,7 +104,7 @@ proptest! {
 
 /// A deletion after the seal hides samples of files at read time.
 #[tokio::test]
-async fn starts_of_what_is_hidden_go_with_it() {
+async fn start_timestamps_are_deleted_with_their_samples() {
     let node = TestNode::new();
     let rule = StartTimestampMode { stored: true, zero_samples: false };
     for ts in (0..3 * BLOCK_MS).step_by(10_000) {

@@ -121,7 +121,7 @@ async fn files_leave_buckets_out_unless_they_overlap_with_the_head() {
 }
 
 #[tokio::test]
-async fn what_comes_late_or_goes_is_compared_anew() {
+async fn late_or_deleted_samples_force_a_read_with_buckets() {
     let samples: Vec<_> = (1..8_u32).map(|at| (i64::from(at) * 10_000, counter(at))).collect();
     let name = labels(&[("__name__", "h")]);
     let node = node_of(&samples);

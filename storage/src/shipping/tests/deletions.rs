@@ -44,7 +44,7 @@ async fn a_replica_that_missed_a_deletion_loses_the_samples_even_after_a_new_bas
 }
 
 #[tokio::test]
-async fn a_replica_that_has_the_deletion_keeps_what_was_written_after_it() {
+async fn a_replica_that_has_the_deletion_keeps_later_writes() {
     let leader = Leader::new();
     leader.append(10);
     delete(&leader, "up").await;

@@ -121,7 +121,7 @@ fn each_label_has_its_series() {
 }
 
 #[test]
-fn what_is_cut_off_or_empty_is_no_block() {
+fn an_unfinished_or_empty_writer_leaves_no_block() {
     let folder = tempfile::tempdir().unwrap();
     let (_, nothing) = write(folder.path(), &[(LabelSet::from_pairs([("a", "1")]), Columns::default())]);
     assert_eq!((nothing.stats, fs::read_dir(folder.path()).unwrap().count()), (Stats::default(), 0));

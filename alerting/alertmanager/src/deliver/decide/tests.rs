@@ -99,7 +99,7 @@ fn alerts_are_sent_when_they_fire_and_when_they_end() {
 }
 
 #[test]
-fn what_comes_and_goes_between_two_flushes_is_not_sent() {
+fn an_alert_that_fires_and_resolves_between_two_flushes_is_not_sent() {
     check(WEBHOOK, &[("a-", "."), ("b a-", "first b"), ("b c-", ".")]);
 }
 
@@ -135,7 +135,7 @@ fn other_texts_alone_cause_no_notification_but_come_with_the_next() {
 }
 
 #[test]
-fn after_all_nodes_were_down_a_source_has_its_time_anew() {
+fn after_a_full_outage_the_expiry_of_an_alert_restarts() {
     let mut alert = alert("a");
     *Arc::make_mut(&mut alert.alert) = Alert { updated_at: 0, end: End::ExpiresAt(200), ..Alert::clone(&alert.alert) };
     let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, now| {
@@ -192,7 +192,7 @@ fn the_end_of_a_notified_alert_is_sent_though_it_is_silenced() {
 }
 
 #[test]
-fn what_still_fires_after_its_silence_is_sent_at_the_next_flush() {
+fn an_alert_that_outlasts_its_silence_is_sent_at_the_next_flush() {
     check(WEBHOOK, &[("a", "first a"), ("a~", "log"), ("a", "new a"), ("a", ".")]);
 }
 
@@ -232,7 +232,7 @@ fn a_receiver_whose_route_is_gone_is_notified_of_the_end() {
 }
 
 #[test]
-fn what_the_receiver_may_have_is_sent_again_or_resolved() {
+fn a_notification_with_an_unknown_outcome_is_resent_or_resolved() {
     check(WEBHOOK, &[("a lost", "first a"), ("a", "new a"), ("a", ".")]);
     check(WEBHOOK, &[("a lost", "first a"), ("a-", "all a-"), ("a-", ".")]);
     check(WEBHOOK, &[("a", "first a"), ("a- b lost", "new b a-"), ("a- b-", "all a- b-")]);
@@ -240,7 +240,7 @@ fn what_the_receiver_may_have_is_sent_again_or_resolved() {
 }
 
 #[test]
-fn what_the_receiver_has_refused_it_has_not_heard() {
+fn a_rejected_notification_counts_as_not_delivered() {
     check(WEBHOOK, &[("a refused", "first a"), ("a", "first a")]);
     check(WEBHOOK, &[("a refused", "first a"), ("a-", ".")]);
     check(WEBHOOK, &[("a", "first a"), ("a- refused", "all a-"), ("a-", "all a-"), ("a-", ".")]);

@@ -162,7 +162,7 @@ fn a_node_alone_tries_again_itself() {
 }
 
 #[test]
-fn a_refusal_ends_the_flush_everywhere_and_the_next_one_decides_anew() {
+fn a_rejection_ends_the_flush_on_all_nodes_and_the_next_flush_retries() {
     let mut cluster = Cluster::responding(3, [(0, Outcome::Rejected)]);
     cluster.flush(1);
     cluster.run(30);
@@ -236,7 +236,7 @@ fn of_two_claims_at_once_one_sends() {
 }
 
 #[test]
-fn a_node_that_ends_finishes_what_it_sends_and_transfers_its_lease() {
+fn a_node_that_shuts_down_finishes_sending_and_transfers_its_lease() {
     let later = (0, Outcome::Later(Duration::from_secs(8)));
     let mut cluster = Cluster::responding(2, [(3, Outcome::Notified), later]);
     let first = cluster.node('A');

@@ -105,7 +105,7 @@ fn an_alert_that_begins_long_after_is_another() {
 }
 
 #[test]
-fn what_cannot_be_imported_is_named() {
+fn entries_that_cannot_be_imported_are_listed() {
     let mut node = SingleNode::new();
     let notified = vec![
         notified("{}", "all", "slack", "a"),

@@ -260,7 +260,7 @@ fn a_resolved_alert_does_not_come_back_where_no_peer_is_alive() {
 }
 
 #[test]
-fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
+fn an_alert_that_resolved_while_a_node_was_down_stays_resolved() {
     let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
     while nodes.now < 1500 {
         match nodes.now {
@@ -315,7 +315,7 @@ fn an_alert_that_one_node_alone_has_accepted_outlives_its_restart() {
 }
 
 #[test]
-fn an_end_is_remembered_while_a_node_is_away() {
+fn a_resolution_is_remembered_while_a_node_is_down() {
     let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
     while nodes.now < 1500 {
         match nodes.now {
@@ -446,7 +446,7 @@ fn a_former_leader_that_stood_still_does_not_take_its_old_alerts_for_those_of_no
 }
 
 #[test]
-fn a_node_that_comes_gets_at_once_what_was_sent_without_it() {
+fn a_reconnected_node_fetches_the_notification_log_immediately() {
     let mut several = TestCluster::new();
     several.cut_off = Some(2);
     several.post(0, 0, 600);

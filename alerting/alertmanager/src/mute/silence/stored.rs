@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_silence_says_why() {
+    fn an_invalid_stored_silence_is_rejected_with_the_reason() {
         for (from, to, reason) in [
             (r#""version":1"#, r#""version":2"#, "unsupported version 2; this binary reads versions up to 1"),
             (r#""op":"=""#, r#""op":"~""#, r#"matcher "~""#),

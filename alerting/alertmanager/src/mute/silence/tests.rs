@@ -100,7 +100,7 @@ fn a_pending_one_is_changed_in_place_while_its_start_is_ahead() {
 }
 
 #[test]
-fn an_expired_one_is_made_anew_and_an_unknown_one_is_not_found() {
+fn updating_an_expired_silence_creates_a_new_one_and_an_unknown_one_is_not_found() {
     let mut silences = Silences::default();
     post(&mut silences, posted(None, &job("a"), None, 100), 10, "1");
     assert_eq!(post(&mut silences, posted(Some("1"), &job("a"), Some(10), 300), 200, "2"), "2");
@@ -134,7 +134,7 @@ fn expired_ones_are_shown_for_the_retention() {
 }
 
 #[test]
-fn what_would_mute_everything_is_refused() {
+fn a_silence_that_would_mute_everything_is_rejected() {
     let silences = Silences::default();
     let rejected = |matchers: &[Matcher]| {
         silences

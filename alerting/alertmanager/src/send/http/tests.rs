@@ -148,7 +148,7 @@ async fn an_endless_response_is_read_to_its_limit() {
 }
 
 #[tokio::test]
-async fn a_broken_connection_leaves_open_what_a_refused_one_does_not() {
+async fn a_broken_connection_has_an_unknown_outcome_and_a_refused_one_is_retried() {
     let closing = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = closing.local_addr().unwrap();
     let accepting = tokio::spawn(async move {
@@ -215,7 +215,7 @@ async fn a_service_that_sends_no_request_succeeds() {
 }
 
 #[tokio::test]
-async fn what_is_no_http_address_is_refused() {
+async fn a_url_that_is_not_http_is_rejected() {
     let test_context = test_context();
     for url in ["file:///etc/passwd", "here"] {
         test_context.files.write("/url", url);

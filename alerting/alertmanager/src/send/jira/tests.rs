@@ -60,7 +60,7 @@ async fn an_issue_follows_its_alerts() {
 }
 
 #[tokio::test]
-async fn an_issue_keeps_what_people_may_have_changed() {
+async fn an_update_skips_fields_whose_updates_are_disabled() {
     let more = ", summary: {template: S, enable_update: false}";
     let receiver = receiver(API, more).replace("summary: S, ", "");
     let sent = test_context().send_to(&receiver, &message(1), &[OPEN, (204, "")]).await;

@@ -61,7 +61,7 @@ async fn a_response_with_status_200_can_report_an_error() {
 
 /// Checks the receiver data that is stored after a message, and how the next message uses it.
 #[tokio::test]
-async fn a_message_is_changed_until_the_group_begins_anew() {
+async fn a_message_is_updated_until_the_group_starts_over() {
     let receiver = format!(
         "slack_configs: [{{api_url: '{API}', http_config: {{authorization: {{credentials: x}}}}, \
          channel: '#c', update_message: true}}]"

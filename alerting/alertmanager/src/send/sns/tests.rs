@@ -74,7 +74,7 @@ async fn a_topic_gets_a_signed_message() {
 }
 
 #[tokio::test]
-async fn what_is_too_long_is_cut_and_says_so() {
+async fn long_messages_are_truncated_and_marked() {
     for (to, message_chars) in [("phone_number: '+491'", 1600), ("target_arn: a", 262_144 - 101 - 19 - 2)] {
         let long = "x".repeat(300_000);
         let receiver = format!("sns_configs: [{{{KEYS}}}, {to}, subject: {}, message: {long}}}]", &long[..200]);
@@ -163,7 +163,7 @@ async fn keys_are_found_where_other_tools_find_them() {
 }
 
 #[tokio::test]
-async fn a_refusal_for_a_while_is_none_for_good() {
+async fn throttling_is_retried_and_an_invalid_parameter_is_not() {
     let receiver = format!("sns_configs: [{{{KEYS}}}, topic_arn: '{ARN}'}}]");
     for (code, again) in [("Throttling", true), ("InvalidParameter", false)] {
         let text = format!("<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>");

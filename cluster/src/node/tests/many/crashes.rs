@@ -25,7 +25,7 @@ fn assert_holds(found: &[Bytes], acked: &[Bytes]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_after_another_loses_power_and_nothing_answered_is_lost() {
+async fn rolling_power_losses_lose_no_acknowledged_command() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let (mut acked, mut serial) = (Vec::new(), 0);
     for round in 0..6u64 {
@@ -47,7 +47,7 @@ async fn one_node_after_another_loses_power_and_nothing_answered_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_lose_power_at_once_in_the_middle_of_writes_and_nothing_answered_is_lost() {
+async fn a_power_loss_of_all_nodes_during_writes_loses_no_acknowledged_command() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let (mut acked, mut serial) = (Vec::new(), 0);
     for round in 0..5u64 {

@@ -4,7 +4,7 @@ use super::*;
 use crate::method;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
+async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.propose(NodeId(2), 0, "before").await.unwrap();
     town.web.isolate(NodeId(1));
@@ -81,7 +81,7 @@ async fn with_one_bridge_between_two_that_do_not_hear_each_other_writes_go_on() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_embeds_the_node_is_told_who_leads() {
+async fn the_embedder_is_notified_of_leader_changes() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let group = group_of(PartitionId(0));
     let mut statuses = town.node(NodeId(2)).statuses();
@@ -97,7 +97,7 @@ async fn whoever_embeds_the_node_is_told_who_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn votes_and_entries_are_on_disk_before_they_are_answered_for() {
+async fn votes_and_entries_are_synced_before_they_are_acknowledged() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     // Entries: only the leader can sync, so nothing is acknowledged.
     eventually(async || (2..=3).all(|node| town.group(NodeId(1), 0).caught_up(NodeId(node), 0).unwrap())).await;

@@ -59,7 +59,7 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_made_anew_has_no_vote_before_it_has_a_newer_configuration() {
+async fn a_rebuilt_replica_does_not_vote_before_it_has_a_newer_configuration() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let leader = town.group(NodeId(1), 0);
     leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
@@ -94,7 +94,7 @@ async fn a_leader_may_remove_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_change_at_a_time_and_one_that_nobody_takes_is_told() {
+async fn membership_changes_are_exclusive_and_fail_without_a_quorum() {
     let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
     town.web.isolate(NodeId(1));
     let first = {

@@ -40,7 +40,7 @@ async fn only_the_proposal_whose_leader_has_moved_is_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_is_lost_is_an_unknown_outcome_unless_it_may_be_repeated() {
+async fn a_lost_response_is_an_unknown_outcome() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.lose_answers(method::PROPOSE, true);
     let sending = patient(Duration::from_millis(300));
@@ -76,7 +76,7 @@ async fn a_node_without_a_replica_finds_the_leader_and_remembers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_the_embedders_comes_to_the_leader_from_any_node() {
+async fn calls_of_the_embedder_reach_the_leader_from_any_node() {
     let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     town.join(NodeId(3)).await;
     let leader = town.leader(0).await;
@@ -90,7 +90,7 @@ async fn what_is_the_embedders_comes_to_the_leader_from_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_of_the_leader_are_told_as_they_are() {
+async fn rejections_of_the_leader_are_forwarded_unchanged() {
     let town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     let large = town.propose(NodeId(2), 0, vec![0; 20_000]).await.unwrap_err();
     assert_eq!(large, ProposeError::TooLarge { bytes: 20_000, max: 16 << 10 });

@@ -80,7 +80,7 @@ async fn a_leader_and_a_follower_confirm_a_read_without_the_third_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_asks_the_leader_if_the_check_of_votes_stalls() {
+async fn a_read_falls_back_to_the_leader_if_the_check_of_votes_stalls() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.speak(7);
     town.hold_back(&[method::CHECK_VOTES]);
@@ -107,7 +107,7 @@ async fn a_leader_without_its_voters_gives_no_read_point() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered() {
+async fn a_leader_that_restarts_in_its_term_reads_all_acknowledged_commands() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     for round in 1..=5 {
         let leader = town.leader(0).await;

@@ -29,7 +29,7 @@ async fn a_follower_that_lags_gets_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_away_for_a_while_gets_the_log_though_checkpoints_cover_it() {
+async fn a_follower_catches_up_from_the_log_after_a_short_outage_despite_checkpoints() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let mut expected = leave_behind(&town, NodeId(3), false).await;
     for _ in 0..3 {
@@ -55,7 +55,7 @@ async fn a_follower_that_was_away_for_a_while_gets_the_log_though_checkpoints_co
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_lacks_what_is_dropped_gets_a_copy_and_keeps_it() {
+async fn a_follower_that_lacks_purged_entries_gets_a_snapshot_and_keeps_it() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let mut expected = leave_behind(&town, NodeId(3), true).await;
     town.web.heal();
@@ -125,7 +125,7 @@ async fn a_fresh_replica_begins_with_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_copy_covers_is_not_in_flight_any_more() {
+async fn entries_that_a_snapshot_covers_are_no_longer_in_flight() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let old = town.leader(0).await;
     let others: Vec<NodeId> = [1, 2, 3].map(NodeId).into_iter().filter(|&node| node != old).collect();

@@ -214,7 +214,7 @@ async fn keys_that_end_are_kept_until_shortly_before() {
 }
 
 #[tokio::test]
-async fn without_clouds_nobody_is_asked() {
+async fn no_metadata_service_is_contacted_if_clouds_are_disabled() {
     let case = Case::new().await;
     let mut signer = case.signer("{region: r}", &[]);
     signer.chain.clouds = Clouds::default();

@@ -80,7 +80,7 @@ fn the_finer_one_goes_to_the_coarser_schema() {
 }
 
 #[test]
-fn the_wider_zero_bucket_takes_what_it_covers() {
+fn the_wider_zero_bucket_absorbs_the_buckets_that_it_covers() {
     let wide = |threshold| {
         exponential(0, &[(1, &[2.0, 3.0]), (0, &[6.0, 2.0, 5.0])])
             .with_negative(&[(4, &[1.0, 1.0]), (1, &[4.0, 4.0])])
@@ -113,7 +113,7 @@ fn zero_buckets_are_widened_before_the_schema_is_reduced() {
 }
 
 #[test]
-fn what_the_zero_bucket_of_the_sum_covers_is_left_out() {
+fn buckets_covered_by_the_zero_bucket_of_the_sum_are_skipped() {
     // Both operands have a bucket that their zero bucket covers, which a well-formed histogram never has. Prometheus
     // skips that bucket in the second operand.
     let odd = exponential(0, &[(0, &[1.0, 2.0])]).with_zero(1.0, 4.0);
@@ -163,7 +163,7 @@ fn mixed_kinds_change_nothing() {
 }
 
 #[test]
-fn hints_combine_and_collisions_are_told() {
+fn hints_combine_and_collisions_are_reported() {
     let mut histogram = first().with_hint(CounterResetHint::CounterReset);
     let settled = histogram.sub(&first().with_hint(CounterResetHint::NotCounterReset)).unwrap();
     assert!(settled.hints_collided);
@@ -202,7 +202,7 @@ fn check_lost(mut sum: FloatHistogram, lost: FloatHistogram, other: &FloatHistog
 }
 
 #[test]
-fn what_was_lost_goes_where_its_bucket_goes() {
+fn compensation_terms_follow_their_buckets() {
     check_lost(
         exponential(0, &[(-2, &[1.0, 2.0]), (2, &[3.0, 4.0, 7.0])])
             .with_negative(&[(3, &[3.0, 1.0]), (3, &[5.0, 6.0])])

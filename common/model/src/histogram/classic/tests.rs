@@ -35,7 +35,7 @@ fn cumulative_buckets_become_custom_ones_in_whatever_order_they_come() {
 }
 
 #[test]
-fn what_is_missing_is_taken_from_the_rest() {
+fn missing_parts_are_derived_from_the_others() {
     let native = converted(&[Sum(1000.25), Bucket(0.5, 1337.42)]).unwrap();
     assert_eq!(native.to_string(), "{count:1337.42, sum:1000.25, [-Inf,0.5]:1337.42}");
     assert_eq!((native.custom_values, native.positive_spans[0].length), (vec![0.5], 1));
@@ -77,7 +77,7 @@ fn the_first_error_stays() {
 }
 
 #[test]
-fn names_tell_the_parts() {
+fn the_name_suffix_determines_the_part() {
     assert_eq!(ClassicPart::of_name("a_bucket"), Some((ClassicPart::Bucket, "a")));
     assert_eq!(ClassicPart::of_name("a_count_sum"), Some((ClassicPart::Sum, "a_count")));
     assert_eq!(ClassicPart::of_name("_count"), Some((ClassicPart::Count, "")));

@@ -27,7 +27,7 @@ fn whole_counts_are_integers_and_others_floats() {
 }
 
 #[test]
-fn what_is_invalid_or_too_large_is_refused() {
+fn invalid_and_oversized_histograms_are_rejected() {
     let invalid = FloatHistogram { schema: 9, ..FloatHistogram::default() };
     assert_eq!(PackedHistogram::try_from(&invalid), Err(PackError::Invalid(HistogramError::Schema(9))));
     let counts: Vec<f64> = (0..5_000).map(|i| f64::from(i) + 0.5).collect();
@@ -36,7 +36,7 @@ fn what_is_invalid_or_too_large_is_refused() {
 }
 
 #[test]
-fn the_hint_says_what_is_known_of_the_sample_before() {
+fn the_hint_is_derived_from_the_previous_sample() {
     use CounterResetHint::{CounterReset, Gauge, NotCounterReset, Unknown};
     let first = exponential(1, &[(0, &[1.0, 2.0])]);
     let gauge = first.clone().with_hint(Gauge);

@@ -73,7 +73,7 @@ fn the_schema_does_not_matter() {
 }
 
 #[test]
-fn custom_buckets_are_interpolated_evenly_and_bounded_by_what_is_known() {
+fn custom_buckets_are_interpolated_linearly_within_their_finite_bounds() {
     let histogram = custom(&[5.0, 10.0, 15.0, 20.0], &[1.0, 6.0, 4.0, 3.0, 1.0]);
     check(&histogram, &[(0.5, 10.625), (0.0, 0.0), (1.0 / 30.0, 2.5), (1.0, 20.0), (0.99, 20.0)]);
     check(&custom(&[-5.0, 5.0], &[2.0, 2.0]), &[(0.1, -5.0), (0.75, 0.0)]);

@@ -36,7 +36,7 @@ fn nothing(zero_threshold: f64) -> FloatHistogram {
 }
 
 #[test]
-fn what_is_not_trimmed_keeps_its_sum() {
+fn an_untrimmed_histogram_keeps_its_sum() {
     check(&both_sides(), Lower(-INFINITY), &both_sides(), 123.75);
     check(&both_sides(), Upper(INFINITY), &both_sides(), 123.75);
     let custom = custom(&[5.0, 10.0], &[1.0, 6.0, 4.0]).with_sum(172.5);
@@ -108,7 +108,7 @@ fn custom_buckets_are_cut_evenly() {
 }
 
 #[test]
-fn endless_buckets_are_kept_or_dropped_by_what_is_known() {
+fn unbounded_buckets_are_trimmed_by_their_finite_bound() {
     let one = custom(&[], &[100.0]);
     for (trim, is_kept) in
         [(Upper(10.0), false), (Lower(10.0), false), (Upper(INFINITY), true), (Lower(-INFINITY), true)]

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_current_context_says_who_asks_whom() {
+    fn the_current_context_selects_the_server_and_the_credentials() {
         let ClusterClient { server, http, .. } = client("{tokenFile: secrets/token, token: old}").unwrap();
         assert_eq!((server.as_str(), http.tls_config.ca_file.as_str()), ("https://k:6443", "/home/ca.pem"));
         assert_eq!(http.tls_config.server_name, "k.local");

@@ -50,7 +50,7 @@ fn monitors_become_the_jobs_that_the_operator_makes() {
 }
 
 #[test]
-fn what_cannot_be_translated_is_left_out_alone() {
+fn only_monitors_that_cannot_be_translated_are_skipped() {
     let monitor = |name: &str, spec: &str| {
         format!(
             "{{kind: ServiceMonitor, metadata: {{name: {name}, namespace: shop}}, spec: {{selector: {{}}, {spec}}}}}"
@@ -94,7 +94,7 @@ spec:
 }
 
 #[tokio::test]
-async fn a_cluster_is_asked_for_monitors_and_the_secrets_that_they_name() {
+async fn monitors_and_their_secrets_are_fetched_from_the_cluster() {
     let server = TestServer::start(|request| {
         let monitor = json!({
             "metadata": {"name": "m", "namespace": "n"},

@@ -41,7 +41,7 @@ async fn pods_come_change_and_go() {
 }
 
 #[tokio::test]
-async fn lists_come_in_pages_and_an_expired_one_begins_anew() {
+async fn lists_are_paginated_and_an_expired_list_restarts() {
     let cluster = Cluster::start().await;
     (0..1200).for_each(|i| cluster.put(pod(&format!("p{i}"), i)));
     cluster.expire_page(2);
@@ -54,7 +54,7 @@ async fn lists_come_in_pages_and_an_expired_one_begins_anew() {
 }
 
 #[tokio::test]
-async fn what_went_while_nobody_watched_is_gone() {
+async fn objects_deleted_between_watches_are_removed() {
     let cluster = Cluster::start().await;
     cluster.put(pod("a", 1));
     cluster.put(pod("b", 2));
@@ -90,7 +90,7 @@ async fn bookmarks_are_where_a_watch_goes_on() {
 }
 
 #[tokio::test]
-async fn refusals_keep_what_is_known_and_are_counted() {
+async fn failed_requests_keep_the_known_targets_and_are_counted() {
     let cluster = Cluster::start().await;
     cluster.put(pod("a", 1));
     let mut running = Running::of(&cluster, "role: pod");

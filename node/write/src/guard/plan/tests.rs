@@ -41,7 +41,7 @@ fn the_ceilings_share_the_room_of_the_smallest_replica() {
 }
 
 #[test]
-fn a_follower_that_lags_or_is_down_is_judged_by_what_it_will_hold() {
+fn a_follower_that_lags_or_is_down_is_judged_by_its_expected_usage() {
     for small in [report(1_000, &[(0, 10)]), report(1_000, &[])] {
         let plan = Plan::of(&[&[A, B], &[A]], &[(A, &report(100_000, &[(0, 960), (1, 5)])), (B, &small)]);
         assert_eq!(plan.refusal(0, &tenant("t"), "m"), Some(Scope::All));

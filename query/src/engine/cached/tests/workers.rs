@@ -112,7 +112,7 @@ fn results_from_workers_are_cached_until_a_worker_reports_a_change() {
 }
 
 #[test]
-fn what_another_worker_reads_now_is_read_anew() {
+fn results_are_recomputed_when_a_partition_moves_to_another_worker() {
     let (fixture, movable) = movable();
     let whole = fixture.evaluate(QUERY, START, END);
     assert!(whole > 0);
@@ -135,7 +135,7 @@ fn a_worker_that_has_started_again_has_noted_nothing() {
 }
 
 #[test]
-fn a_worker_that_does_not_say_what_it_has_noted_is_stood_in_for() {
+fn a_worker_that_reports_no_revision_is_replaced() {
     let (fixture, movable) = movable();
     let whole = fixture.evaluate(QUERY, START, END);
     // Restart without `b`.
@@ -150,7 +150,7 @@ fn a_worker_that_does_not_say_what_it_has_noted_is_stood_in_for() {
 }
 
 #[test]
-fn a_node_that_comes_to_have_all_itself_starts_anew() {
+fn results_are_recomputed_when_all_partitions_become_local() {
     let source = filled();
     let clock = Arc::new(ManualClock::at(NOW));
     let (owners, workers) = (Mutex::default(), Mutex::default());

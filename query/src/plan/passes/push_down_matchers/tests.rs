@@ -43,7 +43,7 @@ fn labels_that_are_matched_on_are_those_of_both_sides() {
 }
 
 #[test]
-fn sets_take_what_holds_for_the_rows_that_count() {
+fn set_operators_push_down_only_matchers_that_hold_for_the_result() {
     check("a{x=\"1\"} and b{y=\"2\"}", "a{x=1,y=2} b{y=2,x=1}");
     check("a{x=\"1\"} and on (y) b{y=\"2\"}", "a{x=1,y=2} b{y=2}");
     check("a{x=\"1\"} unless b{y=\"2\"}", "a{x=1} b{y=2,x=1}");
@@ -64,7 +64,7 @@ fn matchers_of_other_labels_stay_where_they_are() {
 }
 
 #[test]
-fn what_could_fail_fails_nevertheless() {
+fn push_down_does_not_hide_errors() {
     // The right side may have two rows in one match group.
     check("a{x=\"1\"} * on (x) b", "a{x=1} b{}");
     check("a{x=\"1\"} * on (x) group_left () b", "a{x=1} b{}");
@@ -76,7 +76,7 @@ fn what_could_fail_fails_nevertheless() {
 }
 
 #[test]
-fn what_may_have_something_to_say_reads_all_its_series() {
+fn operands_that_may_emit_annotations_read_all_their_series() {
     check("a{x=\"1\"} and rate(b[5m])", "a{x=1} b{}");
     check("rate(a[5m]) and b{x=\"1\"}", "a{} b{x=1}");
     check("a{x=\"1\"} and sum by (x) (b)", "a{x=1} b{}");
@@ -86,7 +86,7 @@ fn what_may_have_something_to_say_reads_all_its_series() {
 }
 
 #[test]
-fn what_is_chosen_among_all_rows_is_chosen_among_all() {
+fn operators_that_depend_on_all_rows_block_the_push_down() {
     check("a{x=\"1\"} and topk(1, b)", "a{x=1} b{}");
     check("a{x=\"1\"} and sum by (y) (changes(b[5m]))", "a{x=1} b{}");
     check("a{x=\"1\"} and absent(b)", "a{x=1} b{}");

@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_line_is_taken_away_and_added() {
+    fn a_changed_line_is_removed_and_added() {
         assert_eq!(shown("a\nb\nc\n", "a\nx\nc\n"), " a\n-b\n+x\n c");
         assert_eq!(shown("", "a\n"), "+a");
         assert_eq!(shown("a\n", ""), "-a");

@@ -18,7 +18,7 @@ async fn three_fresh_nodes_with_the_same_list_become_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fourth_node_gets_its_share_with_what_was_written_before() {
+async fn a_fourth_node_gets_its_share_including_earlier_writes() {
     let mut village = TestCluster::of(&[1, 2, 3]).await;
     village.write(1, "x").await;
     village.start(vec![coming(4, 2)]).await;

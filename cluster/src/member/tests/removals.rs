@@ -31,7 +31,7 @@ async fn a_node_is_drained_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_that_starts_while_nobody_can_tell_it_learns_it_later() {
+async fn a_removed_node_that_starts_alone_learns_of_its_removal_later() {
     let mut village = TestCluster::of(&[1, 2, 3, 4]).await;
     let gone = village.id(1);
     village.members[&2].change_members(MemberChange::Drain(gone)).await.unwrap();

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_say_whether_a_batch_is_sent_again() {
+    fn the_response_decides_whether_a_batch_is_retried() {
         let retry = |seconds| Verdict::Retry { after: Some(Duration::from_secs(seconds)) };
         let no_pause = Verdict::Retry { after: None };
         for (retry_on_429, status, retry_after, expected) in [
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_the_second_version_say_how_much_was_taken() {
+    fn version_2_responses_report_how_much_was_written() {
         let refused = |floats, histograms| Verdict::Taken { refused: Counts { floats, histograms, exemplars: 0 } };
         for (floats, histograms, expected) in [
             (Some("3"), Some("1"), TAKEN),

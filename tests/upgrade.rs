@@ -29,8 +29,8 @@ const MIXED_AT: usize = 2;
 const PARTITIONS: usize = 4;
 const SERIES: usize = 40;
 /// The number of queries that each node in service must complete between two upgrades.
-const QUESTIONS: usize = 12;
-const ASKING: usize = 2;
+const QUERIES: usize = 12;
+const QUERY_CLIENTS: usize = 2;
 
 /// The expected value of an expression in round `k`. It is known because every series has the round number as its
 /// value.
@@ -53,7 +53,7 @@ struct Served {
     /// Whether the node receives requests, as a load balancer would decide from its readiness.
     in_service: bool,
     is_new: bool,
-    answered: AtomicUsize,
+    completed: AtomicUsize,
 }
 
 /// The state that all clients share.
@@ -83,7 +83,7 @@ impl Clients {
             address: node.address.clone(),
             in_service: true,
             is_new: false,
-            answered: AtomicUsize::new(0),
+            completed: AtomicUsize::new(0),
         };
         Self {
             nodes: nodes.iter().map(|node| RwLock::new(served(node))).collect(),
@@ -110,8 +110,8 @@ impl Clients {
                 if !node.in_service {
                     continue;
                 }
-                let answer = send("POST /api/v1/write HTTP/1.1", &node.address, &WRITE_HEADERS, &body);
-                match answer {
+                let response = send("POST /api/v1/write HTTP/1.1", &node.address, &WRITE_HEADERS, &body);
+                match response {
                     Some((200..=299, _)) => break,
                     Some((status @ 400..=499, text)) if status != 429 => {
                         panic!("a sender drops what is refused: {text}")
@@ -125,7 +125,7 @@ impl Clients {
     }
 
     /// Queries all nodes in turn.
-    fn ask(&self, first: usize) {
+    fn query(&self, first: usize) {
         let mut at = first;
         while !self.ended.load(Ordering::Relaxed) {
             at += 1;
@@ -140,16 +140,16 @@ impl Clients {
                 .append_pair("query", text)
                 .append_pair("time", &format!("{}.{:03}", ts / 1000, ts % 1000))
                 .finish();
-            let answer = send(&format!("GET /api/v1/query?{form} HTTP/1.1"), &node.address, &[], b"");
+            let response = send(&format!("GET /api/v1/query?{form} HTTP/1.1"), &node.address, &[], b"");
             let mut figures = self.figures.lock().unwrap();
             figures.queries += 1;
-            match answer {
+            match response {
                 Some((200, body)) => {
                     let value = number(&body);
                     if value != Some(expected) {
                         figures.wrong.push(format!("{text} in round {round}: {value:?}, not {expected}: {body}"));
                     }
-                    node.answered.fetch_add(1, Ordering::Relaxed);
+                    node.completed.fetch_add(1, Ordering::Relaxed);
                 }
                 other => {
                     let failed = if node.is_new { &mut figures.failed } else { &mut figures.failed_on_released };
@@ -159,14 +159,14 @@ impl Clients {
         }
     }
 
-    /// Waits until every node in service has completed `QUESTIONS` more queries.
-    fn wait_answers(&self) {
+    /// Waits until every node in service has completed `QUERIES` more queries.
+    fn wait_for_responses(&self) {
         let all = || self.nodes.iter().map(|node| node.read().unwrap());
-        let before: Vec<_> = all().map(|node| node.answered.load(Ordering::Relaxed)).collect();
-        let answers = |(node, before): (std::sync::RwLockReadGuard<'_, Served>, &usize)| {
-            !node.in_service || node.answered.load(Ordering::Relaxed) >= before + QUESTIONS
+        let before: Vec<_> = all().map(|node| node.completed.load(Ordering::Relaxed)).collect();
+        let responses = |(node, before): (std::sync::RwLockReadGuard<'_, Served>, &usize)| {
+            !node.in_service || node.completed.load(Ordering::Relaxed) >= before + QUERIES
         };
-        eventually("every node answers", || all().zip(&before).all(answers));
+        eventually("every node answers", || all().zip(&before).all(responses));
     }
 
     /// Takes a node out of service, after waiting for its requests in flight.
@@ -210,9 +210,9 @@ fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
 }
 
 /// Waits until each partition has its replicas. No node then holds all partitions.
-fn wait_at_rest(asked: &Node) {
+fn wait_at_rest(queried: &Node) {
     eventually("all partitions are at rest", || {
-        let status = asked.data("/api/v1/status/cluster");
+        let status = queried.data("/api/v1/status/cluster");
         let partitions = status["partitions"].as_array().unwrap();
         let rests = |one: &Value| one["state"] == "ok" && one["replicas"].as_array().unwrap().len() == 3;
         partitions.len() == PARTITIONS && partitions.iter().all(rests)
@@ -263,16 +263,16 @@ fn a_rolling_upgrade_serves_queries_throughout() {
     let clients = Clients::of(&nodes);
     std::thread::scope(|scope| {
         scope.spawn(|| clients.write());
-        for at in 0..ASKING {
+        for at in 0..QUERY_CLIENTS {
             let clients = &clients;
-            scope.spawn(move || clients.ask(at * NODES / ASKING));
+            scope.spawn(move || clients.query(at * NODES / QUERY_CLIENTS));
         }
         // The guard stops the clients when the test finishes, even if it panics.
         let _ended = Ending(&clients.ended);
-        clients.wait_answers();
+        clients.wait_for_responses();
         for at in 0..NODES {
             replace(&mut nodes, &peers, at, &clients);
-            clients.wait_answers();
+            clients.wait_for_responses();
             if !has_features && at + 1 < NODES {
                 new_features::assert_refused(&nodes[at]);
             }
@@ -285,9 +285,9 @@ fn a_rolling_upgrade_serves_queries_throughout() {
             new_features::assert_tenants_work(&nodes);
         }
         peer_requests::assert_served(&nodes[0]);
-        clients.wait_answers();
+        clients.wait_for_responses();
         new_features::assert_growth_works(&nodes);
-        clients.wait_answers();
+        clients.wait_for_responses();
     });
     new_features::assert_auth_works(&nodes);
     let figures = clients.figures.into_inner().unwrap();

@@ -80,9 +80,9 @@ impl Writer {
                 let labels = labels(i / SERIES_PER_HOST, i % SERIES_PER_HOST);
                 record.push_fresh(&LabelSet::from_pairs(labels), START_MS, 0.0);
             }
-            let answer = partition.apply(&record.finish());
-            let answer = AppendResponse::decode(&Bytes::from(answer)).expect("an answer to an append");
-            refs.extend(answer.fresh.into_iter().map(|series| series.expect("there is no limit")));
+            let result = partition.apply(&record.finish());
+            let result = AppendResponse::decode(&Bytes::from(result)).expect("an answer to an append");
+            refs.extend(result.fresh.into_iter().map(|series| series.expect("there is no limit")));
         }
         Self { partition, fleet: Fleet::new(series), refs, round: 1, next_series: 0 }
     }

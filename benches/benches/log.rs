@@ -41,10 +41,10 @@ fn commit(group: &mut BenchmarkGroup<'_, WallTime>, groups: u32, entry_bytes: us
     group.throughput(Throughput::ElementsAndBytes { elements, bytes: elements * entry_bytes as u64 });
     group.bench_function(format!("{groups}_groups_{}_kib", entry_bytes >> 10), |bencher| {
         bencher.iter(|| {
-            let (done, answers) = mpsc::channel();
+            let (done, results) = mpsc::channel();
             members.iter_mut().for_each(|member| member.append(command.clone(), done.clone()));
             drop(done);
-            assert_eq!(answers.iter().count(), members.len());
+            assert_eq!(results.iter().count(), members.len());
         });
     });
 }
@@ -69,10 +69,10 @@ impl Member {
             self.handle.purge(LogId { index: id.index - 1, ..id });
         }
         self.next_index += 1;
-        let answer = move |outcome: Result<(), _>| {
+        let result = move |outcome: Result<(), _>| {
             outcome.expect("the disk takes it");
             done.send(()).expect("the answer is waited for");
         };
-        self.handle.append(vec![Entry { id, payload: Payload::Commands(vec![command]) }], Box::new(answer));
+        self.handle.append(vec![Entry { id, payload: Payload::Commands(vec![command]) }], Box::new(result));
     }
 }

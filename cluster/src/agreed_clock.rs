@@ -33,7 +33,7 @@ use vote::ClockVote;
 pub use clock_file::ClockFile;
 pub use metrics::ClockMetrics;
 pub use settled::SavedClock;
-pub use vote::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
+pub use vote::{CLOCK_DIFFERENCE_MAX_MS, ClockResponses, OtherClock};
 
 /// A node returns from the agreed time to its own clock once the two differ by at most this much. The hysteresis
 /// prevents flapping.
@@ -183,12 +183,12 @@ impl AgreedClock {
     }
 
     /// Updates the agreed time from the clock readings of one polling round.
-    pub fn observe(&self, answers: &Answers) {
+    pub fn observe(&self, responses: &ClockResponses) {
         let (own_ms, now) = self.own_start();
         let mut state = self.state.lock();
         let was_off = state.is_off;
         let kept = state.agreement.filter(|kept| now.saturating_sub(kept.found_at) <= AGREEMENT_KEPT);
-        match answers.opinion(own_ms, kept.map(|kept| kept.start_ms)) {
+        match responses.opinion(own_ms, kept.map(|kept| kept.start_ms)) {
             ClockVote::Majority { start_ms } => {
                 let uses_own = own_ms.abs_diff(start_ms) <= limit_ms(was_off);
                 let is_same = |kept: &Agreement| kept.start_ms.abs_diff(start_ms) <= JITTER_MAX_MS.unsigned_abs();
@@ -205,7 +205,7 @@ impl AgreedClock {
                 state.certainty = if opinion == ClockVote::Disputed { Certainty::Disputed } else { Certainty::Unknown };
             }
         }
-        let settled_ms = answers.settled(state.settled.as_ref().map(SettledTime::start_ms));
+        let settled_ms = responses.settled(state.settled.as_ref().map(SettledTime::start_ms));
         let known_ms = if let SettledBy::Voters(known_ms) = state.settled_by { known_ms } else { None };
         state.settled_by = SettledBy::Voters(settled_ms.or(known_ms));
         let ahead_ms = state.agreement.map_or(0, |agreement| own_ms.saturating_sub(agreement.start_ms));

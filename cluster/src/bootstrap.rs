@@ -57,7 +57,7 @@ pub struct BootstrapFlags {
 
 /// The response of a probed node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProbeAnswer {
+pub enum ProbeResponse {
     /// The node has no storage directory yet.
     Fresh {
         process: u64,
@@ -80,7 +80,7 @@ pub struct ProbedMember {
     pub removed: Vec<NodeId>,
 }
 
-impl From<Introduction> for ProbeAnswer {
+impl From<Introduction> for ProbeResponse {
     fn from(introduction: Introduction) -> Self {
         let Introduction { process, name, node, initial_nodes, members, removed, .. } = introduction;
         match introduction.cluster {
@@ -90,11 +90,11 @@ impl From<Introduction> for ProbeAnswer {
     }
 }
 
-/// The result of probing one address. `answer` is `None` if no node responded.
+/// The result of probing one address. `response` is `None` if no node responded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub address: String,
-    pub answer: Option<ProbeAnswer>,
+    pub response: Option<ProbeResponse>,
 }
 
 /// The action that a starting node takes.
@@ -126,7 +126,7 @@ pub struct JoinRoute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
     /// Some nodes have not responded, and they may already be in a cluster.
-    ForAnswers,
+    ForResponses,
     /// The first node in `--cluster.initial-nodes` has not bootstrapped the cluster yet.
     ForBootstrap,
     /// None of the nodes named in the flags has responded as a cluster member.
@@ -150,26 +150,26 @@ pub fn addresses(flags: &BootstrapFlags) -> Vec<&str> {
 /// Decides what to do, given the responses from the [`addresses`]. The order of the probes does not matter.
 pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decision {
     let all = Probes { flags, probes };
-    let asked = Probes { flags, probes: &without_superseded(own, probes) };
+    let round = Probes { flags, probes: &without_superseded(own, probes) };
     let reason = invalid_flags(own, flags).or_else(|| all.address_taken()).or_else(|| match own {
-        OwnState::Fresh => asked.other_clusters(None),
+        OwnState::Fresh => round.other_clusters(None),
         OwnState::Member { node, cluster, name } => wrong_name(name, flags)
-            .or_else(|| asked.removed(*node, cluster))
-            .or_else(|| asked.superseded(cluster))
-            .or_else(|| asked.other_clusters(Some(cluster))),
+            .or_else(|| round.removed(*node, cluster))
+            .or_else(|| round.superseded(cluster))
+            .or_else(|| round.other_clusters(Some(cluster))),
     });
     match (reason, own) {
         (Some(reason), _) => Decision::Reject { reason },
         (None, OwnState::Member { .. }) => Decision::Resume,
-        (None, OwnState::Fresh) => asked.join_or_found(),
+        (None, OwnState::Fresh) => round.join_or_found(),
     }
 }
 
 /// Drops the responses of nodes whose cluster was replaced, so that they cannot keep the new one from starting.
 fn without_superseded(own: &OwnState, probes: &[Probe]) -> Vec<Probe> {
     fn cluster_of(probe: &Probe) -> Option<&str> {
-        match &probe.answer {
-            Some(ProbeAnswer::InCluster(member)) => Some(member.cluster.as_str()),
+        match &probe.response {
+            Some(ProbeResponse::InCluster(member)) => Some(member.cluster.as_str()),
             _ => None,
         }
     }
@@ -190,18 +190,18 @@ struct Probes<'a> {
 impl<'a> Probes<'a> {
     /// Returns the responses of the other nodes in the order in which the flags name them. Responses of any other nodes
     /// are ignored.
-    fn others(&self) -> impl Iterator<Item = (&'a str, Option<&'a ProbeAnswer>)> {
+    fn others(&self) -> impl Iterator<Item = (&'a str, Option<&'a ProbeResponse>)> {
         let Self { flags, probes } = *self;
         let others = addresses(flags).into_iter().filter(|address| *address != flags.address);
         others.map(|address| {
             let probe = probes.iter().find(|probe| probe.address == address);
-            (address, probe.and_then(|probe| probe.answer.as_ref()))
+            (address, probe.and_then(|probe| probe.response.as_ref()))
         })
     }
 
     fn members(&self) -> impl Iterator<Item = (&'a str, &'a ProbedMember)> {
-        self.others().filter_map(|(address, answer)| match answer {
-            Some(ProbeAnswer::InCluster(member)) => Some((address, member)),
+        self.others().filter_map(|(address, response)| match response {
+            Some(ProbeResponse::InCluster(member)) => Some((address, member)),
             _ => None,
         })
     }
@@ -210,9 +210,9 @@ impl<'a> Probes<'a> {
     fn address_taken(&self) -> Option<String> {
         let address = &self.flags.address;
         let own = self.probes.iter().find(|probe| probe.address == *address && !address.is_empty())?;
-        let (process, responder) = match own.answer.as_ref()? {
-            ProbeAnswer::Fresh { process, .. } => (*process, "another node".to_owned()),
-            ProbeAnswer::InCluster(member) => {
+        let (process, responder) = match own.response.as_ref()? {
+            ProbeResponse::Fresh { process, .. } => (*process, "another node".to_owned()),
+            ProbeResponse::InCluster(member) => {
                 (member.process, format!("node {} of cluster `{}`", member.node, member.name))
             }
         };
@@ -284,9 +284,9 @@ impl<'a> Probes<'a> {
             return Decision::Reject { reason };
         }
         let silent: Vec<String> =
-            self.others().filter(|(_, answer)| answer.is_none()).map(|(address, _)| address.to_owned()).collect();
+            self.others().filter(|(_, response)| response.is_none()).map(|(address, _)| address.to_owned()).collect();
         if !silent.is_empty() {
-            return Decision::Wait { nodes: silent, reason: WaitReason::ForAnswers };
+            return Decision::Wait { nodes: silent, reason: WaitReason::ForResponses };
         }
         match self.flags.initial_nodes.first() {
             Some(first) if *first != self.flags.address => {
@@ -301,12 +301,12 @@ impl<'a> Probes<'a> {
     /// different list of initial nodes.
     fn conflicting_peers(&self) -> Option<String> {
         let BootstrapFlags { name, initial_nodes, .. } = self.flags;
-        self.others().find_map(|(address, answer)| match answer {
-            Some(ProbeAnswer::Fresh { name: other, .. }) if other != name => Some(format!(
+        self.others().find_map(|(address, response)| match response {
+            Some(ProbeResponse::Fresh { name: other, .. }) if other != name => Some(format!(
                 "the node at {address} is configured for cluster `{other}`, this one for `{name}`: give all nodes of \
                  --cluster.initial-nodes the same --cluster.name"
             )),
-            Some(ProbeAnswer::Fresh { initial_nodes: other, .. }) if other != initial_nodes => Some(format!(
+            Some(ProbeResponse::Fresh { initial_nodes: other, .. }) if other != initial_nodes => Some(format!(
                 "the node at {address} was started with --cluster.initial-nodes={}, this one with {}: give all of them the same list, \
                  in the same order; start nodes that are added later with --cluster.join",
                 list(other),

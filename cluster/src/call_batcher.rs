@@ -12,9 +12,9 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use pharos_rpc::self_wake::yield_to_joined;
 
-type Answers<Q, A, E> = Result<Arc<BTreeMap<Q, A>>, E>;
+type Responses<Q, A, E> = Result<Arc<BTreeMap<Q, A>>, E>;
 /// A call shared by all callers in its batch. It makes progress as long as one of them is waiting.
-type SharedCall<Q, A, E> = Shared<BoxFuture<'static, Answers<Q, A, E>>>;
+type SharedCall<Q, A, E> = Shared<BoxFuture<'static, Responses<Q, A, E>>>;
 
 /// Runs one call at a time, and collects one batch of callers for the next.
 pub(crate) struct CallBatcher<Q, A, E> {
@@ -23,7 +23,7 @@ pub(crate) struct CallBatcher<Q, A, E> {
 }
 
 struct PendingBatch<Q, A, E> {
-    questions: BTreeSet<Q>,
+    requests: BTreeSet<Q>,
     round: SharedCall<Q, A, E>,
 }
 
@@ -39,25 +39,25 @@ where
     A: Clone + Send + Sync + 'static,
     E: Clone + Send + Sync + 'static,
 {
-    /// Adds `question` to the next batch and returns its response. The batch is sent with `call`, or with the `call` of
+    /// Adds `request` to the next batch and returns its response. The batch is sent with `call`, or with the `call` of
     /// an earlier caller in the same batch. Returns `None` if the call yields fewer responses than requests.
     pub(crate) async fn submit<F>(
         self: &Arc<Self>,
-        question: Q,
+        request: Q,
         call: impl FnOnce(Vec<Q>) -> F + Send + 'static,
     ) -> Result<Option<A>, E>
     where
         F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
     {
-        Ok(self.submit_all(vec![question.clone()], call).await?.get(&question).cloned())
+        Ok(self.submit_all(vec![request.clone()], call).await?.get(&request).cloned())
     }
 
     /// Adds several requests like [`Self::submit`], and returns the responses of their whole batch.
     pub(crate) async fn submit_all<F>(
         self: &Arc<Self>,
-        questions: Vec<Q>,
+        requests: Vec<Q>,
         call: impl FnOnce(Vec<Q>) -> F + Send + 'static,
-    ) -> Answers<Q, A, E>
+    ) -> Responses<Q, A, E>
     where
         F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
     {
@@ -67,16 +67,16 @@ where
                 let _turn = rounds.turn.lock().await;
                 // Close the batch: callers that arrive from here on need a call that starts later.
                 let waiting = rounds.waiting.lock().take();
-                let questions: Vec<Q> = waiting.into_iter().flat_map(|waiting| waiting.questions).collect();
-                let answers = call(questions.clone()).await?;
-                Ok(Arc::new(questions.into_iter().zip(answers).collect()))
+                let requests: Vec<Q> = waiting.into_iter().flat_map(|waiting| waiting.requests).collect();
+                let responses = call(requests.clone()).await?;
+                Ok(Arc::new(requests.into_iter().zip(responses).collect()))
             };
-            PendingBatch { questions: BTreeSet::new(), round: round.boxed().shared() }
+            PendingBatch { requests: BTreeSet::new(), round: round.boxed().shared() }
         };
         let round = {
             let mut waiting = self.waiting.lock();
             let waiting = waiting.get_or_insert_with(begin);
-            waiting.questions.extend(questions);
+            waiting.requests.extend(requests);
             waiting.round.clone()
         };
         // A query asks for the metadata and for its partitions side by side, and both belong into one batch.
@@ -101,33 +101,33 @@ mod tests {
     }
 
     impl Calls {
-        /// Submits `question` in a call that completes when `gate` allows it and responds with ten times the input.
-        async fn ask(&self, question: u32, gate: &Arc<Semaphore>) {
+        /// Submits `request` in a call that completes when `gate` allows it and responds with ten times the input.
+        async fn request(&self, request: u32, gate: &Arc<Semaphore>) {
             let (begun, gate) = (self.begun.clone(), gate.clone());
-            let call = move |questions: Vec<u32>| async move {
-                begun.lock().push(questions.clone());
+            let call = move |requests: Vec<u32>| async move {
+                begun.lock().push(requests.clone());
                 gate.acquire().await.expect("the gate stays open").forget();
-                Ok(questions.into_iter().map(|question| question * 10).collect())
+                Ok(requests.into_iter().map(|request| request * 10).collect())
             };
-            assert_eq!(self.rounds.submit(question, call).await, Ok(Some(question * 10)));
+            assert_eq!(self.rounds.submit(request, call).await, Ok(Some(request * 10)));
         }
     }
 
     #[tokio::test]
     async fn all_who_come_during_a_call_share_the_next() {
         let (calls, gate) = (Calls::default(), Arc::new(Semaphore::new(0)));
-        let (mut first, mut along) = (pin!(calls.ask(1, &gate)), pin!(calls.ask(2, &gate)));
+        let (mut first, mut along) = (pin!(calls.request(1, &gate)), pin!(calls.request(2, &gate)));
         assert!(poll!(&mut first).is_pending() && poll!(&mut along).is_pending());
         assert!(poll!(&mut first).is_pending());
-        let (mut second, mut third) = (pin!(calls.ask(1, &gate)), pin!(calls.ask(3, &gate)));
-        let mut same = pin!(calls.ask(3, &gate));
+        let (mut second, mut third) = (pin!(calls.request(1, &gate)), pin!(calls.request(3, &gate)));
+        let mut same = pin!(calls.request(3, &gate));
         assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending() && poll!(&mut same).is_pending());
         assert_eq!(*calls.begun.lock(), [vec![1, 2]]);
         gate.add_permits(1);
         join!(first, along);
         assert!(poll!(&mut second).is_pending());
         assert!(poll!(&mut second).is_pending());
-        let mut late = pin!(calls.ask(1, &gate));
+        let mut late = pin!(calls.request(1, &gate));
         assert!(poll!(&mut late).is_pending());
         assert_eq!(*calls.begun.lock(), [vec![1, 2], vec![1, 3]]);
         gate.add_permits(2);
@@ -138,16 +138,16 @@ mod tests {
     #[tokio::test]
     async fn who_leaves_takes_no_call_along() {
         let (calls, gate) = (Calls::default(), Arc::new(Semaphore::new(0)));
-        let mut stays = Box::pin(calls.ask(1, &gate));
-        let mut leads = Box::pin(calls.ask(2, &gate));
+        let mut stays = Box::pin(calls.request(1, &gate));
+        let mut leads = Box::pin(calls.request(2, &gate));
         assert!(poll!(&mut leads).is_pending() && poll!(&mut stays).is_pending());
         drop(leads);
         gate.add_permits(1);
         stays.await;
-        let mut given_up = Box::pin(calls.ask(1, &gate));
+        let mut given_up = Box::pin(calls.request(1, &gate));
         assert!(poll!(&mut given_up).is_pending() && poll!(&mut given_up).is_pending());
         drop(given_up);
         gate.add_permits(1);
-        calls.ask(1, &gate).await;
+        calls.request(1, &gate).await;
     }
 }

@@ -39,8 +39,8 @@ impl ConfirmLeadership {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
-        let asked = reader.list32(12, |reader| Ok((read_group(reader)?, reader.u64("term")?)))?;
-        reader.end().map(|()| Self(asked))
+        let requested = reader.list32(12, |reader| Ok((read_group(reader)?, reader.u64("term")?)))?;
+        reader.end().map(|()| Self(requested))
     }
 }
 
@@ -129,9 +129,9 @@ pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
 
 pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Result<Vec<Result<u64, ReadError>>, Malformed> {
     let mut reader = check_version(bytes)?;
-    let mut asked = groups.iter();
+    let mut requested = groups.iter();
     let points = reader.list32(5, |reader| {
-        let group = *asked.next().ok_or(Malformed("count"))?;
+        let group = *requested.next().ok_or(Malformed("count"))?;
         Ok(match reader.u8("answer")? {
             INDEX => Ok(reader.u64("index")?),
             NOT_LEADER => Err(ReadError::NotLeader { group, leader: read_node(reader)? }),
@@ -142,7 +142,7 @@ pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Result<Ve
         })
     })?;
     reader.end()?;
-    require(asked.next().is_none(), "count").map(|()| points)
+    require(requested.next().is_none(), "count").map(|()| points)
 }
 
 /// A command forwarded to the leader of a group.
@@ -201,7 +201,7 @@ pub(crate) fn decode_list(bytes: &Bytes) -> Result<Vec<Bytes>, Malformed> {
     reader.end().map(|()| messages)
 }
 
-const ANSWER: u8 = 0;
+const RESPONSE: u8 = 0;
 const OVERLOADED: u8 = 1;
 const TOO_LARGE: u8 = 2;
 const DISK_FULL: u8 = 3;
@@ -214,9 +214,9 @@ const FORWARDING: u8 = 8;
 pub(crate) fn encode_proposed(outcome: &Result<Bytes, ProposeError>) -> Bytes {
     let mut out = vec![VERSION];
     match outcome {
-        Ok(answer) => {
-            out.push(ANSWER);
-            out.extend_from_slice(answer);
+        Ok(response) => {
+            out.push(RESPONSE);
+            out.extend_from_slice(response);
         }
         Err(ProposeError::Overloaded { commands, bytes }) => {
             out.push(OVERLOADED);
@@ -252,7 +252,7 @@ pub(crate) fn encode_proposed(outcome: &Result<Bytes, ProposeError>) -> Bytes {
 pub(crate) fn decode_proposed(bytes: &Bytes) -> Result<Result<Bytes, ProposeError>, Malformed> {
     let mut reader = check_version(bytes)?;
     let error = match reader.u8("answer")? {
-        ANSWER => return Ok(Ok(bytes.slice_ref(reader.rest()))),
+        RESPONSE => return Ok(Ok(bytes.slice_ref(reader.rest()))),
         OVERLOADED => ProposeError::Overloaded { commands: read_size(&mut reader)?, bytes: read_size(&mut reader)? },
         TOO_LARGE => ProposeError::TooLarge { bytes: read_size(&mut reader)?, max: read_size(&mut reader)? },
         DISK_FULL => ProposeError::DiskFull { reason: reader.prefixed32_str("reason")?.to_owned() },
@@ -363,7 +363,7 @@ mod tests {
     proptest! {
         #[test]
         fn messages_come_back_as_they_were(
-            asked in prop::collection::vec((any::<u32>().prop_map(GroupId), any::<u64>()), 0..5),
+            requested in prop::collection::vec((any::<u32>().prop_map(GroupId), any::<u64>()), 0..5),
             values in prop::collection::vec(any::<bool>(), 0..5),
             (timeout, linger) in (any_duration(), any_duration()),
             command in any_bytes(),
@@ -371,14 +371,14 @@ mod tests {
         ) {
             let list = vec![command.clone(); values.len()];
             prop_assert_eq!(decode_list(&encode_list(&list)), Ok(list));
-            let groups: Vec<GroupId> = asked.iter().map(|(group, _)| *group).collect();
-            let points: Vec<Result<u64, ReadError>> = asked.iter().map(|&(group, term)| match term % 3 {
+            let groups: Vec<GroupId> = requested.iter().map(|(group, _)| *group).collect();
+            let points: Vec<Result<u64, ReadError>> = requested.iter().map(|&(group, term)| match term % 3 {
                 0 => Ok(term),
                 1 => Err(ReadError::NotLeader { group, leader: (term % 2 == 0).then_some(NodeId(term)) }),
                 _ => Err(ReadError::LeadershipUnconfirmed { group, reason: term.to_string() }),
             }).collect();
             prop_assert_eq!(decode_read_indexes(&encode_read_indexes(&points), &groups), Ok(points));
-            if let Some(&(group, term)) = asked.first() {
+            if let Some(&(group, term)) = requested.first() {
                 let generation = Generation((term % 3) as u16);
                 let propose = Propose { group, generation, linger, timeout, command };
                 prop_assert_eq!(Propose::decode(&propose.encode()), Ok(propose));
@@ -387,7 +387,7 @@ mod tests {
             }
             let read_indexes = ReadIndexRequest { timeout, groups };
             prop_assert_eq!(ReadIndexRequest::decode(&read_indexes.encode()), Ok(read_indexes));
-            let confirm = ConfirmLeadership(asked);
+            let confirm = ConfirmLeadership(requested);
             prop_assert_eq!(ConfirmLeadership::decode(&confirm.encode()), Ok(confirm));
             prop_assert_eq!(decode_bools(&encode_bools(values.iter().copied())), Ok(values));
             prop_assert_eq!(decode_proposed(&encode_proposed(&outcome)), Ok(outcome));

@@ -205,7 +205,7 @@ impl LeaderRouter {
         tokio::select! {
             biased;
             response = call => response,
-            () = is_excluded => Err(CallError::NoAnswer { node, reason: "its network is slow or lossy".to_owned() }),
+            () = is_excluded => Err(CallError::NoResponse { node, reason: "its network is slow or lossy".to_owned() }),
         }
     }
 
@@ -302,8 +302,8 @@ impl LeaderRouter {
             }
         };
         tokio::select! {
-            answer = self.routes.peers.call(to, method, body, timeout) => answer,
-            () = falls_silent => Err(CallError::NoAnswer { node: to, reason: reason() }),
+            response = self.routes.peers.call(to, method, body, timeout) => response,
+            () = falls_silent => Err(CallError::NoResponse { node: to, reason: reason() }),
         }
     }
 
@@ -325,20 +325,20 @@ impl LeaderRouter {
         }
     }
 
-    /// Calls `ask` for one node after another, the most likely leader first, until one responds. Returns `None` if none
-    /// does in time. `ask` must return `None` only if the node certainly did nothing, because it is not the leader or
+    /// Calls `call` for one node after another, the most likely leader first, until one responds. Returns `None` if none
+    /// does in time. `call` must return `None` only if the node certainly did nothing, because it is not the leader or
     /// is unreachable.
     pub(crate) async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         group: GroupId,
         timeout: Duration,
-        ask: impl Fn(NodeId) -> F,
+        call: impl Fn(NodeId) -> F,
     ) -> Option<T> {
         let mut search = self.search(group, timeout);
         while let Some(node) = search.next().await {
-            if let Some(answer) = ask(node).await {
+            if let Some(response) = call(node).await {
                 search.found(node);
-                return Some(answer);
+                return Some(response);
             }
         }
         None
@@ -379,9 +379,9 @@ impl LeaderRouter {
             let (linger, timeout) = (sending.linger, search.remaining());
             let proposal = Propose { group, generation, linger, timeout, command: command.clone() };
             match self.propose_at(node, proposal, outbox).await {
-                Ok(answer) => {
+                Ok(response) => {
                     search.found(node);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error @ ProposeError::NotLeader { leader }) => {
                     search.not_leader(node, leader);
@@ -430,12 +430,14 @@ impl LeaderRouter {
             }
         };
         match self.unless_excluded(node, group, call).await {
-            Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
+            Ok(response) => group_messages::decode_proposed(&response).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {
                     reason: format!("cannot decode the response of node {node}: {error}"),
                 })
             }),
-            Err(error @ CallError::NoAnswer { .. }) => Err(ProposeError::OutcomeUnknown { reason: error.to_string() }),
+            Err(error @ CallError::NoResponse { .. }) => {
+                Err(ProposeError::OutcomeUnknown { reason: error.to_string() })
+            }
             // The command was certainly not executed, so the next candidate is tried.
             Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => {
                 Err(ProposeError::NotLeader { leader: None })

@@ -40,7 +40,7 @@ struct State {
     /// The cut links as (from, to), with the time at which each was cut.
     cut: BTreeMap<(NodeId, NodeId), Instant>,
     /// The methods whose responses are dropped.
-    lost_answers: BTreeSet<Method>,
+    lost_responses: BTreeSet<Method>,
     sent: BTreeMap<(NodeId, NodeId, u16), u64>,
     hook: Option<Hook>,
 }
@@ -57,7 +57,7 @@ impl MemoryNetwork {
         let left = Arc::new(AtomicBool::new(false));
         let member = Member { service: Arc::downgrade(service), left: Arc::clone(&left) };
         self.state.lock().nodes.insert(own, member);
-        Arc::new(MemoryPeers { own, left, web: self.clone() })
+        Arc::new(MemoryPeers { own, left, network: self.clone() })
     }
 
     /// Disconnects a process from the network, even if it keeps running.
@@ -89,8 +89,8 @@ impl MemoryNetwork {
     }
 
     /// Starts or stops dropping the responses to `method`.
-    pub(crate) fn lose_answers(&self, method: Method, lose: bool) {
-        let deaf = &mut self.state.lock().lost_answers;
+    pub(crate) fn lose_responses(&self, method: Method, lose: bool) {
+        let deaf = &mut self.state.lock().lost_responses;
         if lose {
             deaf.insert(method)
         } else {
@@ -140,15 +140,15 @@ impl MemoryNetwork {
         from: &MemoryPeers,
         to: (NodeId, &Member),
         method: Method,
-        answer: Result<T, CallError>,
+        response: Result<T, CallError>,
     ) -> Result<T, CallError> {
-        if from.left.load(Ordering::SeqCst) || self.state.lock().lost_answers.contains(&method) {
+        if from.left.load(Ordering::SeqCst) || self.state.lock().lost_responses.contains(&method) {
             return pending().await;
         }
         if to.1.left.load(Ordering::SeqCst) || self.is_cut(to.0, from.own) {
             return Err(self.reset_when_healed(to.0, from.own, to.0).await);
         }
-        answer
+        response
     }
 
     /// Fails a lost call to `callee` once the link works again. A real connection never loses a message and stays open.
@@ -156,7 +156,7 @@ impl MemoryNetwork {
         while self.is_cut(from, to) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        CallError::NoAnswer { node: callee, reason: "the connection was reset".to_owned() }
+        CallError::NoResponse { node: callee, reason: "the connection was reset".to_owned() }
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
@@ -168,7 +168,7 @@ impl MemoryNetwork {
 struct MemoryPeers {
     own: NodeId,
     left: Arc<AtomicBool>,
-    web: MemoryNetwork,
+    network: MemoryNetwork,
 }
 
 impl std::fmt::Debug for MemoryPeers {
@@ -184,27 +184,28 @@ const STUCK: Duration = Duration::from_secs(1);
 impl Peers for MemoryPeers {
     async fn call(&self, to: NodeId, method: Method, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let call = async {
-            let (member, service) = self.web.deliver(self, to, method).await?;
-            let answer = service.call(self.own, method, body).await;
-            self.web.carry_back(self, (to, &member), method, answer).await
+            let (member, service) = self.network.deliver(self, to, method).await?;
+            let response = service.call(self.own, method, body).await;
+            self.network.carry_back(self, (to, &member), method, response).await
         };
-        let lost = || CallError::NoAnswer { node: to, reason: format!("no answer within {timeout:?}") };
+        let lost = || CallError::NoResponse { node: to, reason: format!("no answer within {timeout:?}") };
         tokio::time::timeout(timeout, call).await.unwrap_or_else(|_| Err(lost()))
     }
 
     async fn upload(&self, to: NodeId, method: Method, header: Bytes, pieces: ByteStream) -> Result<Bytes, CallError> {
-        let lost = move || CallError::NoAnswer { node: to, reason: "the link is cut".to_owned() };
-        let delivered = tokio::time::timeout(STUCK, self.web.deliver(self, to, method)).await;
+        let lost = move || CallError::NoResponse { node: to, reason: "the link is cut".to_owned() };
+        let delivered = tokio::time::timeout(STUCK, self.network.deliver(self, to, method)).await;
         let (member, service) = delivered.map_err(|_| lost())??;
-        let (web, own) = (self.web.clone(), self.own);
+        let (web, own) = (self.network.clone(), self.own);
         let pieces = pieces.map(move |piece| if web.is_cut(own, to) { Err(lost()) } else { piece }).boxed();
-        let answer = service.upload(self.own, method, header, pieces).await;
-        let answer = tokio::time::timeout(STUCK, self.web.carry_back(self, (to, &member), method, answer)).await;
-        answer.unwrap_or_else(|_| Err(lost()))
+        let response = service.upload(self.own, method, header, pieces).await;
+        let response =
+            tokio::time::timeout(STUCK, self.network.carry_back(self, (to, &member), method, response)).await;
+        response.unwrap_or_else(|_| Err(lost()))
     }
 
     async fn download(&self, to: NodeId, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
-        let (_, service) = self.web.deliver(self, to, method).await?;
+        let (_, service) = self.network.deliver(self, to, method).await?;
         service.download(self.own, method, header).await
     }
 
@@ -212,7 +213,7 @@ impl Peers for MemoryPeers {
 
     /// Behaves as if nodes were in constant contact unless their link is cut.
     fn since_last_message(&self, node: NodeId) -> Option<Duration> {
-        let state = self.web.state.lock();
+        let state = self.network.state.lock();
         state.nodes.get(&node)?;
         Some(state.cut.get(&(node, self.own)).map_or(Duration::ZERO, |since| since.elapsed()))
     }

@@ -180,9 +180,9 @@ pub enum NodeError {
     #[error("cannot read or write the name of the cluster")]
     Cluster(#[from] MetaError),
     #[error(
-        "the cluster was created with {stored} partitions, which cannot be changed to {asked}: correct --cluster.partitions"
+        "the cluster was created with {stored} partitions, which cannot be changed to {requested}: correct --cluster.partitions"
     )]
-    Partitions { stored: u16, asked: u16 },
+    Partitions { stored: u16, requested: u16 },
     #[error("cannot open the data of partition {partition}")]
     Store { partition: PartitionId, source: BoxError },
     #[error("cannot remove the data of partition {partition}")]
@@ -320,16 +320,16 @@ impl RaftNode {
         self.supports(Feature::ProposeMany).then(|| Outbox::new(Arc::clone(&self.router)))
     }
 
-    /// Runs an application request on a partition's leader, whichever node that is. `ask` calls one node, possibly this
+    /// Runs an application request on a partition's leader, whichever node that is. `call` calls one node, possibly this
     /// one, and returns `None` if that node is not the leader or is unreachable. Returns `None` if no node responds in
     /// time.
     pub async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         partition: PartitionId,
         timeout: Duration,
-        ask: impl Fn(NodeId) -> F,
+        call: impl Fn(NodeId) -> F,
     ) -> Option<T> {
-        self.router.call_leader(group_of(partition), timeout, ask).await
+        self.router.call_leader(group_of(partition), timeout, call).await
     }
 
     /// Returns the read index of each partition. A replica that has applied up to that index sees everything that was

@@ -195,8 +195,8 @@ impl Proposer {
 
     async fn wait_for(&self, command: Bytes, linger: Duration, max: Duration) -> Result<Bytes, ProposeError> {
         self.space.check()?;
-        let (ticket, answer) = self.queue.push(command, linger)?;
-        match timeout(max, answer).await {
+        let (ticket, response) = self.queue.push(command, linger)?;
+        match timeout(max, response).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(unknown("the group ended")),
             Err(_) if self.queue.cancel(ticket) => Err(ProposeError::TimedOut { waited: max }),
@@ -279,19 +279,19 @@ impl Worker {
         let mut callers = Vec::with_capacity(batch.len());
         for waiting in batch {
             commands.push(waiting.command);
-            callers.push(waiting.answer);
+            callers.push(waiting.response);
         }
         let started = self.clock.monotonic();
         match self.write(commands).await {
-            Ok(Responses(answers)) => {
-                for (caller, answer) in callers.into_iter().zip(answers) {
+            Ok(Responses(responses)) => {
+                for (caller, response) in callers.into_iter().zip(responses) {
                     // The caller may have stopped waiting.
-                    drop(caller.send(Ok(answer)));
+                    drop(caller.send(Ok(response)));
                 }
             }
             Err(error) => fail_all(callers, &error),
         }
-        self.proposer.queue.answered();
+        self.proposer.queue.complete_entry();
         let took = self.clock.monotonic().saturating_sub(started);
         self.proposer.metrics.proposal_seconds.observe(took.as_secs_f64());
     }

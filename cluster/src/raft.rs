@@ -44,7 +44,7 @@ pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
 pub(crate) use store::{LogStore, from_entry, reset_vote, resign};
 pub(crate) use wire::{
-    SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response, encode_vote_answer,
+    SnapshotHeader, decode_append, decode_vote, encode_append_response, encode_snapshot_response, encode_vote_response,
 };
 
 openraft::declare_raft_types!(

@@ -81,11 +81,11 @@ impl ReadIndexer {
     /// Returns the read index of each group, within `timeout`.
     pub(crate) async fn read_indexes(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
         if !Feature::VoteChecks.is_in(self.protocol.load(Ordering::Relaxed)) {
-            return self.ask_leaders(groups, timeout).await;
+            return self.request_from_leaders(groups, timeout).await;
         }
         let pairs = self.pairs.pairs(groups);
         let paired = pairs.by_peer.iter().map(|(peer, votes)| self.confirm_with(*peer, votes, timeout));
-        let (paired, mut indexes) = join(join_all(paired), self.ask_leaders(pairs.unpaired, timeout)).await;
+        let (paired, mut indexes) = join(join_all(paired), self.request_from_leaders(pairs.unpaired, timeout)).await;
         indexes.extend(paired.into_iter().flatten());
         indexes
     }
@@ -110,7 +110,7 @@ impl ReadIndexer {
         let groups = || votes.iter().map(|vote| vote.check.group);
         let fall_back = |groups: Vec<GroupId>| {
             self.router.metrics.read_fallbacks.inc_by(groups.len() as u64);
-            self.ask_leaders(groups, deadline.saturating_duration_since(Instant::now()))
+            self.request_from_leaders(groups, deadline.saturating_duration_since(Instant::now()))
         };
         let mut confirming = pin!(self.pairs.confirm(peer, votes));
         let Ok(confirmed) = tokio::time::timeout(PAIR_WAIT.min(timeout / 2), &mut confirming).await else {
@@ -128,15 +128,16 @@ impl ReadIndexer {
         indexes
     }
 
-    async fn ask_leaders(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
-        let asked = groups.into_iter().map(|group| async move { (group, self.ask_leader(group, timeout).await) });
-        join_all(asked).await.into_iter().collect()
+    async fn request_from_leaders(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
+        let requests =
+            groups.into_iter().map(|group| async move { (group, self.request_from_leader(group, timeout).await) });
+        join_all(requests).await.into_iter().collect()
     }
 
     /// Searches for the leader of a group, and requests the read index from it.
-    async fn ask_leader(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
+    async fn request_from_leader(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let mut last = ReadError::NotLeader { group, leader: None };
-        let asked = async {
+        let request = async {
             let mut search = self.router.search(group, timeout);
             while let Some(node) = search.next().await {
                 let own = node == self.router.own;
@@ -165,21 +166,21 @@ impl ReadIndexer {
             }
             None
         };
-        let found = tokio::time::timeout(timeout, asked).await.ok().flatten();
+        let found = tokio::time::timeout(timeout, request).await.ok().flatten();
         found.ok_or(last)
     }
 
     async fn remote_read_index(&self, node: NodeId, group: GroupId) -> Result<u64, ReadError> {
         let router = Arc::clone(&self.router);
-        let ask = move |groups: Vec<GroupId>| async move {
+        let call = move |groups: Vec<GroupId>| async move {
             let request = group_messages::ReadIndexRequest { timeout: READ_INDEX_TIMEOUT, groups: groups.clone() };
-            let answer =
+            let response =
                 router.call(node, method::READ_INDEXES, request.encode(), READ_INDEX_TIMEOUT + CONFIRM_TIMEOUT).await?;
-            group_messages::decode_read_indexes(&answer, &groups)
-                .map_err(|_| CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
+            group_messages::decode_read_indexes(&response, &groups)
+                .map_err(|_| CallError::NoResponse { node, reason: UNREADABLE.to_owned() })
         };
         let points = self.shared.lock().entry(node).or_default().read_indexes.clone();
-        match self.router.unless_excluded(node, group, points.submit(group, ask)).await {
+        match self.router.unless_excluded(node, group, points.submit(group, call)).await {
             Ok(point) => point.unwrap_or(Err(ReadError::NotLeader { group, leader: None })),
             Err(error) => Err(ReadError::LeadershipUnconfirmed { group, reason: error.to_string() }),
         }
@@ -214,14 +215,14 @@ impl ReadIndexer {
         let voters = status.all_voters();
         let mut confirmed = BTreeSet::from([own]);
         let mut denied = BTreeSet::new();
-        let mut asked: FuturesUnordered<_> = voters
+        let mut requests: FuturesUnordered<_> = voters
             .into_iter()
             .filter(|&voter| voter != own)
             .map(|voter| async move { (voter, self.confirm_by(voter, group.id(), status.term).await) })
             .collect();
         while !has_quorum(&status.voters, |voter| confirmed.contains(&voter)) {
             let possible = has_quorum(&status.voters, |voter| !denied.contains(&voter));
-            match asked.next().await.filter(|_| possible) {
+            match requests.next().await.filter(|_| possible) {
                 Some((voter, true)) => confirmed.insert(voter),
                 Some((voter, false)) => denied.insert(voter),
                 None => {
@@ -236,15 +237,15 @@ impl ReadIndexer {
 
     async fn confirm_by(&self, voter: NodeId, group: GroupId, term: u64) -> bool {
         let router = Arc::clone(&self.router);
-        let ask = move |asked: Vec<(GroupId, u64)>| async move {
+        let call = move |requested: Vec<(GroupId, u64)>| async move {
             router.metrics.confirm_calls.inc();
-            let answer =
-                router.call(voter, method::CONFIRM, ConfirmLeadership(asked).encode(), CONFIRM_TIMEOUT).await?;
-            group_messages::decode_bools(&answer)
-                .map_err(|_| CallError::NoAnswer { node: voter, reason: UNREADABLE.to_owned() })
+            let response =
+                router.call(voter, method::CONFIRM, ConfirmLeadership(requested).encode(), CONFIRM_TIMEOUT).await?;
+            group_messages::decode_bools(&response)
+                .map_err(|_| CallError::NoResponse { node: voter, reason: UNREADABLE.to_owned() })
         };
         let confirms = self.shared.lock().entry(voter).or_default().confirms.clone();
-        matches!(confirms.submit((group, term), ask).await, Ok(Some(true)))
+        matches!(confirms.submit((group, term), call).await, Ok(Some(true)))
     }
 }
 

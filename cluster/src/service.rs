@@ -21,8 +21,8 @@ use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
 use crate::raft::{
-    IncomingSnapshot, SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response,
-    encode_vote_answer, received_snapshot,
+    IncomingSnapshot, SnapshotHeader, decode_append, decode_vote, encode_append_response, encode_snapshot_response,
+    encode_vote_response, received_snapshot,
 };
 use crate::read_index::ReadIndexer;
 use crate::state_machine::CheckpointError;
@@ -115,8 +115,8 @@ impl Serving {
         let group = self.group(group)?;
         check_not_excluded(&group, from, request.vote.leader_id.term)?;
         group.record_leader_contact(&request.vote, request.leader_commit);
-        let answer = group.raft().append_entries(request).await;
-        answer.map(|answer| encode_append_answer(&answer)).map_err(|error| rejected(error.to_string()))
+        let response = group.raft().append_entries(request).await;
+        response.map(|response| encode_append_response(&response)).map_err(|error| rejected(error.to_string()))
     }
 
     async fn vote(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -130,14 +130,14 @@ impl Serving {
                 group.id()
             )));
         }
-        let answer = group.raft().vote(request).await;
-        answer.map(|answer| encode_vote_answer(&answer)).map_err(|error| rejected(error.to_string()))
+        let response = group.raft().vote(request).await;
+        response.map(|response| encode_vote_response(&response)).map_err(|error| rejected(error.to_string()))
     }
 
     fn confirm(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
-        let ConfirmLeadership(asked) = readable(ConfirmLeadership::decode(body))?;
+        let ConfirmLeadership(requested) = readable(ConfirmLeadership::decode(body))?;
         let votes =
-            asked.iter().map(|&(id, term)| self.router.groups.get(id).is_some_and(|g| g.has_voted_for(from, term)));
+            requested.iter().map(|&(id, term)| self.router.groups.get(id).is_some_and(|g| g.has_voted_for(from, term)));
         Ok(group_messages::encode_bools(votes))
     }
 
@@ -182,10 +182,10 @@ impl Serving {
         let vote = header.vote;
         let arrival = receive(&group, header, pieces).await?;
         let _installing = group.begin_install();
-        let answer = group.raft().install_full_snapshot(vote, received_snapshot(arrival)).await;
-        let answer = answer.map_err(|error| rejected(error.to_string()))?;
+        let response = group.raft().install_full_snapshot(vote, received_snapshot(arrival)).await;
+        let response = response.map_err(|error| rejected(error.to_string()))?;
         self.metrics.snapshots_received.inc();
-        Ok(encode_snapshot_response(&answer.vote))
+        Ok(encode_snapshot_response(&response.vote))
     }
 }
 

@@ -31,7 +31,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Returns whether to continue without commands that are lost and that no other node has. Otherwise the node does
     /// not start.
-    fn does_without_lost_commands(&self) -> bool {
+    fn tolerates_lost_commands(&self) -> bool {
         false
     }
 

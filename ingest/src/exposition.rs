@@ -108,7 +108,7 @@ pub struct Sample<'p> {
     pub start: Option<TimestampMs>,
     pub exemplars: Box<[Exemplar<'p>]>,
     /// Whether the sample belongs to a classic histogram that is also emitted as a native one.
-    beside_native: bool,
+    has_native_twin: bool,
     labels: LabelSource<'p>,
 }
 

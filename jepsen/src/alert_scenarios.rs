@@ -124,6 +124,6 @@ async fn phases(options: &TroubleOptions, trouble: &Trouble, environment: &mut E
     }
 
     drop(load);
-    scene.mend(&trouble.cause).await.context("repairing the trouble")?;
+    scene.repair(&trouble.cause).await.context("repairing the trouble")?;
     observer.sees("after", Wanted::Calm).await
 }

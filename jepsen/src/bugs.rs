@@ -63,7 +63,7 @@ pub async fn applies(bug: &Bug, tree: &Path) -> Result<()> {
 pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
     let copy = work.join("tree");
     copy_tree(tree, &copy).await?;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let mut running: Option<JoinHandle<BugOutcome>> = None;
     for bug in bugs {
         println!("== {}: {}", bug.name, bug.about);
@@ -72,7 +72,7 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
         let built = build(bug, &copy, work).await;
         git(&copy, &["apply", "--reverse", text(&patch)?]).await?;
         if let Some(running) = running.take() {
-            told.push(running.await?);
+            reported.push(running.await?);
         }
         let (bug, work) = (bug.clone(), work.to_owned());
         running = Some(tokio::spawn(async move {
@@ -84,11 +84,11 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
         }));
     }
     if let Some(running) = running {
-        told.push(running.await?);
+        reported.push(running.await?);
     }
-    told.iter().for_each(|hunted| println!("{}\n    in {}", hunted.line, hunted.bug.run.join(" ")));
+    reported.iter().for_each(|hunted| println!("{}\n    in {}", hunted.line, hunted.bug.run.join(" ")));
     let missed: Vec<&str> =
-        told.iter().filter(|hunted| !hunted.caught).map(|hunted| hunted.bug.name.as_str()).collect();
+        reported.iter().filter(|hunted| !hunted.caught).map(|hunted| hunted.bug.name.as_str()).collect();
     ensure!(missed.is_empty(), "not caught: {}", missed.join(", "));
     Ok(())
 }

@@ -79,7 +79,7 @@ async fn accept(listener: TcpListener, receiver: Arc<Receiver>) {
         let Ok((stream, _)) = listener.accept().await else { continue };
         let receiver = Arc::clone(&receiver);
         connections.spawn(async move {
-            let service = service_fn(|request| receiver.answer(request));
+            let service = service_fn(|request| receiver.respond(request));
             drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
         });
         while connections.try_join_next().is_some() {}
@@ -115,7 +115,7 @@ impl Receiver {
     }
 
     /// Handles one notification. Returning an error closes the connection.
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Broken> {
+    async fn respond(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Broken> {
         let key = request.headers().get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or("").to_owned();
         let mut path = request.uri().path().split('/').skip(1).map(str::to_owned);
         let (receiver, node) = (path.next().unwrap_or_default(), path.next().unwrap_or_default());
@@ -134,10 +134,10 @@ impl Receiver {
             ReceiverMode::Well(_) => {
                 note(Kind::Ok);
                 sleep(Duration::from_millis(wait)).await;
-                Ok(answer(StatusCode::OK, None))
+                Ok(build_response(StatusCode::OK, None))
             }
-            ReceiverMode::Fails => Ok(answer(StatusCode::INTERNAL_SERVER_ERROR, None)),
-            ReceiverMode::Busy => Ok(answer(StatusCode::TOO_MANY_REQUESTS, Some("2"))),
+            ReceiverMode::Fails => Ok(build_response(StatusCode::INTERNAL_SERVER_ERROR, None)),
+            ReceiverMode::Busy => Ok(build_response(StatusCode::TOO_MANY_REQUESTS, Some("2"))),
             ReceiverMode::Breaks => {
                 note(Kind::Info);
                 Err(Broken)
@@ -156,7 +156,7 @@ impl Receiver {
 #[error("the receiver closed the connection on purpose")]
 struct Broken;
 
-fn answer(status: StatusCode, retry_after: Option<&str>) -> Response<Full<Bytes>> {
+fn build_response(status: StatusCode, retry_after: Option<&str>) -> Response<Full<Bytes>> {
     let mut response = Response::builder().status(status);
     if let Some(seconds) = retry_after {
         response = response.header("retry-after", seconds);

@@ -426,7 +426,7 @@ impl Run<'_> {
                 let rng = self.rng(10 + client);
                 workers.spawn(workload::swap_until_stopped(client, REGISTER_RATE, rng, shared.clone()));
             }
-            workers.spawn(workload::ask_until_stopped(CLAIM_RATE, shared.clone()));
+            workers.spawn(workload::query_until_stopped(CLAIM_RATE, shared.clone()));
         }
         workers
     }

@@ -56,7 +56,7 @@ async fn accept(listener: TcpListener, target: Arc<Target>) {
         let target = Arc::clone(&target);
         connections.spawn(async move {
             let service = service_fn(|request| {
-                let response = target.answer(&request);
+                let response = target.respond(&request);
                 async move { Ok::<_, Infallible>(response) }
             });
             drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
@@ -66,7 +66,7 @@ async fn accept(listener: TcpListener, target: Arc<Target>) {
 }
 
 impl Target {
-    fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let query = request.uri().query().unwrap_or_default();
         let node = query.split('&').find_map(|pair| pair.strip_prefix("node=")).unwrap_or("?");
         let action = Action::Scrape(Scrape { target: self.name.clone() });

@@ -12,7 +12,7 @@ mod registers;
 mod writers;
 
 pub use alerts::{Source, fire_until_stopped, rules};
-pub use claims::ask_until_stopped;
+pub use claims::query_until_stopped;
 pub use contacts::note_lost_contacts;
 pub use health::read_status_until_stopped;
 pub use pending::{pending_rules, watch_pending_until_stopped};

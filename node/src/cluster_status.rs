@@ -23,7 +23,7 @@ use crate::peers::membership;
 /// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of peers that are queried concurrently for their reports.
-const ASKED_AT_ONCE: usize = 64;
+const CONCURRENT_REQUESTS_MAX: usize = 64;
 
 struct ConfigRequest;
 empty_message!(ConfigRequest);
@@ -63,15 +63,18 @@ impl Node {
     }
 
     /// Plans the restart of these partitions, or of all lost partitions if none are given.
-    pub async fn plan_restarts(&self, mut asked: BTreeSet<PartitionId>) -> Result<Vec<PartitionRestart>, RestartError> {
-        if asked.is_empty() {
+    pub async fn plan_restarts(
+        &self,
+        mut requested: BTreeSet<PartitionId>,
+    ) -> Result<Vec<PartitionRestart>, RestartError> {
+        if requested.is_empty() {
             // The status is built from the local metadata, which may not have the removals yet.
             self.meta().read_topology().await?;
             let status = self.cluster_status().await;
             let lost = status.partitions.iter().filter(|partition| partition.state == PartitionState::Lost);
-            asked.extend(lost.map(|partition| PartitionId(partition.partition)));
+            requested.extend(lost.map(|partition| PartitionId(partition.partition)));
         }
-        self.cluster.plan_restarts(&Vec::from_iter(asked)).await
+        self.cluster.plan_restarts(&Vec::from_iter(requested)).await
     }
 
     /// Commits planned restarts. After a failure, the earlier ones stay committed.
@@ -113,12 +116,12 @@ impl Node {
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
         let alive = self.local.locator.liveness.filter_alive(others);
-        let asked: Vec<_> = alive
+        let requests: Vec<_> = alive
             .into_iter()
             .map(|node| async move {
                 Some((node, client::call(&**peers, node, &ConfigRequest, CONFIG_TIMEOUT).await.ok()?))
             })
             .collect();
-        stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await
+        stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS_MAX).filter_map(std::future::ready).collect().await
     }
 }

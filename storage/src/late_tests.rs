@@ -149,8 +149,8 @@ async fn a_block_that_is_being_sealed_still_detects_duplicates() {
 
 /// Returns the samples of a series in the first block.
 async fn read(node: &TestNode, name: &str) -> SampleColumns {
-    let asked = request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, BLOCK_MS - 1));
-    let batch = node.reader().select(&asked).await.unwrap().next_batch().await.unwrap().unwrap();
+    let requested = request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, BLOCK_MS - 1));
+    let batch = node.reader().select(&requested).await.unwrap().next_batch().await.unwrap().unwrap();
     let mut scratch = SampleColumns::default();
     let samples = batch.samples(0, &mut scratch).unwrap();
     SampleColumns {

@@ -41,7 +41,7 @@ use crate::chunk::files::ChunkFileList;
 use crate::copy_budget::CopyBudget;
 use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
-use crate::record::{Command, encode_delete_answer, encode_malformed_answer, encode_reference_time, may_scan_head};
+use crate::record::{Command, encode_delete_response, encode_malformed_response, encode_reference_time, may_scan_head};
 
 pub use export::Export;
 pub use import::Import;
@@ -240,7 +240,7 @@ impl Partition {
                     "Raft log entry skipped, this release cannot read it. Run the same release on all nodes"
                 );
                 self.metrics.counters().malformed_commands.inc();
-                return (encode_malformed_answer(), None);
+                return (encode_malformed_response(), None);
             }
         };
         let mut state = self.state.write();
@@ -263,7 +263,7 @@ impl Partition {
                 watched = Some(record.tenant.clone());
             }
         }
-        let answer = self.apply_decoded(command, &mut state, others_bytes);
+        let response = self.apply_decoded(command, &mut state, others_bytes);
         let behind = watched.and_then(|tenant| {
             let numbers = state.head_numbers(&tenant);
             let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
@@ -276,7 +276,7 @@ impl Partition {
         self.charged_bytes.store(others_bytes + state.head(&tenant).map_or(0, Head::charged_bytes), Ordering::Relaxed);
         let flushed = state.flush_if_due(&*self.files);
         self.record_flush(&state, &flushed);
-        (answer, behind)
+        (response, behind)
     }
 
     /// Returns whether the commands can be applied immediately, without scanning a whole head or waiting for a reader.
@@ -290,17 +290,17 @@ impl Partition {
             Command::Append(record) => {
                 let (head, mut shared) = state.head_for_append(&record.tenant);
                 let late_from_ms = head.late_from_ms(&record);
-                let (mut answer, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
+                let (mut response, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
                     self.growth.lock().add(&record.tenant, series, bytes);
                 });
-                if let Some(from_ms) = late_from_ms.filter(|_| !answer.rejected.is_empty()) {
-                    state.append_late(&record, from_ms, &mut answer, &mut counts);
+                if let Some(from_ms) = late_from_ms.filter(|_| !response.rejected.is_empty()) {
+                    state.append_late(&record, from_ms, &mut response, &mut counts);
                 }
-                self.metrics.count_append(&answer, &counts);
+                self.metrics.count_append(&response, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());
                 }
-                answer.encode()
+                response.encode()
             }
             Command::SealFloor { tenant, until_ms } => {
                 if let Some((head, _)) = state.head_mut(&tenant) {
@@ -320,7 +320,7 @@ impl Partition {
                 self.change_log.note(&command.tenant, command.range);
                 let (touched, removed) = state.delete(&command);
                 self.metrics.counters().series_removed.inc_by(removed);
-                encode_delete_answer(touched)
+                encode_delete_response(touched)
             }
             Command::FreezeLate { tenant, generation } => {
                 if let Some(heads) = state.late.get_mut(&tenant) {

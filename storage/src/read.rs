@@ -68,10 +68,10 @@ pub struct Estimate {
     pub bytes: u64,
 }
 
-/// Returns how many of `count` items that are evenly spread over `span` fall into `asked`, rounded up.
-pub(crate) fn share_within(asked: TimeRange, span: TimeRange, count: u64) -> u64 {
+/// Returns how many of `count` items that are evenly spread over `span` fall into `requested`, rounded up.
+pub(crate) fn share_within(requested: TimeRange, span: TimeRange, count: u64) -> u64 {
     let width = |from: i64, to: i64| (i128::from(to) - i128::from(from) + 1).max(0) as u128;
-    let inside = width(asked.start_ms.max(span.start_ms), asked.end_ms.min(span.end_ms));
+    let inside = width(requested.start_ms.max(span.start_ms), requested.end_ms.min(span.end_ms));
     let whole = width(span.start_ms, span.end_ms).max(1);
     (u128::from(count) * inside).div_ceil(whole) as u64
 }

@@ -17,12 +17,12 @@ pub use control::{
     DeleteCommand, MATCHERS_MAX, TooManyMatchers, close_head, delete_and_remove_series, delete_series, drop_covered,
     drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
-pub use response::{AppendResponse, RejectedSample, decode_delete_answer, decode_reference_time};
+pub use response::{AppendResponse, RejectedSample, decode_delete_response, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
 
 pub use crate::start_timestamps::StartTimestampMode;
 
-pub(crate) use response::{encode_delete_answer, encode_malformed_answer, encode_reference_time};
+pub(crate) use response::{encode_delete_response, encode_malformed_response, encode_reference_time};
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed};
 use pharos_model::{RecordKind, TenantId, TimestampMs};

@@ -244,8 +244,8 @@ impl TestNode {
     }
 
     fn append_one(&self, push: impl FnOnce(&mut AppendRecordBuilder)) {
-        let answer = self.apply_one(push);
-        assert!(answer.rejected.is_empty(), "{answer:?}");
+        let response = self.apply_one(push);
+        assert!(response.rejected.is_empty(), "{response:?}");
     }
 
     fn apply_one(&self, push: impl FnOnce(&mut AppendRecordBuilder)) -> AppendResponse {

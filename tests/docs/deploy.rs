@@ -79,8 +79,8 @@ fn run(program: &str, arguments: &[&str]) {
         return;
     }
     let output = Command::new(program).args(arguments).current_dir(root()).output().unwrap();
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    assert!(output.status.success(), "{program} {arguments:?}\n{said}");
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    assert!(output.status.success(), "{program} {arguments:?}\n{printed}");
 }
 
 #[test]

@@ -13,8 +13,8 @@ fn texts_that_are_explained_are_in_the_code() {
     assert!(texts.len() > 20, "{texts:?}");
     for text in texts {
         for part in text.split('…').map(str::trim).filter(|part| part.len() > 2) {
-            let is_said = code.iter().any(|file| file.contains(part));
-            assert!(is_said, "docs/manual/{PAGE}: the program no longer says `{part}`");
+            let is_in_code = code.iter().any(|file| file.contains(part));
+            assert!(is_in_code, "docs/manual/{PAGE}: the program no longer says `{part}`");
         }
     }
 }

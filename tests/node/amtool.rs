@@ -70,11 +70,11 @@ fn routes_are_shown_and_tested_as_amtool_does() {
 
 /// Runs a command with only the user's configuration file, which disables the version check so that no extra request is
 /// sent.
-async fn ask(server: &TestServer, name: &'static str, arguments: &[&str]) -> Output {
-    ask_with(server, name, arguments, "version-check: false\n").await
+async fn run_tool(server: &TestServer, name: &'static str, arguments: &[&str]) -> Output {
+    run_with(server, name, arguments, "version-check: false\n").await
 }
 
-async fn ask_with(server: &TestServer, name: &'static str, arguments: &[&str], settings: &str) -> Output {
+async fn run_with(server: &TestServer, name: &'static str, arguments: &[&str], settings: &str) -> Output {
     let home = tempfile::tempdir().unwrap();
     let folder = home.path().join(".config/amtool");
     std::fs::create_dir_all(&folder).unwrap();
@@ -85,16 +85,16 @@ async fn ask_with(server: &TestServer, name: &'static str, arguments: &[&str], s
     tokio::task::spawn_blocking(run).await.unwrap()
 }
 
-fn json_answer(status: u16, body: impl Into<Bytes>) -> Response<Body> {
+fn json_response(status: u16, body: impl Into<Bytes>) -> Response<Body> {
     respond(status, "application/json", body)
 }
 
 /// Serves responses recorded from Alertmanager 0.25.
 fn recorded(parts: &Parts) -> Response<Body> {
     match parts.uri.path() {
-        "/api/v2/alerts" => json_answer(200, include_str!("amtool/alerts.json")),
-        "/api/v2/silences" => json_answer(200, include_str!("amtool/silences.json")),
-        "/api/v2/status" => json_answer(200, include_str!("amtool/status.json")),
+        "/api/v2/alerts" => json_response(200, include_str!("amtool/alerts.json")),
+        "/api/v2/silences" => json_response(200, include_str!("amtool/silences.json")),
+        "/api/v2/status" => json_response(200, include_str!("amtool/status.json")),
         _ => respond(404, "text/plain", ""),
     }
 }
@@ -108,7 +108,7 @@ async fn everything_is_printed_as_amtool_does() {
     for command in ["alert", "silence", "cluster", "config"] {
         for format in ["simple", "extended", "json"] {
             let Ok(expected) = std::fs::read_to_string(printed.join(format!("{command}.{format}"))) else { continue };
-            let output = ask(&server, "amtool", &[command, "-o", format]).await;
+            let output = run_tool(&server, "amtool", &[command, "-o", format]).await;
             assert_eq!(text(&output.stdout), expected, "{command} -o {format}: {}", text(&output.stderr));
             assert_eq!(output.status.code(), Some(0));
             compared += 1;
@@ -116,11 +116,11 @@ async fn everything_is_printed_as_amtool_does() {
     }
     // `config -o extended` is not compared, because amtool prints memory addresses there.
     assert_eq!(compared, 11);
-    let output = ask(&server, "amtool", &["config", "-o", "extended"]).await;
+    let output = run_tool(&server, "amtool", &["config", "-o", "extended"]).await;
     assert!(text(&output.stdout).ends_with("\nbuildDate 20230409-09:50:43\nuptime 2026-12-24T00:04:32.293Z\n"));
-    let output = ask(&server, "pharos", &["silence", "query", "-q", "--created-by=bob"]).await;
+    let output = run_tool(&server, "pharos", &["silence", "query", "-q", "--created-by=bob"]).await;
     assert_eq!(text(&output.stdout), "d11ef61b-cd20-448b-820d-87c4d6ef7b94\n");
-    let output = ask(&server, "amtool", &["config", "routes"]).await;
+    let output = run_tool(&server, "amtool", &["config", "routes"]).await;
     assert_eq!(text(&output.stdout), "Routing tree:\n.\n└── default-route  receiver: web\n\n");
 }
 
@@ -128,26 +128,26 @@ async fn everything_is_printed_as_amtool_does() {
 async fn a_server_of_another_release_is_warned_of() {
     let server = TestServer::start(recorded).await;
     let warning = "Warning: amtool version (0.34.0) and alertmanager version (0.25.0) are different.\n";
-    let output = ask_with(&server, "amtool", &["alert"], "").await;
+    let output = run_with(&server, "amtool", &["alert"], "").await;
     assert_eq!((text(&output.stderr).as_str(), output.status.code()), (warning, Some(0)));
-    let output = ask_with(&server, "amtool", &["--version-check", "silence"], "version-check: false\n").await;
+    let output = run_with(&server, "amtool", &["--version-check", "silence"], "version-check: false\n").await;
     assert_eq!(text(&output.stderr), warning);
-    let output = ask_with(&server, "amtool", &["--no-version-check", "alert"], "").await;
+    let output = run_with(&server, "amtool", &["--no-version-check", "alert"], "").await;
     assert_eq!(text(&output.stderr), "");
     // A server that does not report its version is queried anyway.
     let silent = TestServer::start(|parts| match parts.uri.path() {
-        "/api/v2/alerts" => json_answer(200, "[]"),
+        "/api/v2/alerts" => json_response(200, "[]"),
         _ => respond(500, "text/plain", ""),
     })
     .await;
-    let output = ask_with(&silent, "amtool", &["alert"], "").await;
+    let output = run_with(&silent, "amtool", &["alert"], "").await;
     assert_eq!((text(&output.stderr).as_str(), output.status.code()), ("", Some(0)));
 }
 
 #[tokio::test]
 async fn times_are_shown_in_the_requested_format() {
     let server = TestServer::start(recorded).await;
-    let output = ask(&server, "amtool", &["alert", "--date.format=Jan _2, 15:04 -07:00"]).await;
+    let output = run_tool(&server, "amtool", &["alert", "--date.format=Jan _2, 15:04 -07:00"]).await;
     let expected = "Alertname  Starts At             Summary           State       \n\
                     Überlast   Dec 23, 00:00 +01:00                    suppressed  \n\
                     DiskFull   Dec 24, 00:30 +00:00  full <5%> & slow  active      \n";
@@ -179,7 +179,7 @@ fn templates_are_tried() {
 #[tokio::test]
 async fn the_first_word_may_be_the_alerts_name() {
     let server = TestServer::start(recorded).await;
-    ask(&server, "amtool", &["alert", "DiskFull", "instance=~db.*", "-s"]).await;
+    run_tool(&server, "amtool", &["alert", "DiskFull", "instance=~db.*", "-s"]).await;
     let requests = server.requests();
     let query = "inhibited=false&silenced=true&active=false&unprocessed=false&filter=alertname%3D%22DiskFull%22&filter=instance%3D%7Edb.*";
     assert_eq!(requests[0].uri.query(), Some(query));
@@ -194,24 +194,28 @@ async fn silences_are_added_and_imported() {
         let silence: Value = serde_json::from_slice(body).unwrap();
         let is_known = silence.get("id").is_none();
         seen.lock().unwrap().push(silence);
-        if is_known { json_answer(200, r#"{"silenceID":"new"}"#) } else { json_answer(404, r#""silence not found""#) }
+        if is_known {
+            json_response(200, r#"{"silenceID":"new"}"#)
+        } else {
+            json_response(404, r#""silence not found""#)
+        }
     })
     .await;
     let add =
         ["silence", "add", "-c", "new disks", "--start=2026-12-24T00:00:00Z", "-d", "1d", "DiskFull", "team!~a|b"];
-    let output = ask(&server, "amtool", &add).await;
+    let output = run_tool(&server, "amtool", &add).await;
     assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("new\n", Some(0)), "{}", text(&output.stderr));
     let expected = json!({"comment": "new disks", "createdBy": "ann", "startsAt": "2026-12-24T00:00:00.000Z",
         "endsAt": "2026-12-25T00:00:00.000Z", "matchers": [
             {"isEqual": true, "isRegex": false, "name": "alertname", "value": "DiskFull"},
             {"isEqual": false, "isRegex": true, "name": "team", "value": "a|b"}]});
     assert_eq!(std::mem::take(&mut *posted.lock().unwrap()), [expected]);
-    assert_eq!(ask(&server, "amtool", &["silence", "add", "DiskFull"]).await.status.code(), Some(1));
+    assert_eq!(run_tool(&server, "amtool", &["silence", "add", "DiskFull"]).await.status.code(), Some(1));
     assert_eq!(*posted.lock().unwrap(), [Value::Null; 0]);
 
     // Silences from another Alertmanager are created as new ones.
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/node/amtool/silences.json");
-    let output = ask(&server, "amtool", &["silence", "import", "-w", "1", file.to_str().unwrap()]).await;
+    let output = run_tool(&server, "amtool", &["silence", "import", "-w", "1", file.to_str().unwrap()]).await;
     assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("new\nnew\nnew\n", Some(0)));
     let posted = posted.lock().unwrap();
     assert_eq!(
@@ -223,11 +227,11 @@ async fn silences_are_added_and_imported() {
 
 #[tokio::test]
 async fn a_rejection_prints_the_reason_and_exits_with_1() {
-    let server = TestServer::start(|_| json_answer(400, r#""silence invalid: no""#)).await;
-    let output = ask(&server, "amtool", &["silence", "expire", "a/b"]).await;
+    let server = TestServer::start(|_| json_response(400, r#""silence invalid: no""#)).await;
+    let output = run_tool(&server, "amtool", &["silence", "expire", "a/b"]).await;
     let url = server.url("/api/v2/silence/a%2Fb");
     let error = format!("amtool: error: DELETE {url}: 400 Bad Request: silence invalid: no\n");
     assert_eq!((text(&output.stderr), output.status.code()), (error, Some(1)));
-    let output = ask(&server, "pharos", &["alert", "--no-such-flag"]).await;
+    let output = run_tool(&server, "pharos", &["alert", "--no-such-flag"]).await;
     assert_eq!(output.status.code(), Some(2));
 }

@@ -127,8 +127,8 @@ fn a_snapshot_is_a_folder_with_the_data() {
     assert_eq!(node.write(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]).0, 204);
     let (status, body) = node.post("/api/v1/admin/tsdb/snapshot", &[], b"");
     assert_eq!(status, 200, "{body}");
-    let answer: Value = serde_json::from_str(&body).unwrap();
-    let name = answer["data"]["name"].as_str().unwrap();
+    let response: Value = serde_json::from_str(&body).unwrap();
+    let name = response["data"]["name"].as_str().unwrap();
     let folder = node.folder.join("data/snapshots").join(name);
     let files = walk(&folder);
     assert!(files.iter().any(|file| file.ends_with(".parquet")), "{files:?}");
@@ -162,16 +162,16 @@ fn everything_can_be_federated_and_deleted() {
 #[test]
 fn cors_headers_are_sent_only_to_allowed_origins() {
     let node = Node::start(NO_SCRAPES, &["--web.cors.origin=https?://(good|fine)"]);
-    let ask = |method: &str, origin| {
+    let query = |method: &str, origin| {
         let line = format!("{method} /api/v1/query?query=1 HTTP/1.1");
         exchange(&line, &node.address, &[("origin", origin)], b"").unwrap()
     };
-    let (head, body) = ask("OPTIONS", "https://good");
+    let (head, body) = query("OPTIONS", "https://good");
     assert!(head.starts_with("http/1.1 204") && body.is_empty(), "{head}");
     assert!(head.contains("access-control-allow-origin: https://good") && head.contains("vary: origin"), "{head}");
-    let (head, _) = ask("GET", "https://good");
+    let (head, _) = query("GET", "https://good");
     assert!(head.starts_with("http/1.1 200") && head.contains("access-control-allow-origin: https://good"), "{head}");
-    assert!(!ask("GET", "https://good.evil").0.contains("access-control-allow-origin"));
+    assert!(!query("GET", "https://good.evil").0.contains("access-control-allow-origin"));
 }
 
 #[test]
@@ -223,8 +223,8 @@ fn explain_shows_the_plan_with_reckoned_and_measured_figures() {
     }
     assert_eq!(plan["estimated"]["series"], 2, "{plan}");
     assert_eq!(plan["measured"]["series"], plan["measured"]["nodes"][0]["series"], "{plan}");
-    let (reckoned, measured) = (plan["estimated"]["samples"].as_u64(), plan["measured"]["samples"].as_u64());
-    assert!(measured.unwrap() > 100 && reckoned.unwrap() >= measured.unwrap(), "{plan}");
+    let (estimated, measured) = (plan["estimated"]["samples"].as_u64(), plan["measured"]["samples"].as_u64());
+    assert!(measured.unwrap() > 100 && estimated.unwrap() >= measured.unwrap(), "{plan}");
     assert!(plan["measured"]["seconds"].as_f64().unwrap() > 0.0, "{plan}");
     let (status, body) = node.get("/api/v1/explain?query=sum(");
     assert!(status == 400 && body.contains("bad_data"), "{body}");

@@ -120,9 +120,9 @@ fn invalid_headers_are_rejected_without_reading_the_body() {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(head.as_bytes()).unwrap();
-        let mut answer = [0; 12];
-        stream.read_exact(&mut answer).unwrap();
-        assert_eq!(String::from_utf8_lossy(&answer), format!("HTTP/1.1 {status}"));
+        let mut response = [0; 12];
+        stream.read_exact(&mut response).unwrap();
+        assert_eq!(String::from_utf8_lossy(&response), format!("HTTP/1.1 {status}"));
     }
     unharmed(&node);
 }
@@ -136,9 +136,9 @@ fn a_body_that_does_not_come_is_given_up() {
         let head =
             format!("POST /api/v1/{path} HTTP/1.1\r\nhost: x\r\ncontent-type: {media}\r\ncontent-length: 5\r\n\r\nab");
         stream.write_all(head.as_bytes()).unwrap();
-        let mut answer = [0; 12];
-        stream.read_exact(&mut answer).unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 503", "{path}");
+        let mut response = [0; 12];
+        stream.read_exact(&mut response).unwrap();
+        assert_eq!(&response, b"HTTP/1.1 503", "{path}");
     }
 }
 
@@ -301,21 +301,21 @@ fn clients_that_begin_no_request_lose_their_connection() {
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     // Clients stall after sending nothing, the first bytes of an HTTP/2 preface or of a request, or a complete HTTP/2
     // preface.
-    for said in [&b""[..], b"P", b"GET / HTT", preface_and_settings] {
+    for printed in [&b""[..], b"P", b"GET / HTT", preface_and_settings] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        stream.write_all(said).unwrap();
-        let mut answer = Vec::new();
+        stream.write_all(printed).unwrap();
+        let mut response = Vec::new();
         let mut buffer = [0; 1024];
         // Read until the connection closes or a GOAWAY frame announces that.
         loop {
             match stream.read(&mut buffer) {
                 Ok(0) => break,
-                Ok(read) => answer.extend_from_slice(&buffer[..read]),
+                Ok(read) => response.extend_from_slice(&buffer[..read]),
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => break,
-                Err(error) => panic!("{said:?}: {error}"),
+                Err(error) => panic!("{printed:?}: {error}"),
             }
-            if said.len() == preface_and_settings.len() && frames(&answer).contains(&GOAWAY) {
+            if printed.len() == preface_and_settings.len() && frames(&response).contains(&GOAWAY) {
                 break;
             }
         }

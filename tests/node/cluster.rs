@@ -238,7 +238,7 @@ fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
 }
 
 /// Asserts that a sample can be written and queried through a node, which may be shutting down.
-fn answers(node: &Node, value: f64) {
+fn assert_serves(node: &Node, value: f64) {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     let (status, body) = node.write(&[(&[("__name__", "m")], &[(now_ms, value)])]);
     assert!(status == 204 || status == 200, "{status} {body}");
@@ -249,10 +249,10 @@ fn answers(node: &Node, value: f64) {
 fn a_node_reports_not_ready_and_keeps_serving_during_the_shutdown_delay() {
     // With this delay only a second signal stops the node, so the test does not depend on the machine's speed.
     let mut node = Node::start(NO_SCRAPES, &["--web.shutdown-delay=1h"]);
-    answers(&node, 1.0);
+    assert_serves(&node, 1.0);
     node.signal("TERM");
     eventually("the node is not ready any more", || node.get("/-/ready").0 == 503);
-    answers(&node, 2.0);
+    assert_serves(&node, 2.0);
     assert_eq!((node.get("/-/ready").0, node.get("/-/healthy").0), (503, 200));
     assert_eq!(node.terminate(), 0, "a second signal ends it at once");
 }
@@ -271,8 +271,8 @@ fn a_node_transfers_its_leadership_while_it_serves_during_the_shutdown_delay() {
             partition["state"] == "ok" && partition["leader"].is_string() && partition["leader"] != id.as_str()
         })
     });
-    answers(&several.nodes[2].1, 1.0);
+    assert_serves(&several.nodes[2].1, 1.0);
     assert_eq!(several.nodes[2].1.get("/-/ready").0, 503);
     assert_eq!(several.nodes[2].1.terminate(), 0);
-    answers(&several.nodes[0].1, 2.0);
+    assert_serves(&several.nodes[0].1, 2.0);
 }

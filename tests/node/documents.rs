@@ -19,10 +19,10 @@ fn put(node: &Node, expected: u64, text: &str) -> Result<u64, (u16, String)> {
     // This is the content type that curl sends by default.
     let headers = [("content-type", "application/x-www-form-urlencoded")];
     let (status, body) = send(&line, &node.address, &headers, text.as_bytes()).unwrap();
-    let answer: Value = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}"));
+    let response: Value = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}"));
     match status {
-        200 => Ok(answer["data"]["version"].as_u64().unwrap()),
-        _ => Err((status, answer["error"].as_str().unwrap_or_default().to_owned())),
+        200 => Ok(response["data"]["version"].as_u64().unwrap()),
+        _ => Err((status, response["error"].as_str().unwrap_or_default().to_owned())),
     }
 }
 

@@ -34,7 +34,7 @@ fn path(query: &str, start: i64, more: &str) -> String {
 fn the_response_names_the_resolution_that_was_read() {
     let (node, start, _store) = node_with_copies(&[]);
     let (exact, near) = ("rate(m_total[10m10s])", "rate(m_total[32m])");
-    for (query, asked, read) in [
+    for (query, requested, read) in [
         (exact, "", Some("5m")),
         ("max_over_time(m_total[10m])", "", Some("5m")),
         (exact, "resolution=raw", None),
@@ -43,18 +43,18 @@ fn the_response_names_the_resolution_that_was_read() {
         (near, "resolution=1h", Some("1h")),
         (near, "max_source_resolution=5m", Some("5m")),
     ] {
-        let data = node.data(&path(query, start, asked));
-        assert_eq!(data.get("resolution").and_then(Value::as_str), read, "{query} with {asked}");
+        let data = node.data(&path(query, start, requested));
+        assert_eq!(data.get("resolution").and_then(Value::as_str), read, "{query} with {requested}");
     }
-    let result = |asked| node.data(&path(exact, start, asked))["result"].take();
+    let result = |requested| node.data(&path(exact, start, requested))["result"].take();
     assert_eq!(result("resolution=auto"), result("resolution=raw"));
-    let (status, answer) = node.get(&path(near, start, "resolution=fine"));
-    assert!(status == 400 && answer.contains("must be raw, auto, step, 5m or 1h"), "{answer}");
+    let (status, response) = node.get(&path(near, start, "resolution=fine"));
+    assert!(status == 400 && response.contains("must be raw, auto, step, 5m or 1h"), "{response}");
 }
 
 #[test]
 fn a_query_that_reads_too_much_from_the_store_fails_with_advice() {
     let (node, start, _store) = node_with_copies(&["--query.max-store-bytes=10B"]);
-    let (status, answer) = node.get(&path("rate(m_total[30m])", start, ""));
-    assert!(status == 422 && answer.contains("--query.max-store-bytes"), "{status}: {answer}");
+    let (status, response) = node.get(&path("rate(m_total[30m])", start, ""));
+    assert!(status == 422 && response.contains("--query.max-store-bytes"), "{status}: {response}");
 }

@@ -49,9 +49,9 @@ fn range_queries_take_float_seconds_by_post_and_get() {
     assert_eq!(status, 200, "{posted}");
     let (status, got) = node.get(&format!("/api/v1/query_range?query=up&start={start}&end={end}&step=7.5"));
     assert_eq!((status, json(&got)), (200, json(&posted)));
-    let answer = json(&posted);
-    assert_eq!(answer["data"]["resultType"], "matrix");
-    assert_eq!(answer["data"]["result"].as_array().unwrap().len(), 2);
+    let response = json(&posted);
+    assert_eq!(response["data"]["resultType"], "matrix");
+    assert_eq!(response["data"]["result"].as_array().unwrap().len(), 2);
 }
 
 #[test]

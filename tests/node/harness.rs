@@ -199,9 +199,9 @@ impl Node {
     pub fn data(&self, path: &str) -> Value {
         let (status, body) = self.get(path);
         assert_eq!(status, 200, "{path}: {body}");
-        let mut answer: Value = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}"));
-        assert_eq!(answer["status"], "success", "{body}");
-        answer["data"].take()
+        let mut response: Value = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}"));
+        assert_eq!(response["status"], "success", "{body}");
+        response["data"].take()
     }
 
     /// Returns `data.result` of an instant query.
@@ -356,11 +356,11 @@ pub fn exchange(line: &str, address: &str, headers: &[(&str, &str)], body: &[u8]
     stream.write_all(format!("{head}\r\n").as_bytes()).ok()?;
     // The node may respond and close the connection before it has read a body that it rejects.
     let _ = stream.write_all(body);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    let at = answer.windows(4).position(|window| window == b"\r\n\r\n")?;
-    let head = String::from_utf8_lossy(&answer[..at]).to_ascii_lowercase();
-    let body = &answer[at + 4..];
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    let at = response.windows(4).position(|window| window == b"\r\n\r\n")?;
+    let head = String::from_utf8_lossy(&response[..at]).to_ascii_lowercase();
+    let body = &response[at + 4..];
     let body = if head.contains("transfer-encoding: chunked") { unchunk(body) } else { body.to_vec() };
     Some((head, body))
 }

@@ -218,7 +218,7 @@ fn a_failed_import_reports_its_reason() {
     assert!(partly.status.code() == Some(1) && text(&partly).contains("it is damaged"), "{}", text(&partly));
     assert_eq!(counts(&node).len(), 1);
     for body in [&b""[..], b"\x05\0\0\0hello", &[0; 100]] {
-        let (status, answer) = node.post("/api/v1/import", &[], body);
-        assert!(status == 422, "{status} {answer}");
+        let (status, response) = node.post("/api/v1/import", &[], body);
+        assert!(status == 422, "{status} {response}");
     }
 }

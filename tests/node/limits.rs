@@ -18,8 +18,8 @@ fn with_series(count: usize, arguments: &[&str]) -> Node {
 }
 
 fn error_of(body: &str) -> (String, String) {
-    let answer: Value = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {body}"));
-    let text = |name: &str| answer[name].as_str().unwrap_or_default().to_owned();
+    let response: Value = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {body}"));
+    let text = |name: &str| response[name].as_str().unwrap_or_default().to_owned();
     (text("errorType"), text("error"))
 }
 

@@ -129,19 +129,19 @@ impl Cluster {
         eventually("a node is ready", || node.get("/-/ready").0 == 200);
     }
 
-    fn wait_at_rest(&self, asked: &Node, replicas: usize) {
-        wait_at_rest(asked, replicas);
+    fn wait_at_rest(&self, queried: &Node, replicas: usize) {
+        wait_at_rest(queried, replicas);
     }
 }
 
 /// Waits until each partition has `replicas` replicas, and no move or leadership transfer is in progress or pending.
-fn wait_at_rest(asked: &Node, replicas: usize) {
-    wait_for_partitions(asked, PARTITIONS, replicas);
+fn wait_at_rest(queried: &Node, replicas: usize) {
+    wait_for_partitions(queried, PARTITIONS, replicas);
 }
 
-fn wait_for_partitions(asked: &Node, count: usize, replicas: usize) {
+fn wait_for_partitions(queried: &Node, count: usize, replicas: usize) {
     eventually("all partitions are at rest", || {
-        let status = asked.data("/api/v1/status/cluster");
+        let status = queried.data("/api/v1/status/cluster");
         let partitions = status["partitions"].as_array().unwrap();
         let rests = |partition: &Value| {
             partition["state"] == "ok"
@@ -189,10 +189,10 @@ fn any_node_accepts_writes_and_serves_all_partitions() {
     for (at, node) in cluster.nodes.iter().enumerate() {
         let metric = format!("m{at}");
         write(node, &metric, now_ms());
-        for asked in &cluster.nodes {
-            assert_eq!(sum(asked, &metric), ALL, "what was answered is seen everywhere, at once");
-            assert_eq!(asked.data("/api/v1/label/instance/values").as_array().unwrap().len(), 12);
-            assert_eq!(asked.data(&format!("/api/v1/series?match%5B%5D={metric}")).as_array().unwrap().len(), 12);
+        for queried in &cluster.nodes {
+            assert_eq!(sum(queried, &metric), ALL, "what was answered is seen everywhere, at once");
+            assert_eq!(queried.data("/api/v1/label/instance/values").as_array().unwrap().len(), 12);
+            assert_eq!(queried.data(&format!("/api/v1/series?match%5B%5D={metric}")).as_array().unwrap().len(), 12);
         }
     }
     let tsdb = |node: &Node| node.data("/api/v1/status/tsdb")["headStats"]["numSeries"].clone();
@@ -343,19 +343,19 @@ fn nodes_hear_each_other_in_gossip_sealed_by_one_secret() {
         vec![format!("--cluster.gossip-secret-file={}", files[at].display()), "--web.enable-lifecycle".to_owned()]
     };
     let mut cluster = Cluster::with(own, 3, NO_SCRAPES, besides);
-    // Returns the status that the node `asked` reports for the node with index `of`.
+    // Returns the status that the node `queried` reports for the node with index `of`.
     let peers = cluster.peers.clone();
-    let said = |asked: &Node, of: usize| {
-        let status = asked.data("/api/v1/status/cluster");
+    let reported = |queried: &Node, of: usize| {
+        let status = queried.data("/api/v1/status/cluster");
         let nodes = status["nodes"].as_array().unwrap().clone();
         let address = format!("127.0.0.1:{}", peers[of]);
         nodes.into_iter().find(|node| node["peer"] == address.as_str()).unwrap()
     };
-    let hears = |asked: &Node, of: usize| said(asked, of)["gossip"]["alive"] == true;
+    let hears = |queried: &Node, of: usize| reported(queried, of)["gossip"]["alive"] == true;
     eventually("who has the secret is heard", || hears(&cluster.nodes[0], 1) && hears(&cluster.nodes[1], 0));
-    let refused = || said(&cluster.nodes[0], 2)["gossip"]["refused"].as_str().unwrap_or_default().to_owned();
+    let refused = || reported(&cluster.nodes[0], 2)["gossip"]["refused"].as_str().unwrap_or_default().to_owned();
     eventually("who has another one is refused", || refused().contains("--cluster.gossip-secret-file"));
-    eventually("it is alive all the same", || said(&cluster.nodes[0], 2)["alive"] == true);
+    eventually("it is alive all the same", || reported(&cluster.nodes[0], 2)["alive"] == true);
     assert!(!hears(&cluster.nodes[0], 2));
     assert!(cluster.nodes[0].get("/metrics").1.contains("pharos_gossip_refused_total{reason=\"other_secret\"}"));
 
@@ -366,24 +366,23 @@ fn nodes_hear_each_other_in_gossip_sealed_by_one_secret() {
     assert_eq!(cluster.nodes[2].post("/-/reload", &[], b"").0, 200);
     write(&cluster.nodes[0], "m", now_ms());
     eventually("all hear all, and how busy they are", || {
-        cluster
-            .nodes
-            .iter()
-            .all(|asked| (0..3).all(|of| hears(asked, of) && said(asked, of)["gossip"]["load"]["series"] == 12))
+        cluster.nodes.iter().all(|queried| {
+            (0..3).all(|of| hears(queried, of) && reported(queried, of)["gossip"]["load"]["series"] == 12)
+        })
     });
 
     cluster.nodes[2].kill();
     eventually("its silence is heard, and not that of the others", || {
         !hears(&cluster.nodes[0], 2) && !hears(&cluster.nodes[1], 2) && hears(&cluster.nodes[0], 1)
     });
-    assert!(said(&cluster.nodes[0], 2)["gossip"]["heard_ms"].as_u64().unwrap() > 0);
+    assert!(reported(&cluster.nodes[0], 2)["gossip"]["heard_ms"].as_u64().unwrap() > 0);
     assert!(cluster.nodes[0].get("/metrics").1.contains("\npharos_gossip_restarts_total 0\n"));
 }
 
 #[test]
 fn an_empty_or_short_secret_is_rejected_with_advice() {
     let own = tempfile::tempdir().unwrap();
-    for (text, said) in [("", "the file contains no secret"), ("12345\n", "has 5 bytes, it needs at least 32")] {
+    for (text, reported) in [("", "the file contains no secret"), ("12345\n", "has 5 bytes, it needs at least 32")] {
         let file = own.path().join("secret");
         std::fs::write(&file, text).unwrap();
         let mut flags = flags(own.path(), free_port(), "test");
@@ -391,7 +390,7 @@ fn an_empty_or_short_secret_is_rejected_with_advice() {
         let mut node = launch(own.path(), "0", &flags);
         assert_ne!(node.wait(), 0);
         let log = node.logged();
-        assert!(log.contains(said) && log.contains("openssl rand -hex 32"), "{log}");
+        assert!(log.contains(reported) && log.contains("openssl rand -hex 32"), "{log}");
     }
 }
 

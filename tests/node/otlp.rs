@@ -77,12 +77,12 @@ fn refusals_have_the_status_and_text_of_prometheus_in_the_format_of_the_request(
         let (head, body) = exchange(&format!("POST {PATH} HTTP/1.1"), &node.address, &[header], body).unwrap();
         assert!(head.starts_with(&format!("http/1.1 {status}")), "{head}");
         assert!(head.contains(&format!("content-type: {}", header.1)), "{head}");
-        let said = match header {
+        let printed = match header {
             PROTOBUF => <Status as prost::Message>::decode(&body[..]).unwrap().message,
             JSON => serde_json::from_slice::<Status>(&body).unwrap().message,
             _ => String::from_utf8(body).unwrap(),
         };
-        assert!(said.starts_with(text), "{said}");
+        assert!(printed.starts_with(text), "{printed}");
     }
     assert_eq!(node.get(PATH).0, 405);
     let off = Node::start(NO_SCRAPES, &["--no-web.enable-otlp-receiver"]);

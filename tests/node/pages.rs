@@ -140,11 +140,11 @@ fn pages_are_served_without_a_browser_too() {
     assert_eq!(node.get("/assets/main.js").0, 200);
     assert!(node.get("/assets/runbooks.json").1.contains(r#""id":"pharosdown""#));
     assert_eq!(node.get("/assets/nothing.js").0, 404);
-    let asked =
+    let requested =
         |headers: &[(&str, &str)]| exchange("GET /assets/main.js HTTP/1.1", &node.address, headers, b"").unwrap();
-    let (head, _) = asked(&[]);
+    let (head, _) = requested(&[]);
     let tag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
-    let (head, body) = asked(&[("if-none-match", tag)]);
+    let (head, body) = requested(&[("if-none-match", tag)]);
     assert!(head.starts_with("http/1.1 304") && body.is_empty(), "{head}");
     assert_eq!(node.get("/").0, 302);
     assert_eq!(node.get("/graph?g0.expr=up").0, 302);

@@ -238,14 +238,14 @@ fn prometheus_scrapes_our_metrics_and_federates() {
         "    metrics_path: /federate\n    honor_labels: true\n    params: {'match[]': ['{__name__=\"fed\"}']}\n";
     let jobs = [job("metrics", &node.address, ""), job("federate", &node.address, federate)];
     let prometheus = prometheus(folder.path(), &scraping(&jobs));
-    let ask = |expr: &str| -> Option<Value> {
+    let query = |expr: &str| -> Option<Value> {
         let (_, body) = prometheus.get(&format!("/api/v1/query?query={expr}"))?;
-        let mut answer: Value = serde_json::from_str(&body).ok()?;
-        Some(answer["data"]["result"].take())
+        let mut response: Value = serde_json::from_str(&body).ok()?;
+        Some(response["data"]["result"].take())
     };
-    eventually("both scrapes succeed", || ask("sum(up)").is_some_and(|result| result[0]["value"][1] == "2"));
+    eventually("both scrapes succeed", || query("sum(up)").is_some_and(|result| result[0]["value"][1] == "2"));
     eventually("the federated sample is there", || {
-        ask("fed").is_some_and(|result| result[0]["metric"]["job"] == "a" && result[0]["value"][1] == "42")
+        query("fed").is_some_and(|result| result[0]["metric"]["job"] == "a" && result[0]["value"][1] == "42")
     });
 }
 

@@ -142,11 +142,11 @@ fn only_a_verified_certificate_is_an_identity() {
     let flags = ["--web.enable-admin-api", &format!("--web.config.file={}", web.display())];
     let node = Node::launch_in(folder, NO_SCRAPES, &flags);
     let url = format!("https://{}", node.address);
-    let asked_with = |certificate: &str| {
+    let query_with_certificate = |certificate: &str| {
         std::fs::write(&client, format!("tls_config: {{ca_file: ca.pem, {certificate}}}")).unwrap();
         query(&url, "vector(7)", &client)
     };
-    eventually("the node is ready", || asked_with("").is_ok());
+    eventually("the node is ready", || query_with_certificate("").is_ok());
     let grants = "[{roles: [operator]}, {roles: [read], tenants: [a]}]";
     std::fs::write(&policy, format!("identities: [{{name: a, certificate_san: 127.0.0.1, grants: {grants}}}]"))
         .unwrap();
@@ -154,10 +154,10 @@ fn only_a_verified_certificate_is_an_identity() {
     let pushed = binary().args(["cluster", "config", "push", "auth.yml"]).arg(&policy).args(flags).output().unwrap();
     assert!(pushed.status.success(), "{pushed:?}");
 
-    assert_eq!(asked_with("cert_file: client.pem, key_file: client.key"), Ok("{} 7".to_owned()));
-    assert!(asked_with("").unwrap_err().contains("401"));
+    assert_eq!(query_with_certificate("cert_file: client.pem, key_file: client.key"), Ok("{} 7".to_owned()));
+    assert!(query_with_certificate("").unwrap_err().contains("401"));
     authenticate("RequireAnyClientCert");
-    assert!(asked_with("cert_file: stranger.pem, key_file: stranger.key").unwrap_err().contains("401"));
+    assert!(query_with_certificate("cert_file: stranger.pem, key_file: stranger.key").unwrap_err().contains("401"));
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub fn config(there: &Node, options: &str) -> String {
 }
 
 /// Returns the whole response of a GET request that must succeed.
-fn ask(node: &Node, path: &str, query: &[(&str, &str)]) -> Value {
+fn request(node: &Node, path: &str, query: &[(&str, &str)]) -> Value {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
     let (status, body) = node.get(&format!("{path}?{query}"));
     assert_eq!(status, 200, "{body}");
@@ -65,13 +65,14 @@ pub fn checks(node: &Node, start: i64) {
     let (from, until) = (from.to_string(), until.to_string());
     let range = [("query", "count(shared)"), ("start", &from), ("end", &until), ("step", "33")];
     for _ in 0..2 {
-        let answer = ask(node, "/api/v1/query_range", &range);
-        let values: Vec<_> = answer["data"]["result"][0]["values"].as_array().unwrap().iter().map(|v| &v[1]).collect();
+        let response = request(node, "/api/v1/query_range", &range);
+        let values: Vec<_> =
+            response["data"]["result"][0]["values"].as_array().unwrap().iter().map(|v| &v[1]).collect();
         assert_eq!(values, ["6", "6", "9", "9"], "the cache knows nothing of other stores");
     }
     let selected = [("match[]", "shared"), ("start", &from), ("end", &until)];
-    assert_eq!(ask(node, "/api/v1/series", &selected)["data"].as_array().unwrap().len(), 9);
-    let labels = ask(node, "/api/v1/labels", &selected);
+    assert_eq!(request(node, "/api/v1/series", &selected)["data"].as_array().unwrap().len(), 9);
+    let labels = request(node, "/api/v1/labels", &selected);
     assert_eq!(labels["warnings"], json!(["the result does not include labels from remote_read endpoints"]));
 }
 
@@ -124,9 +125,9 @@ fn an_unavailable_store_causes_a_warning() {
     write(&node, &there, start);
     there.kill();
     let time = ((start + 99_500) as f64 / 1000.0).to_string();
-    let answer = ask(&node, "/api/v1/query", &[("query", "count(shared)"), ("time", &time)]);
-    assert_eq!(answer["data"]["result"][0]["value"][1], "6");
-    let warning = answer["warnings"][0].as_str().unwrap();
+    let response = request(&node, "/api/v1/query", &[("query", "count(shared)"), ("time", &time)]);
+    assert_eq!(response["data"]["result"][0]["value"][1], "6");
+    let warning = response["warnings"][0].as_str().unwrap();
     let url = there.url("/api/v1/read");
     assert!(warning.starts_with(&format!("remote_read: error sending request: Post \"{url}\": ")), "{warning}");
     assert!(node.get("/metrics").1.contains("prometheus_remote_read_client_queries{remote_name=\"other\",url=\""));

@@ -185,8 +185,8 @@ fn a_url_of_half_a_megabyte_is_served() {
     for version in ["HTTP/1.1", "HTTP/1.0"] {
         let (head, body) = exchange(&format!("GET {path} {version}"), &node.address, &[], b"").unwrap();
         assert!(head.starts_with(&format!("{} 200", version.to_lowercase())), "{head}");
-        let answer: Value = serde_json::from_slice(&body).unwrap();
-        assert_eq!(answer["data"]["result"][0]["value"][1], "7");
+        let response: Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(response["data"]["result"][0]["value"][1], "7");
     }
     // The line is broken at a fixed length, which may fall anywhere in the last parameter or just behind it.
     for padding in 64_955..64_985 {

@@ -94,8 +94,8 @@ fn prometheus_own_tests_of_rules_end_as_with_promtool() {
         }
         let arguments = ["test", "rules"].into_iter().chain(arguments.split(' '));
         let output = binary().args(arguments.clone()).current_dir(&folder).output().unwrap();
-        let said = text(&output.stdout) + &text(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{:?}: {said}", arguments.collect::<Vec<_>>());
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{:?}: {printed}", arguments.collect::<Vec<_>>());
     }
 }
 

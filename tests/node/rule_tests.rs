@@ -67,7 +67,7 @@ fn version_in(text: &str) -> Option<[u32; 2]> {
 
 /// Runs a program in a directory with the scenario's files, and returns its exit code and output, including the XML
 /// results.
-fn said(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
+fn output_of(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in &scenario.files {
         let path = folder.path().join(name);
@@ -87,17 +87,17 @@ fn said(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
 }
 
 /// Returns the first lines that differ, or `None` if the outputs are equal.
-fn difference(name: &str, run: &Run, said: &str, expected: &str) -> Option<String> {
-    if said == expected {
+fn difference(name: &str, run: &Run, printed: &str, expected: &str) -> Option<String> {
+    if printed == expected {
         return None;
     }
-    let same = said.lines().zip(expected.lines()).take_while(|(said, expected)| said == expected).count();
+    let same = printed.lines().zip(expected.lines()).take_while(|(printed, expected)| printed == expected).count();
     let some = |text: &str| text.lines().skip(same).take(4).collect::<Vec<_>>().join("\n");
     Some(format!(
         "{name}: {}\n--- line {}, said:\n{}\n--- expected:\n{}\n",
         run.arguments,
         same + 1,
-        some(said),
+        some(printed),
         some(expected)
     ))
 }
@@ -107,8 +107,8 @@ fn rule_tests_print_the_same_output_as_promtool() {
     let mut differences = Vec::new();
     for scenario in scenarios() {
         for run in &scenario.runs {
-            let said = said(&mut binary(), &scenario, run);
-            differences.extend(difference(&scenario.name, run, &said, run.ours.as_ref().unwrap_or(&run.expected)));
+            let printed = output_of(&mut binary(), &scenario, run);
+            differences.extend(difference(&scenario.name, run, &printed, run.ours.as_ref().unwrap_or(&run.expected)));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -125,9 +125,9 @@ fn promtool_matches_its_recorded_output() {
     for scenario in scenarios() {
         for run in scenario.runs.iter().filter(|run| run.since.is_none_or(|since| since <= version)) {
             // Older versions print a different prefix.
-            let said = said(&mut Command::new("promtool"), &scenario, run)
+            let printed = output_of(&mut Command::new("promtool"), &scenario, run)
                 .replace("Unit Testing:  ", "Processing test file: ");
-            differences.extend(difference(&scenario.name, run, &said, &run.expected));
+            differences.extend(difference(&scenario.name, run, &printed, &run.expected));
             compared += 1;
         }
     }

@@ -62,22 +62,25 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     assert_eq!(broken.status.code(), Some(1), "{broken:?}");
     assert!(table.contains("index missing") && table.contains("DATA MISSING"), "{table}");
 
-    let (status, answer) = node.get(&format!("/api/v1/query?query={{job=%22a%22}}[1d]&time={DAY}"));
-    assert!(status >= 500 && answer.contains("does not exist"), "{status}: {answer}");
+    let (status, response) = node.get(&format!("/api/v1/query?query={{job=%22a%22}}[1d]&time={DAY}"));
+    assert!(status >= 500 && response.contains("does not exist"), "{status}: {response}");
 
-    let asked = store(&["repair", &url]);
-    assert!(asked.status.code() == Some(1) && text(&asked.stderr).contains("--yes"), "{asked:?}");
+    let outcome = store(&["repair", &url]);
+    assert!(outcome.status.code() == Some(1) && text(&outcome.stderr).contains("--yes"), "{outcome:?}");
     let repaired = store(&["repair", &url, "--yes"]);
-    let said = text(&repaired.stdout);
-    assert!(repaired.status.success() && said.contains("made anew") && said.contains("taken out"), "{repaired:?}");
+    let printed = text(&repaired.stdout);
+    assert!(
+        repaired.status.success() && printed.contains("made anew") && printed.contains("taken out"),
+        "{repaired:?}"
+    );
     assert!(indexes[0].exists());
     let again = store(&["repair", &url]);
     assert!(again.status.success() && text(&again.stdout).contains("nothing to repair"), "{again:?}");
     assert!(store(&["check", &data, "--deep"]).status.success());
-    let (status, answer) = node.get(&format!("/api/v1/query?query=count_over_time(float[1d])&time={DAY}"));
+    let (status, response) = node.get(&format!("/api/v1/query?query=count_over_time(float[1d])&time={DAY}"));
     assert!(
-        status == 200 && answer.contains("the result may be incomplete: a data file with samples between 2023-11-1"),
-        "{answer}"
+        status == 200 && response.contains("the result may be incomplete: a data file with samples between 2023-11-1"),
+        "{response}"
     );
 }
 
@@ -104,10 +107,10 @@ fn exported_blocks_are_imported_again() {
         let output = store(&[&["export", &data, blocks.to_str().unwrap()], arguments].concat());
         (output.status.code(), format!("{}{}", text(&output.stdout), text(&output.stderr)))
     };
-    let (code, said) = export(&[]);
-    assert!(code == Some(0) && said.ends_with(" samples in 1 blocks\n"), "{said}");
-    let (code, said) = export(&[]);
-    assert!(code == Some(0) && said.contains("is there already"), "{said}");
+    let (code, printed) = export(&[]);
+    assert!(code == Some(0) && printed.ends_with(" samples in 1 blocks\n"), "{printed}");
+    let (code, printed) = export(&[]);
+    assert!(code == Some(0) && printed.contains("is there already"), "{printed}");
     assert!(import(&blocks, &second, &[]).status.success());
     check(&found(&second));
 
@@ -119,15 +122,15 @@ fn exported_blocks_are_imported_again() {
 
     let deletion = [("match[]", "{__name__=~'.+'}"), ("start", "1700006400"), ("end", "1700010000")];
     assert_eq!(first.post_form("/api/v1/admin/tsdb/delete_series", &deletion).0, 204);
-    let (code, said) = export(&[]);
-    assert!(code == Some(0) && said.ends_with(" samples in 1 blocks\n"), "{said}");
+    let (code, printed) = export(&[]);
+    assert!(code == Some(0) && printed.ends_with(" samples in 1 blocks\n"), "{printed}");
 
-    let (code, said) = export(&["--match=nothing{job=\"a\"}"]);
-    assert!(code == Some(0) && said.ends_with("exported 0 samples in 0 blocks\n"), "{said}");
-    let (code, said) = export(&["--match={job"]);
-    assert!(code == Some(2) && said.contains("'{job' for '--match"), "{said}");
-    let (code, said) = export(&["--tenant=nobody"]);
-    assert!(code == Some(1) && said.contains("no data file matches this tenant"), "{said}");
+    let (code, printed) = export(&["--match=nothing{job=\"a\"}"]);
+    assert!(code == Some(0) && printed.ends_with("exported 0 samples in 0 blocks\n"), "{printed}");
+    let (code, printed) = export(&["--match={job"]);
+    assert!(code == Some(2) && printed.contains("'{job' for '--match"), "{printed}");
+    let (code, printed) = export(&["--tenant=nobody"]);
+    assert!(code == Some(1) && printed.contains("no data file matches this tenant"), "{printed}");
 }
 
 #[test]

@@ -23,7 +23,7 @@ impl Webhook {
         let noted = notes.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let Some(body) = stream.ok().and_then(answered) else { continue };
+                let Some(body) = stream.ok().and_then(serve_notification) else { continue };
                 let names = body["alerts"].as_array().into_iter().flatten().map(|alert| &alert["labels"]["alertname"]);
                 let names: Vec<_> = names.filter_map(Value::as_str).collect();
                 noted.lock().unwrap().push(format!("{} {}", body["status"].as_str().unwrap(), names.join("+")));
@@ -46,7 +46,7 @@ impl Webhook {
     }
 }
 
-fn answered(stream: TcpStream) -> Option<Value> {
+fn serve_notification(stream: TcpStream) -> Option<Value> {
     let (mut reader, mut length) = (BufReader::new(stream), 0);
     loop {
         let mut line = String::new();

@@ -305,8 +305,8 @@ impl Dispatcher {
     pub fn forget_outdated(&mut self, ctx: &Context) {
         let as_of = ctx.as_of();
         let notified: HashSet<_> = self.log.since(0).flat_map(|(_, entry)| entry.notified.keys()).collect();
-        let is_node_away = ctx.alive_peers.len() + 1 < ctx.members;
-        self.alerts.forget_resolved(as_of, is_node_away, |labels| notified.contains(labels));
+        let is_node_down = ctx.alive_peers.len() + 1 < ctx.members;
+        self.alerts.forget_resolved(as_of, is_node_down, |labels| notified.contains(labels));
         let rule_groups = &self.rule_groups;
         self.alerts.forget_rule_groups(|name| name == unevaluated::GROUP || rule_groups.contains_key(name), as_of);
         let active_config = &self.active_config;

@@ -127,7 +127,7 @@ async fn measure(systems: &[System], workload: &Workload, group: Group, summary:
                 let (meter, begun, first) = (system.cpu_meter()?, Instant::now(), *count);
                 while begun.elapsed() < TURN_TIME || *count < first + TURN_REQUESTS_MIN {
                     let (request, sent) = (workload.request(group, query, *count), Instant::now());
-                    system.ask(&request, *count).await?;
+                    system.run_query(&request, *count).await?;
                     latencies.push(sent.elapsed().as_secs_f64() * 1e3);
                     *count += 1;
                 }
@@ -157,9 +157,10 @@ async fn measure(systems: &[System], workload: &Workload, group: Group, summary:
 async fn throughput(system: &System, workload: &Workload, group: Group) -> Result<f64> {
     let (queries, begun) = (group.queries(), Instant::now());
     let turns = (0..).take_while(|turn| turn % queries.len() != 0 || begun.elapsed() < THROUGHPUT_TIME);
-    let ask = async |turn: usize| system.ask(&workload.request(group, queries[turn % queries.len()], turn), turn).await;
+    let query =
+        async |turn: usize| system.run_query(&workload.request(group, queries[turn % queries.len()], turn), turn).await;
     let count =
-        stream::iter(turns).map(ask).buffer_unordered(CLIENTS).try_fold(0, async |count, _| Ok(count + 1)).await?;
+        stream::iter(turns).map(query).buffer_unordered(CLIENTS).try_fold(0, async |count, _| Ok(count + 1)).await?;
     Ok(f64::from(count) / begun.elapsed().as_secs_f64())
 }
 
@@ -168,7 +169,7 @@ async fn throughput(system: &System, workload: &Workload, group: Group) -> Resul
 async fn check_results(systems: &[System], group: Group, query: &str, request: &Request) -> Result<()> {
     let mut results = Vec::new();
     for system in systems {
-        let mut response: Value = serde_json::from_slice(&system.ask(request, 0).await?)?;
+        let mut response: Value = serde_json::from_slice(&system.run_query(request, 0).await?)?;
         results.push(response["data"].take());
     }
     let prometheus = systems.iter().position(|system| system.kind() == Kind::Prometheus);
@@ -177,8 +178,8 @@ async fn check_results(systems: &[System], group: Group, query: &str, request: &
             let list = sorted(result);
             ensure!(!list.is_empty() && list == sorted(&results[0]), "{query}: {} returns {result}", system.name);
         } else if let Some(at) = prometheus.filter(|_| system.kind() == Kind::Pharos) {
-            let answer = |result: &Value| by_series(&result["result"]);
-            compare(query, &[(Kind::Pharos, answer(result)), (Kind::Prometheus, answer(&results[at]))])
+            let outcome = |result: &Value| by_series(&result["result"]);
+            compare(query, &[(Kind::Pharos, outcome(result)), (Kind::Prometheus, outcome(&results[at]))])
                 .with_context(|| system.name.clone())?;
         } else {
             let (own, first) = (by_series(&result["result"]), by_series(&results[0]["result"]));

@@ -47,8 +47,8 @@ pub async fn run(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>>
     ];
     let (before, base) = (server.cpu_seconds()?, server.anonymous_bytes()? as f64);
     let started = Instant::now();
-    let (peak, answer) = server.peak_bytes(server.query("/api/v1/query_range", &parameters)).await?;
-    let groups = answer.as_array().map_or(0, Vec::len);
+    let (peak, result) = server.peak_bytes(server.query("/api/v1/query_range", &parameters)).await?;
+    let groups = result.as_array().map_or(0, Vec::len);
     ensure!(groups == ONE_METRIC_GROUPS.min(series), "{groups} groups");
     Ok(vec![
         Figure::of_pharos("written, a sample", "CPU-us", written * 1e6 / samples),

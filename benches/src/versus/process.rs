@@ -197,7 +197,7 @@ impl Server {
     }
 
     /// Calls the query API and returns the whole response, even if it reports an error.
-    pub async fn ask(&self, path: &str, parameters: &BTreeMap<&'static str, String>) -> Result<Value> {
+    pub async fn run_query(&self, path: &str, parameters: &BTreeMap<&'static str, String>) -> Result<Value> {
         let text = self.client.post(self.url(path)).form(parameters).send().await?.text().await?;
         serde_json::from_str(&text).with_context(|| text.clone())
     }
@@ -229,11 +229,11 @@ impl Server {
     }
 
     fn data(&self, text: &str) -> Result<Value> {
-        let mut answer: Value = serde_json::from_str(text).with_context(|| text.to_owned())?;
-        if answer["status"] != "success" {
+        let mut result: Value = serde_json::from_str(text).with_context(|| text.to_owned())?;
+        if result["status"] != "success" {
             bail!("{}: {text}", self.kind.name());
         }
-        Ok(answer["data"].take())
+        Ok(result["data"].take())
     }
 
     /// Makes everything written so far visible to queries.

@@ -110,9 +110,9 @@ async fn measure(
     let mut parameters = times.to_vec();
     parameters.push(("query", expression.to_owned()));
     let mut figure = Figure::new(name.clone(), "CPU-ms");
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     for server in servers {
-        answers.push((server.kind, by_series(&server.query(path, &parameters).await?)));
+        results.push((server.kind, by_series(&server.query(path, &parameters).await?)));
         let (before, mut repeats, mut used) = (server.cpu_seconds()?, 0, 0.0);
         while used < CPU_SECONDS_MIN && repeats < REPEATS_MAX {
             server.query(path, &parameters).await?;
@@ -121,15 +121,15 @@ async fn measure(
         }
         figure.values.insert(server.kind, used * 1000.0 / repeats as f64);
     }
-    compare(&name, &answers)?;
+    compare(&name, &results)?;
     Ok(figure)
 }
 
 /// A query result, as the points of each series.
-pub type Answer = BTreeMap<String, Vec<(String, f64)>>;
+pub type QueryResult = BTreeMap<String, Vec<(String, f64)>>;
 
 /// Returns the points of each series. A scalar is treated as a series without labels.
-pub fn by_series(result: &Value) -> Answer {
+pub fn by_series(result: &Value) -> QueryResult {
     let points = |series: &Value| {
         let (range, instant) = (series["values"].as_array().into_iter().flatten(), series.get("value"));
         range
@@ -144,16 +144,16 @@ pub fn by_series(result: &Value) -> Answer {
         format!("{labels:?}")
     };
     if let [Value::Number(_), Value::String(value)] = result.as_array().map_or(&[][..], Vec::as_slice) {
-        return Answer::from([(String::new(), vec![(String::new(), value.parse().unwrap_or(f64::NAN))])]);
+        return QueryResult::from([(String::new(), vec![(String::new(), value.parse().unwrap_or(f64::NAN))])]);
     }
     result.as_array().into_iter().flatten().map(|series| (key(series), points(series))).collect()
 }
 
 /// Checks the result of Pharos against that of Prometheus. VictoriaMetrics is not compared, because by design it does
 /// not extrapolate.
-pub fn compare(name: &str, answers: &[(Kind, Answer)]) -> Result<()> {
-    let answer = |kind| answers.iter().find(|(other, _)| *other == kind).map(|(_, answer)| answer);
-    let (Some(ours), Some(theirs)) = (answer(Kind::Pharos), answer(Kind::Prometheus)) else { return Ok(()) };
+pub fn compare(name: &str, results: &[(Kind, QueryResult)]) -> Result<()> {
+    let result = |kind| results.iter().find(|(other, _)| *other == kind).map(|(_, result)| result);
+    let (Some(ours), Some(theirs)) = (result(Kind::Pharos), result(Kind::Prometheus)) else { return Ok(()) };
     if ours.len() != theirs.len() {
         bail!("{name}: {} series, prometheus has {}", ours.len(), theirs.len());
     }
@@ -167,7 +167,7 @@ pub fn compare(name: &str, answers: &[(Kind, Answer)]) -> Result<()> {
 }
 
 /// Returns whether two results have the same series and points, allowing for rounding from the order of summation.
-pub fn answers_agree(a: &Answer, b: &Answer) -> bool {
+pub fn results_agree(a: &QueryResult, b: &QueryResult) -> bool {
     a.len() == b.len()
         && a.iter().all(|(series, points)| b.get(series).is_some_and(|other| points_agree(points, other)))
 }

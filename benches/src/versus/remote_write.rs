@@ -39,11 +39,11 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
         server.flush().await?;
         held.push((kind, check(&server, now_ms - INTERVAL_MS).await?));
     }
-    for (kind, answer) in &held {
+    for (kind, result) in &held {
         let expected: f64 = (0..series).map(|i| fleet.value(i, rounds - 1)).sum();
         // VictoriaMetrics has no WAL, so its losses are printed but do not fail the run.
-        let complete = answer.0 == series as f64 && (answer.1 - expected).abs() <= 1e-9 * expected.abs();
-        println!("{}: {} of {series} series after kill -9, sum {} of {expected}", kind.name(), answer.0, answer.1);
+        let complete = result.0 == series as f64 && (result.1 - expected).abs() <= 1e-9 * expected.abs();
+        println!("{}: {} of {series} series after kill -9, sum {} of {expected}", kind.name(), result.0, result.1);
         ensure!(complete || *kind == Kind::VictoriaMetrics, "{} lost acknowledged samples", kind.name());
     }
     Ok(vec![create, steady, memory, ready])
@@ -51,13 +51,13 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
 
 /// Returns the count and the sum of the samples in the newest round.
 async fn check(server: &Server, ts: i64) -> Result<(f64, f64)> {
-    let mut answers = [0.0; 2];
-    for (answer, query) in answers.iter_mut().zip(["count({job=\"node\"})", "sum({job=\"node\"})"]) {
+    let mut results = [0.0; 2];
+    for (outcome, query) in results.iter_mut().zip(["count({job=\"node\"})", "sum({job=\"node\"})"]) {
         let time = format!("{}", ts as f64 / 1000.0 + 1.0);
         let result = server.query("/api/v1/query", &[("query", query.into()), ("time", time)]).await?;
-        *answer = result[0]["value"][1].as_str().and_then(|text| text.parse().ok()).unwrap_or(0.0);
+        *outcome = result[0]["value"][1].as_str().and_then(|text| text.parse().ok()).unwrap_or(0.0);
     }
-    Ok((answers[0], answers[1]))
+    Ok((results[0], results[1]))
 }
 
 /// Returns the median of `values`.

@@ -15,13 +15,13 @@ use serde_json::Value;
 
 use super::data::{Fleet, mix};
 use super::process::{Kind, Server};
-use super::queries::{answers_agree, by_series, seconds};
+use super::queries::{by_series, results_agree, seconds};
 use super::remote_write::INTERVAL_MS;
 use super::report::Figure;
 
 const SERIES: usize = 20_000;
 const ROUNDS: usize = 240;
-const QUESTIONS: usize = 300;
+const QUERIES: usize = 300;
 const CLIENTS: usize = 8;
 const SERVER_FLAGS: &[&str] = &["--query.max-memory=32MB", "--query.max-samples=2000000"];
 /// The wait before memory is measured. The allocator returns pages to the system within ten seconds.
@@ -61,34 +61,35 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
     let start_ms = now_ms - 2 * ROUNDS as i64 * INTERVAL_MS;
     let time_of = |round: usize| start_ms + round as i64 * INTERVAL_MS;
     server.write_rounds(&fleet, ROUNDS, time_of).await?;
-    let questions: Vec<_> = (0..QUESTIONS as u64).map(|at| question(seed, at, start_ms, time_of(ROUNDS - 1))).collect();
+    let queries: Vec<_> =
+        (0..QUERIES as u64).map(|at| query_parameters(seed, at, start_ms, time_of(ROUNDS - 1))).collect();
     let mut quiet = Vec::new();
-    for question in &questions {
-        quiet.push(server.ask("/api/v1/query_range", question).await.with_context(|| format!("{question:?}"))?);
+    for query in &queries {
+        quiet.push(server.run_query("/api/v1/query_range", query).await.with_context(|| format!("{query:?}"))?);
     }
     tokio::time::sleep(SETTLE).await;
     let base = server.anonymous_bytes()? as f64;
 
     let (ends, done) = (Instant::now() + length, AtomicBool::new(false));
-    let (asked, refused) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let (requested, refused) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let client = |client: usize| {
-        let (server, questions, quiet, asked, refused) = (&server, &questions, &quiet, &asked, &refused);
+        let (server, queries, quiet, requested, refused) = (&server, &queries, &quiet, &requested, &refused);
         async move {
             let mut at = 0;
             while Instant::now() < ends {
                 at += 1;
-                let which = mix(seed ^ client as u64, at) as usize % QUESTIONS;
-                let answer = server.ask("/api/v1/query_range", &questions[which]).await?;
-                asked.fetch_add(1, Ordering::Relaxed);
-                match rejection(&answer) {
+                let which = mix(seed ^ client as u64, at) as usize % QUERIES;
+                let result = server.run_query("/api/v1/query_range", &queries[which]).await?;
+                requested.fetch_add(1, Ordering::Relaxed);
+                match rejection(&result) {
                     Some(reason) if names_a_limit(reason) => drop(refused.fetch_add(1, Ordering::Relaxed)),
                     // A query that hit a limit without load has no reference result to compare with. Any other query
                     // must return the same result.
                     _ if names_a_limit(rejection(&quiet[which]).unwrap_or_default()) => {}
                     _ => ensure!(
-                        same(&answer, &quiet[which]),
-                        "a different result under load for {:?}: {answer} instead of {}",
-                        questions[which],
+                        same(&result, &quiet[which]),
+                        "a different result under load for {:?}: {result} instead of {}",
+                        queries[which],
                         quiet[which]
                     ),
                 }
@@ -120,7 +121,7 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
     let after = server.anonymous_bytes()? as f64;
     ensure!(after <= base * GROWTH_MAX, "memory is {after} bytes after {base} before");
     Ok(vec![
-        Figure::of_pharos("queries completed", "", asked.into_inner() as f64),
+        Figure::of_pharos("queries completed", "", requested.into_inner() as f64),
         Figure::of_pharos("of them refused by a limit", "", refused.into_inner() as f64),
         Figure::of_pharos("samples written meanwhile", "", (rounds * SERIES) as f64),
         Figure::of_pharos("memory before", "MB", base / 1e6),
@@ -129,7 +130,7 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
     ])
 }
 
-fn question(seed: u64, at: u64, start_ms: i64, end_ms: i64) -> BTreeMap<&'static str, String> {
+fn query_parameters(seed: u64, at: u64, start_ms: i64, end_ms: i64) -> BTreeMap<&'static str, String> {
     let mut dice = Rng { seed: mix(seed, at), thrown: 0 };
     let expression = expression(&mut dice, 2);
     let length = (end_ms - start_ms) / [1, 2, 8][dice.below(3)];
@@ -182,8 +183,8 @@ impl Rng {
 }
 
 /// Returns the error message of a response, or `None` if the query succeeded.
-fn rejection(answer: &Value) -> Option<&str> {
-    (answer["status"] != "success").then(|| answer["error"].as_str().unwrap_or_default())
+fn rejection(result: &Value) -> Option<&str> {
+    (result["status"] != "success").then(|| result["error"].as_str().unwrap_or_default())
 }
 
 fn names_a_limit(reason: &str) -> bool {
@@ -193,7 +194,7 @@ fn names_a_limit(reason: &str) -> bool {
 /// Returns whether two responses are equal, ignoring series order and rounding from the order of summation.
 fn same(a: &Value, b: &Value) -> bool {
     match (rejection(a), rejection(b)) {
-        (None, None) => answers_agree(&by_series(&a["data"]["result"]), &by_series(&b["data"]["result"])),
+        (None, None) => results_agree(&by_series(&a["data"]["result"]), &by_series(&b["data"]["result"])),
         (a, b) => a == b,
     }
 }

@@ -134,7 +134,7 @@ mod tests {
         let first = Load { series: 9, leads: 2, ..Load::default() };
         assert_eq!(Load::between(None, now, 2), first);
         assert_eq!(Load::between(Some(now), now, 2), first);
-        let counted_anew = Load::between(Some((counters(9.0, 9000, 4), at(5))), now, 2);
-        assert_eq!(counted_anew, first);
+        let after_reset = Load::between(Some((counters(9.0, 9000, 4), at(5))), now, 2);
+        assert_eq!(after_reset, first);
     }
 }

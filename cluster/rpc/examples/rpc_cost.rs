@@ -151,9 +151,9 @@ async fn call(network: Arc<Network>, method: Method, count: usize) -> Result<Vec
     let body = Bytes::from(vec![7; BODY_BYTES]);
     let mut latencies = Vec::with_capacity(count);
     for _ in 0..count {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         network.call(NodeId(2), method, body.clone(), TIMEOUT).await?;
-        latencies.push(asked.elapsed());
+        latencies.push(requested_at.elapsed());
     }
     Ok(latencies)
 }

@@ -30,7 +30,7 @@ pub struct RpcMetrics {
     received_bytes: IntCounterVec,
     queue_calls: IntGaugeVec,
     queue_bytes: IntGaugeVec,
-    unanswered: IntGaugeVec,
+    pending_calls: IntGaugeVec,
     serving_calls: IntGaugeVec,
     serving_bytes: IntGaugeVec,
 }
@@ -65,7 +65,7 @@ impl Failures {
     pub(super) fn count(&self, error: &CallError) {
         match error {
             CallError::Unreachable { .. } => self.unreachable.inc(),
-            CallError::NoAnswer { .. } => self.lost.inc(),
+            CallError::NoResponse { .. } => self.lost.inc(),
             CallError::Rejected { .. } => self.rejected.inc(),
         }
     }
@@ -78,7 +78,7 @@ pub(super) struct PeerMetrics {
     pub(super) received_bytes: IntCounter,
     pub(super) queue_calls: IntGauge,
     pub(super) queue_bytes: IntGauge,
-    pub(super) unanswered: IntGauge,
+    pub(super) pending_calls: IntGauge,
     pub(super) serving_calls: IntGauge,
     pub(super) serving_bytes: IntGauge,
 }
@@ -191,7 +191,7 @@ impl RpcMetrics {
             received_bytes: counters(registry, "pharos_rpc_received_bytes_total", "Bytes received from a node.", peer)?,
             queue_calls: gauges(registry, "pharos_rpc_queue_calls", "Calls that wait to be sent to a node.", peer)?,
             queue_bytes: gauges(registry, "pharos_rpc_queue_bytes", "Bytes of calls that wait to be sent.", peer)?,
-            unanswered: gauges(
+            pending_calls: gauges(
                 registry,
                 "pharos_rpc_unanswered_calls",
                 "Calls to a node that await a response, including those not yet sent.",
@@ -219,7 +219,7 @@ impl RpcMetrics {
             received_bytes: self.received_bytes.with_label_values(node),
             queue_calls: self.queue_calls.with_label_values(node),
             queue_bytes: self.queue_bytes.with_label_values(node),
-            unanswered: self.unanswered.with_label_values(node),
+            pending_calls: self.pending_calls.with_label_values(node),
             serving_calls: self.serving_calls.with_label_values(node),
             serving_bytes: self.serving_bytes.with_label_values(node),
         }
@@ -231,7 +231,8 @@ impl RpcMetrics {
         for counters in [&self.sent_bytes, &self.received_bytes] {
             let _ = counters.remove_label_values(node);
         }
-        let gauges = [&self.queue_calls, &self.queue_bytes, &self.unanswered, &self.serving_calls, &self.serving_bytes];
+        let gauges =
+            [&self.queue_calls, &self.queue_bytes, &self.pending_calls, &self.serving_calls, &self.serving_bytes];
         for gauges in gauges {
             let _ = gauges.remove_label_values(node);
         }

@@ -29,7 +29,7 @@ use super::wire::peer_client::PeerClient;
 use super::wire::{Frame, Kind, put_caller};
 use crate::peers::{CallError, Method};
 use crate::self_wake::repolling;
-use calls::{Answer, CallQueue};
+use calls::{CallQueue, CallResult};
 
 /// A client of the other node's service.
 type Client = PeerClient<Channel>;
@@ -199,7 +199,7 @@ impl PeerConnection {
     fn handle_frame(&self, frame: Frame) {
         let node = self.node;
         let words = |body: Bytes| String::from_utf8_lossy(&body).into_owned();
-        let answer = match frame.kind() {
+        let response = match frame.kind() {
             Kind::Answer => Ok(frame.body),
             Kind::Rejection => Err(CallError::Rejected { reason: words(frame.body) }),
             Kind::ResourceExhausted => Err(CallError::Unreachable { node, reason: words(frame.body) }),
@@ -208,7 +208,7 @@ impl PeerConnection {
             // Only clients send these kinds.
             Kind::Call | Kind::Cancel | Kind::Ping => return,
         };
-        self.state.lock().calls.complete(frame.id, answer);
+        self.state.lock().calls.complete(frame.id, response);
     }
 
     /// Checks whether the connection should stay open, and pings the peer if it has been silent.
@@ -234,12 +234,12 @@ impl PeerConnection {
 
     /// Sends a call and waits for the response. Dropping the future removes the call from the queue, or cancels it on
     /// the peer if it was already sent.
-    pub(super) async fn call(&self, method: Method, body: Bytes, time_limit: Duration) -> Answer {
+    pub(super) async fn call(&self, method: Method, body: Bytes, time_limit: Duration) -> CallResult {
         let failures = &self.shared.metrics.failures;
         let (mut call, mut receiver) = self.begin_call(method, body)?;
         self.shared.metrics.sent_calls.count(method);
-        let answer = match timeout(time_limit, &mut receiver).await {
-            Ok(answer) => answer,
+        let response = match timeout(time_limit, &mut receiver).await {
+            Ok(response) => response,
             Err(_) => match call.give_up() {
                 Some(sent) => {
                     failures.timed_out.inc();
@@ -250,16 +250,16 @@ impl PeerConnection {
         };
         call.underway = false;
         // Not expected: the oneshot sender is always used before it is dropped.
-        let answer = answer.unwrap_or_else(|_| {
-            Err(CallError::NoAnswer { node: self.node, reason: "the connection was closed".to_owned() })
+        let response = response.unwrap_or_else(|_| {
+            Err(CallError::NoResponse { node: self.node, reason: "the connection was closed".to_owned() })
         });
-        answer.inspect_err(|error| failures.count(error))
+        response.inspect_err(|error| failures.count(error))
     }
 
     fn timeout_error(&self, sent: bool, time_limit: Duration) -> CallError {
         let node = self.node;
         if sent {
-            CallError::NoAnswer { node, reason: format!("no answer within {time_limit:?}") }
+            CallError::NoResponse { node, reason: format!("no answer within {time_limit:?}") }
         } else {
             CallError::Unreachable { node, reason: format!("the call could not be sent within {time_limit:?}") }
         }
@@ -269,7 +269,7 @@ impl PeerConnection {
         &self,
         method: Method,
         body: Bytes,
-    ) -> Result<(PendingCall<'_>, tokio::sync::oneshot::Receiver<Answer>), CallError> {
+    ) -> Result<(PendingCall<'_>, tokio::sync::oneshot::Receiver<CallResult>), CallError> {
         let failures = &self.shared.metrics.failures;
         let mut state = self.state.lock();
         let unreachable = |reason: String| CallError::Unreachable { node: self.node, reason };

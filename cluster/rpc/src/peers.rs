@@ -37,7 +37,7 @@ pub enum CallError {
     Unreachable { node: NodeId, reason: String },
     /// The outcome is unknown: the peer may have received and executed the call.
     #[error("node {node} did not answer: {reason}")]
-    NoAnswer { node: NodeId, reason: String },
+    NoResponse { node: NodeId, reason: String },
     /// The peer rejected the call with this message.
     #[error("{reason}")]
     Rejected { reason: String },

@@ -28,10 +28,10 @@ impl Network {
     /// Sends this node's introduction to `address` and returns the introduction of the node that listens there.
     pub async fn probe(&self, address: &str, me: &Introduction) -> Result<Introduction, ProbeError> {
         let spoken = (self.shared.identity.spoken)();
-        let question = me.to_wire(spoken);
-        let ask = async move |mut join_handler: DoorClient<Channel>| join_handler.probe(question).await;
-        let answer = self.call_once(address, self.shared.options.connect_timeout, ask).await?.into_inner();
-        Introduction::from_wire(answer, spoken).map_err(|theirs| ProbeError::Refused {
+        let request = me.to_wire(spoken);
+        let call = async move |mut join_handler: DoorClient<Channel>| join_handler.probe(request).await;
+        let response = self.call_once(address, self.shared.options.connect_timeout, call).await?.into_inner();
+        Introduction::from_wire(response, spoken).map_err(|theirs| ProbeError::Refused {
             address: address.to_owned(),
             reason: format!("it speaks protocol versions {theirs}, this node {spoken}: upgrade the older one"),
         })
@@ -46,32 +46,32 @@ impl Network {
         time_limit: Duration,
     ) -> Result<Bytes, ProbeError> {
         let application = Application { applicant: Some(me.to_wire((self.shared.identity.spoken)())), details };
-        let ask = async move |mut join_handler: DoorClient<Channel>| join_handler.admit(application).await;
-        Ok(self.call_once(address, time_limit, ask).await?.into_inner().details)
+        let call = async move |mut join_handler: DoorClient<Channel>| join_handler.admit(application).await;
+        Ok(self.call_once(address, time_limit, call).await?.into_inner().details)
     }
 
     async fn call_once<A>(
         &self,
         address: &str,
         time_limit: Duration,
-        question: impl AsyncFnOnce(DoorClient<Channel>) -> Result<A, Status>,
+        request: impl AsyncFnOnce(DoorClient<Channel>) -> Result<A, Status>,
     ) -> Result<A, ProbeError> {
         let silent = |reason: String| ProbeError::Unreachable { address: address.to_owned(), reason };
         let conversation = async {
             let opened = open(&self.shared, address, RunOn::OwnTask).await.map_err(silent)?;
-            let answer = question(DoorClient::new(opened.channel));
+            let response = request(DoorClient::new(opened.channel));
             tokio::select! {
                 biased;
-                answer = answer => answer.map_err(|status| ask_error(address, &status)),
+                response = response => response.map_err(|status| probe_error(address, &status)),
                 reason = opened.driver => Err(silent(reason)),
             }
         };
-        let answer = timeout(time_limit, conversation).await;
-        answer.unwrap_or_else(|_| Err(silent(format!("no answer within {time_limit:?}"))))
+        let response = timeout(time_limit, conversation).await;
+        response.unwrap_or_else(|_| Err(silent(format!("no answer within {time_limit:?}"))))
     }
 }
 
-fn ask_error(address: &str, status: &Status) -> ProbeError {
+fn probe_error(address: &str, status: &Status) -> ProbeError {
     let address = address.to_owned();
     match status.code() {
         Code::Aborted | Code::PermissionDenied | Code::InvalidArgument => {

@@ -41,7 +41,7 @@ struct ServerState {
     join_handler: Arc<dyn JoinHandler>,
     unidentified: UnidentifiedConnections,
     connections: Arc<Semaphore>,
-    questions: Semaphore,
+    join_requests: Semaphore,
 }
 
 /// Accepts and serves connections until the network is closed.
@@ -55,7 +55,7 @@ pub(super) async fn serve(
     let state = Arc::new(ServerState {
         unidentified: UnidentifiedConnections::new(options.unidentified_max, shared.metrics.unidentified.clone()),
         connections: Arc::new(Semaphore::new(options.connections_max)),
-        questions: Semaphore::new(JOIN_REQUESTS_MAX),
+        join_requests: Semaphore::new(JOIN_REQUESTS_MAX),
         shared: Arc::clone(&shared),
         service,
         join_handler,

@@ -36,7 +36,7 @@ pub(super) fn call_error(node: NodeId, status: &Status) -> CallError {
         Code::PermissionDenied | Code::ResourceExhausted | Code::InvalidArgument => {
             CallError::Unreachable { node, reason: status.message().to_owned() }
         }
-        _ => CallError::NoAnswer { node, reason: status_text(status) },
+        _ => CallError::NoResponse { node, reason: status_text(status) },
     }
 }
 
@@ -75,8 +75,8 @@ mod tests {
             check(resource_exhausted(reason.clone())),
             CallError::Unreachable { node: NodeId(1), reason: reason.clone() }
         );
-        assert_eq!(check(Status::unknown("why")), CallError::NoAnswer { node: NodeId(1), reason: reason.clone() });
-        assert_eq!(check(Status::cancelled("why")), CallError::NoAnswer { node: NodeId(1), reason });
+        assert_eq!(check(Status::unknown("why")), CallError::NoResponse { node: NodeId(1), reason: reason.clone() });
+        assert_eq!(check(Status::cancelled("why")), CallError::NoResponse { node: NodeId(1), reason });
     }
 
     #[test]

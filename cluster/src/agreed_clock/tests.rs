@@ -38,11 +38,11 @@ impl Scene {
     }
 
     /// Polls other voters whose clocks have the given offsets, and returns the offset of this node's time.
-    fn asks(&self, others_off: &[Option<i64>]) -> i64 {
+    fn poll_peers(&self, others_off: &[Option<i64>]) -> i64 {
         self.observes(&others_off.iter().map(|off| off.map(|off| (off, 0))).collect::<Vec<_>>())
     }
 
-    /// Polls other voters like [`Self::asks`], but with separate offsets for each voter's clock and for its settled
+    /// Polls other voters like [`Self::poll_peers`], but with separate offsets for each voter's clock and for its settled
     /// time.
     fn observes(&self, others_off: &[Option<(i64, i64)>]) -> i64 {
         let start_ms = self.truth.now_ms() - ms(self.own.monotonic());
@@ -51,7 +51,7 @@ impl Scene {
             settled_start_ms: Some(start_ms + settled_off),
         };
         let clocks = others_off.iter().flatten().map(shown).collect();
-        self.clock.observe(&Answers { asked: others_off.len(), own_votes: true, clocks });
+        self.clock.observe(&ClockResponses { polled: others_off.len(), own_votes: true, clocks });
         self.off()
     }
 
@@ -70,14 +70,14 @@ fn a_node_whose_clock_is_a_day_off_goes_by_the_others_until_it_is_put_right() {
         let scene = Scene::new();
         scene.set(off);
         assert_eq!(scene.off(), off, "nobody was asked yet");
-        assert_eq!(scene.asks(&[Some(0), Some(3)]), 3);
+        assert_eq!(scene.poll_peers(&[Some(0), Some(3)]), 3);
         assert_eq!(scene.clock.ahead_ms(), Some(off - 3));
         assert_eq!(scene.clock.certainty(), Certainty::Agreed);
         scene.pass(HOUR);
-        assert_eq!(scene.asks(&[Some(40), Some(0)]), 3, "time does not tremble");
+        assert_eq!(scene.poll_peers(&[Some(40), Some(0)]), 3, "time does not tremble");
         scene.set(0);
         assert_eq!(scene.off(), 0, "at once, before others are asked again");
-        assert_eq!(scene.asks(&[Some(0), Some(3)]), 0);
+        assert_eq!(scene.poll_peers(&[Some(0), Some(3)]), 0);
         assert_eq!(scene.settled_off(), 0);
     }
 }
@@ -85,25 +85,25 @@ fn a_node_whose_clock_is_a_day_off_goes_by_the_others_until_it_is_put_right() {
 #[test]
 fn a_clock_that_is_set_wrong_is_not_followed_for_a_moment() {
     let scene = Scene::new();
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 0);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 0);
     scene.set(DAY);
     scene.pass(SECOND);
     assert_eq!(scene.off(), 0);
-    assert_eq!(scene.asks(&[Some(0), None]), 0, "the agreed time has a majority without the clock that was set");
-    assert_eq!(scene.asks(&[None, None]), 0);
+    assert_eq!(scene.poll_peers(&[Some(0), None]), 0, "the agreed time has a majority without the clock that was set");
+    assert_eq!(scene.poll_peers(&[None, None]), 0);
     scene.pass(HOUR + SECOND);
-    assert_eq!(scene.asks(&[None, None]), DAY, "who hears nobody for long has its own clock only");
+    assert_eq!(scene.poll_peers(&[None, None]), DAY, "who hears nobody for long has its own clock only");
     assert_eq!(scene.clock.certainty(), Certainty::Unknown);
 }
 
 #[test]
 fn when_most_clocks_are_set_the_time_is_another_one() {
     let scene = Scene::new();
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 0);
-    assert_eq!(scene.asks(&[Some(-HOUR), Some(-HOUR)]), -HOUR);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 0);
+    assert_eq!(scene.poll_peers(&[Some(-HOUR), Some(-HOUR)]), -HOUR);
     assert_eq!(scene.clock.certainty(), Certainty::Disputed, "all were set back: samples of the future may be of now");
     scene.set(-HOUR);
-    assert_eq!(scene.asks(&[Some(-HOUR), Some(-HOUR)]), -HOUR);
+    assert_eq!(scene.poll_peers(&[Some(-HOUR), Some(-HOUR)]), -HOUR);
     assert_eq!(scene.clock.ahead_ms(), Some(0));
 }
 
@@ -111,11 +111,11 @@ fn when_most_clocks_are_set_the_time_is_another_one() {
 fn of_two_clocks_that_differ_each_node_goes_by_its_own() {
     let scene = Scene::new();
     scene.set(HOUR);
-    assert_eq!(scene.asks(&[Some(0)]), HOUR);
+    assert_eq!(scene.poll_peers(&[Some(0)]), HOUR);
     assert_eq!(scene.clock.certainty(), Certainty::Disputed);
     assert_eq!(scene.settled_off(), SETTLED_AHEAD_MAX_MS);
     scene.set(0);
-    assert_eq!(scene.asks(&[Some(0)]), 0);
+    assert_eq!(scene.poll_peers(&[Some(0)]), 0);
     assert_eq!(scene.clock.certainty(), Certainty::Agreed);
 }
 
@@ -123,13 +123,13 @@ fn of_two_clocks_that_differ_each_node_goes_by_its_own() {
 fn a_clock_at_the_edge_of_agreement_does_not_go_to_and_fro() {
     let scene = Scene::new();
     scene.set(4_900);
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 4_900);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 4_900);
     scene.set(5_100);
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 0);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 0);
     scene.set(4_900);
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 0);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 0);
     scene.set(2_000);
-    assert_eq!(scene.asks(&[Some(0), Some(0)]), 2_000);
+    assert_eq!(scene.poll_peers(&[Some(0), Some(0)]), 2_000);
 }
 
 #[test]
@@ -167,11 +167,11 @@ fn no_time_is_settled_before_the_node_has_started_and_peers_have_responded() {
     let own = Arc::new(ManualClock::at(BEGAN));
     let clock = AgreedClock::new(own, ClockMetrics::register(&Registry::new()).unwrap());
     assert_eq!(clock.settled_ms(), TimestampMs::MIN);
-    clock.observe(&Answers { asked: 2, own_votes: true, clocks: Vec::new() });
+    clock.observe(&ClockResponses { polled: 2, own_votes: true, clocks: Vec::new() });
     clock.begin(None);
     assert_eq!(clock.settled_ms(), TimestampMs::MIN);
     let other = OtherClock { start_ms: BEGAN - BEGAN, settled_start_ms: Some(0) };
-    clock.observe(&Answers { asked: 2, own_votes: true, clocks: vec![other] });
+    clock.observe(&ClockResponses { polled: 2, own_votes: true, clocks: vec![other] });
     assert_eq!(clock.settled_ms(), BEGAN);
 }
 

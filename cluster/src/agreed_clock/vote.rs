@@ -25,9 +25,9 @@ pub(super) enum ClockVote {
 
 /// The responses of one polling round.
 #[derive(Clone, Debug, Default)]
-pub struct Answers {
+pub struct ClockResponses {
     /// Number of other nodes that were polled, whether or not they responded.
-    pub asked: usize,
+    pub polled: usize,
     /// Whether the local clock has a vote too.
     pub own_votes: bool,
     pub clocks: Vec<OtherClock>,
@@ -43,9 +43,9 @@ pub struct OtherClock {
     pub settled_start_ms: Option<TimestampMs>,
 }
 
-impl Answers {
+impl ClockResponses {
     fn voters(&self) -> usize {
-        self.asked + usize::from(self.own_votes)
+        self.polled + usize::from(self.own_votes)
     }
 
     /// Returns whether a quorum of the clocks agrees, and on which time. `own_ms` is the local clock and `kept_ms` the
@@ -98,15 +98,15 @@ mod tests {
     const SECOND: i64 = 1_000;
     const DAY: i64 = 24 * 3_600 * SECOND;
 
-    fn answers(asked: usize, own_votes: bool, others: &[TimestampMs]) -> Answers {
+    fn responses(polled: usize, own_votes: bool, others: &[TimestampMs]) -> ClockResponses {
         let shown = |&start_ms: &TimestampMs| OtherClock { start_ms, settled_start_ms: Some(start_ms) };
-        Answers { asked, own_votes, clocks: others.iter().map(shown).collect() }
+        ClockResponses { polled, own_votes, clocks: others.iter().map(shown).collect() }
     }
 
     #[test]
     fn a_strict_majority_of_clocks_is_the_time() {
         let majority = |start_ms| ClockVote::Majority { start_ms };
-        for (asked, own_votes, others, expected) in [
+        for (polled, own_votes, others, expected) in [
             (2, true, vec![3, -2], majority(0)),
             (2, true, vec![-DAY, -DAY + 7], majority(-DAY + 7)),
             (2, true, vec![DAY, 20], majority(20)),
@@ -125,22 +125,22 @@ mod tests {
             (2, true, vec![4 * SECOND, 8 * SECOND], majority(4 * SECOND)),
             (2, false, vec![i64::MIN, i64::MAX], ClockVote::Disputed),
         ] {
-            let answers = answers(asked, own_votes, &others);
-            assert_eq!(answers.opinion(0, None), expected, "{answers:?}");
+            let replies = responses(polled, own_votes, &others);
+            assert_eq!(replies.opinion(0, None), expected, "{replies:?}");
         }
     }
 
     #[test]
     fn a_node_whose_clock_was_set_votes_for_the_time_from_before() {
-        let one_of_two = answers(2, true, &[10]);
+        let one_of_two = responses(2, true, &[10]);
         assert_eq!(one_of_two.opinion(DAY, Some(0)), ClockVote::Majority { start_ms: 10 });
         assert_eq!(one_of_two.opinion(DAY, Some(-DAY)), ClockVote::Disputed);
-        assert_eq!(answers(2, true, &[]).opinion(DAY, Some(0)), ClockVote::Unknown);
+        assert_eq!(responses(2, true, &[]).opinion(DAY, Some(0)), ClockVote::Unknown);
     }
 
     #[test]
     fn time_is_settled_as_far_as_a_majority_says() {
-        for (asked, own, others, expected) in [
+        for (polled, own, others, expected) in [
             (2, Some(DAY), vec![0, 3], Some(3)),
             (2, Some(-DAY), vec![0, 3], Some(0)),
             (2, Some(0), vec![DAY], Some(0)),
@@ -152,8 +152,8 @@ mod tests {
             (3, None, vec![0, 1, DAY], Some(1)),
             (4, Some(0), vec![1, 2, DAY], Some(1)),
         ] {
-            let answers = answers(asked, own.is_some(), &others);
-            assert_eq!(answers.settled(own), expected, "{own:?}, {answers:?}");
+            let replies = responses(polled, own.is_some(), &others);
+            assert_eq!(replies.settled(own), expected, "{own:?}, {replies:?}");
         }
     }
 }

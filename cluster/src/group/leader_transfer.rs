@@ -91,8 +91,8 @@ impl Group {
         let request = group_messages::TimeoutNow { group: self.id, term };
         let attempts = async {
             loop {
-                let answer = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX).await?;
-                if group_messages::decode_bool(&answer) == Ok(true) {
+                let response = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX).await?;
+                if group_messages::decode_bool(&response) == Ok(true) {
                     return Ok(());
                 }
                 // If this leader rejected the vote because of its own lease, it learns the higher term from the

@@ -25,7 +25,7 @@ pub(super) async fn replay(
     let applied = state.as_ref().and_then(|state| state.applied).map(|id| id.index);
     let purged = log.gone().map(|id| id.index);
     if let Some(purged) = purged.filter(|_| applied < purged) {
-        if start == StartMode::Join || !(context.is_sole)(group) || !restored.machine.does_without_lost_commands() {
+        if start == StartMode::Join || !(context.is_sole)(group) || !restored.machine.tolerates_lost_commands() {
             return Err(GroupError::CheckpointLost { group, purged, applied });
         }
         error!(

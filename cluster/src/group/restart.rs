@@ -63,7 +63,7 @@ impl StoppedReplica {
         let group = self.log.id();
         let applied = self.driver.applied().map(|id| id.index);
         if let Some(purged) = self.log.gone().map(|id| id.index).filter(|purged| applied < Some(*purged)) {
-            if !self.machine().does_without_lost_commands() {
+            if !self.machine().tolerates_lost_commands() {
                 return Err(GroupError::CheckpointLost { group, purged, applied });
             }
             error!(%group, "samples that are in neither a checkpoint nor the WAL are lost, the partition is restarted without them");

@@ -61,7 +61,7 @@ impl Outbox {
         // The task adds its other proposals before it polls this one again.
         yield_to_joined().await;
         let response = call.responses.await?.get(at).cloned();
-        response.ok_or_else(|| CallError::NoAnswer { node, reason: "its response is incomplete".to_owned() })
+        response.ok_or_else(|| CallError::NoResponse { node, reason: "its response is incomplete".to_owned() })
     }
 
     /// Returns the call that will carry the request, and the position of the request in it.
@@ -82,7 +82,8 @@ impl Outbox {
                 return Ok([router.call(node, method::PROPOSE, request.clone(), timeout).await?].into());
             }
             let response = router.call(node, method::PROPOSE_MANY, encode_list(&requests), timeout).await?;
-            let unreadable = |error| CallError::NoAnswer { node, reason: format!("its response is invalid: {error}") };
+            let unreadable =
+                |error| CallError::NoResponse { node, reason: format!("its response is invalid: {error}") };
             decode_list(&response).map(Arc::from).map_err(unreadable)
         };
         let call = Call { waiting, responses: responses.boxed().shared() };

@@ -38,8 +38,8 @@ pub(super) struct Link {
     probed_at: Option<Duration>,
     is_probing: bool,
     /// The start of the first probe since the last response.
-    unanswered_since: Option<Duration>,
-    /// The age of `unanswered_since` at the last sample.
+    unresponsive_since: Option<Duration>,
+    /// The age of `unresponsive_since` at the last sample.
     waited: Duration,
     round_trip: Duration,
     report: LinkReport,
@@ -70,7 +70,7 @@ impl Link {
             return false;
         }
         (self.is_probing, self.probed_at) = (true, Some(now));
-        self.unanswered_since.get_or_insert(now);
+        self.unresponsive_since.get_or_insert(now);
         true
     }
 
@@ -78,7 +78,7 @@ impl Link {
         self.is_probing = false;
         if let (Some(report), Some(probed_at)) = (report, self.probed_at) {
             (self.report, self.round_trip) = (report, now.saturating_sub(probed_at));
-            (self.unanswered_since, self.waited) = (None, Duration::ZERO);
+            (self.unresponsive_since, self.waited) = (None, Duration::ZERO);
         }
     }
 
@@ -87,7 +87,7 @@ impl Link {
     pub(super) fn sample(&mut self, now: Duration, is_heard: bool) {
         self.unwatched_for = self.unwatched_for.saturating_add(1);
         self.recovered_for = self.recovered_for.map(|samples| samples.saturating_add(1));
-        self.waited = self.unanswered_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        self.waited = self.unresponsive_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         let is_slow = self.is_slow() || self.report.slow;
         let count = |samples: u32, continues: bool| if continues { samples.saturating_add(1) } else { 0 };
         self.working_for = count(self.working_for, !is_slow);

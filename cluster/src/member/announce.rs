@@ -19,8 +19,8 @@ use crate::meta::{MemberChange, MemberState};
 use crate::node::{NodeAddresses, RaftNode};
 
 /// Maximum number of nodes that are probed for their addresses in one round.
-const ASKED_MAX: usize = 64;
-const ASKED_AT_ONCE: usize = 8;
+const PROBED_NODES_MAX: usize = 64;
+const CONCURRENT_REQUESTS_MAX: usize = 8;
 
 /// Writes this node's addresses and zone to the metadata whenever they differ from what is recorded there.
 pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, clock: Arc<dyn Clock>, retry: Duration) {
@@ -85,23 +85,23 @@ impl AddressRefresher {
     async fn probe_members(&self, random: &mut fastrand::Rng) {
         let own = &self.flags.address;
         let known = self.book.known();
-        let mut asked: Vec<String> = addresses(&self.flags).into_iter().map(str::to_owned).collect();
-        asked.extend(known.members.into_values());
-        asked.sort_unstable();
-        asked.dedup();
-        asked.retain(|address| address != own);
-        random.shuffle(&mut asked);
+        let mut queried: Vec<String> = addresses(&self.flags).into_iter().map(str::to_owned).collect();
+        queried.extend(known.members.into_values());
+        queried.sort_unstable();
+        queried.dedup();
+        queried.retain(|address| address != own);
+        random.shuffle(&mut queried);
         let cluster = self.node.cluster();
         let me = introduction_of(&self.flags, self.node.node_id(), Some(cluster.id.clone()));
         let me = &me;
-        asked.truncate(ASKED_MAX);
-        let answers = asked.into_iter().map(|address| async move { self.network.probe(&address, me).await });
-        let answers: Vec<_> = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).collect().await;
-        for answer in answers.into_iter().flatten() {
-            match answer.cluster.clone() {
+        queried.truncate(PROBED_NODES_MAX);
+        let responses = queried.into_iter().map(|address| async move { self.network.probe(&address, me).await });
+        let responses: Vec<_> = stream::iter(responses).buffer_unordered(CONCURRENT_REQUESTS_MAX).collect().await;
+        for response in responses.into_iter().flatten() {
+            match response.cluster.clone() {
                 Some(id) if id == cluster.id => {
-                    let (node, address) = (answer.node, answer.address.clone());
-                    self.book.update(known_members(answer));
+                    let (node, address) = (response.node, response.address.clone());
+                    self.book.update(known_members(response));
                     self.book.set_reported_address(node, address);
                 }
                 Some(id) if supersedes(&id, &cluster.id) => {

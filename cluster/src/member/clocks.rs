@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::messages;
-use crate::agreed_clock::{AgreedClock, Answers, OtherClock};
+use crate::agreed_clock::{AgreedClock, ClockResponses, OtherClock};
 use crate::method;
 use crate::node::RaftNode;
 
@@ -20,7 +20,7 @@ const ROUND_EVERY: Duration = Duration::from_secs(10);
 /// Minimum interval between rounds, which applies if the local clock keeps jumping.
 const ROUND_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Timeout of a clock request. Slower responses are ignored, because it is too uncertain when their clock was read.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A reading of a node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,21 +62,21 @@ impl ClockPoller {
         }
         let mut others = self.node.meta_group().status().all_voters();
         let own_votes = others.remove(&self.node.node_id());
-        let asked = others.len();
-        let answers = join_all(others.into_iter().map(|node| self.ask(node))).await;
-        self.clock.observe(&Answers { asked, own_votes, clocks: answers.into_iter().flatten().collect() });
+        let polled = others.len();
+        let responses = join_all(others.into_iter().map(|node| self.request_clock(node))).await;
+        self.clock.observe(&ClockResponses { polled, own_votes, clocks: responses.into_iter().flatten().collect() });
     }
 
     /// Reads another node's clock. The reading is assumed to be from the midpoint of the round trip.
-    async fn ask(&self, node: NodeId) -> Option<OtherClock> {
-        let asked_at = self.clock.monotonic();
-        let answer = self.peers.call(node, method::TIME, Bytes::new(), ANSWER_MAX).await.ok()?;
-        let Time { now_ms, settled_ms } = messages::decode(&answer).ok()?;
-        let took = self.clock.monotonic().saturating_sub(asked_at);
-        if took > ANSWER_MAX {
+    async fn request_clock(&self, node: NodeId) -> Option<OtherClock> {
+        let requested_at = self.clock.monotonic();
+        let response = self.peers.call(node, method::TIME, Bytes::new(), RESPONSE_TIMEOUT).await.ok()?;
+        let Time { now_ms, settled_ms } = messages::decode(&response).ok()?;
+        let took = self.clock.monotonic().saturating_sub(requested_at);
+        if took > RESPONSE_TIMEOUT {
             return None;
         }
-        let since_start_ms = i64::try_from((asked_at + took / 2).as_millis()).ok()?;
+        let since_start_ms = i64::try_from((requested_at + took / 2).as_millis()).ok()?;
         let start_ms = |time_ms: i64| time_ms.saturating_sub(since_start_ms);
         Some(OtherClock { start_ms: start_ms(now_ms), settled_start_ms: settled_ms.map(start_ms) })
     }

@@ -74,7 +74,7 @@ impl LinkMonitor {
             Ok(response) => Some(messages::decode(&response).unwrap_or_default()),
             // A node that is starting rejects probes, which also shows that the link works.
             Err(CallError::Rejected { .. }) => Some(LinkReport::default()),
-            Err(CallError::Unreachable { .. } | CallError::NoAnswer { .. }) => None,
+            Err(CallError::Unreachable { .. } | CallError::NoResponse { .. }) => None,
         };
         (node, report)
     }

@@ -126,7 +126,7 @@ impl fmt::Display for Phase {
             Self::Waiting { nodes, reason } => {
                 let nodes = nodes.join(", ");
                 match reason {
-                    WaitReason::ForAnswers => {
+                    WaitReason::ForResponses => {
                         write!(f, "waiting for {nodes} to answer: start them, or correct --cluster.initial-nodes")
                     }
                     WaitReason::ForBootstrap => {

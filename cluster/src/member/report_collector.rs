@@ -23,7 +23,7 @@ use crate::node::RaftNode;
 /// Timeout of a report request. A node that misses it reports in a later round.
 const REPORT_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent report requests.
-const ASKED_AT_ONCE: usize = 64;
+const CONCURRENT_REQUESTS_MAX: usize = 64;
 
 /// Collects reports from all members.
 pub(super) struct ReportCollector {
@@ -55,8 +55,9 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
 impl ReportCollector {
     pub(super) async fn collect(&self, topology: &Topology) -> Observed {
         let nodes: Vec<NodeId> = topology.current_members().map(|member| member.spec.id).collect();
-        let asked = stream::iter(nodes.into_iter().map(|node| async move { (node, self.request_report(node).await) }));
-        let reports: Vec<(NodeId, Option<Report>)> = asked.buffer_unordered(ASKED_AT_ONCE).collect().await;
+        let requests =
+            stream::iter(nodes.into_iter().map(|node| async move { (node, self.request_report(node).await) }));
+        let reports: Vec<(NodeId, Option<Report>)> = requests.buffer_unordered(CONCURRENT_REQUESTS_MAX).collect().await;
         let excluded: BTreeSet<NodeId> =
             reports.iter().flat_map(|(_, report)| report).flat_map(|report| &report.excluded).copied().collect();
         let mut observed = Observed::default();
@@ -91,8 +92,8 @@ impl ReportCollector {
         if node == self.node.node_id() {
             return Some(report(&self.node, &self.clock));
         }
-        let answer = self.peers.call(node, method::REPORT, bytes::Bytes::new(), REPORT_MAX).await.ok()?;
-        messages::decode(&answer).ok()
+        let response = self.peers.call(node, method::REPORT, bytes::Bytes::new(), REPORT_MAX).await.ok()?;
+        messages::decode(&response).ok()
     }
 
     fn silence(&self, node: NodeId, topology: &Topology) -> Duration {

@@ -22,7 +22,9 @@ use super::messages::{self, Application, JoinRequest, JoinResponse};
 use super::peer_service::{PeerService, introduction_of, known_members};
 use super::survey::survey;
 use super::{MemberError, MemberOptions, Phase};
-use crate::bootstrap::{BootstrapFlags, Decision, JoinRoute, OwnState, Probe, ProbeAnswer, addresses, decide, merging};
+use crate::bootstrap::{
+    BootstrapFlags, Decision, JoinRoute, OwnState, Probe, ProbeResponse, addresses, decide, merging,
+};
 use crate::group::StartMode;
 use crate::node::{ClusterOptions, NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode};
 use crate::service::GroupService;
@@ -222,7 +224,7 @@ impl MemberStarter<'_> {
     /// Probes other nodes until it is decided how this node takes part.
     async fn join_or_resume(&self, state: &OwnState, random: &mut fastrand::Rng) -> Result<StartOutcome, MemberError> {
         let flags = self.flags;
-        let mut asked: usize = 0;
+        let mut requested: usize = 0;
         let begun = tokio::time::Instant::now();
         loop {
             // A node that rejoins under a new id has `join` set, and never bootstraps.
@@ -241,8 +243,8 @@ impl MemberStarter<'_> {
                 }
                 Decision::Wait { nodes, reason } => self.set_phase(Phase::Waiting { nodes, reason }),
                 Decision::Join { mut routes } => {
-                    let route = routes.swap_remove(asked % routes.len());
-                    asked += 1;
+                    let route = routes.swap_remove(requested % routes.len());
+                    requested += 1;
                     if let Some(admission) = self.request_join(route).await {
                         return Ok(StartOutcome::Joined(admission));
                     }
@@ -273,7 +275,7 @@ impl MemberStarter<'_> {
         }
         let mut probes = self.probe(state).await?;
         probes.retain(
-            |probe| matches!(&probe.answer, Some(ProbeAnswer::InCluster(member)) if member.cluster == *cluster),
+            |probe| matches!(&probe.response, Some(ProbeResponse::InCluster(member)) if member.cluster == *cluster),
         );
         Ok(decide(state, flags, &probes))
     }
@@ -287,14 +289,14 @@ impl MemberStarter<'_> {
         };
         let me = introduction_of(&self.options.flags, self.own, cluster.clone());
         let me = &me;
-        let asked = addresses(self.flags).into_iter().map(str::to_owned).map(|address| async move {
-            let answer = self.network.probe(&address, me).await;
-            (address, answer)
+        let requests = addresses(self.flags).into_iter().map(str::to_owned).map(|address| async move {
+            let response = self.network.probe(&address, me).await;
+            (address, response)
         });
-        let answers: Vec<_> = stream::iter(asked).buffer_unordered(PROBES_AT_ONCE).collect().await;
+        let responses: Vec<_> = stream::iter(requests).buffer_unordered(PROBES_AT_ONCE).collect().await;
         let mut probes = Vec::new();
-        for (address, answer) in answers {
-            let answer = match answer {
+        for (address, response) in responses {
+            let response = match response {
                 Ok(introduction) => {
                     if cluster.is_some() && introduction.cluster == cluster {
                         self.book.update(known_members(introduction.clone()));
@@ -309,7 +311,7 @@ impl MemberStarter<'_> {
                     return Err(MemberError::Refused { reason: error.to_string() });
                 }
             };
-            probes.push(Probe { address, answer });
+            probes.push(Probe { address, response });
         }
         Ok(probes)
     }
@@ -327,9 +329,9 @@ impl MemberStarter<'_> {
             Application::Storage(application)
         };
         let timeout = self.options.times.admission;
-        let answer = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
-        let admission = match answer {
-            Ok(answer) => messages::decode::<JoinResponse>(&answer).map_err(|error| error.to_string()),
+        let response = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
+        let admission = match response {
+            Ok(response) => messages::decode::<JoinResponse>(&response).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         match admission {

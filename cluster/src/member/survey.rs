@@ -19,24 +19,24 @@ const LOOKUP_MAX: Duration = Duration::from_secs(2);
 
 /// Probes `peers`, and then the members that they name. `me` is this node's introduction.
 pub(super) async fn survey(network: &Network, me: &Introduction, peers: BTreeSet<String>) -> Survey {
-    let mut asked = peers.clone();
+    let mut queried = peers.clone();
     // One name may stand for several nodes, as that of a headless service in Kubernetes does.
     for peer in &peers {
         let Ok(Ok(addresses)) = timeout(LOOKUP_MAX, lookup_host(peer.clone())).await else { continue };
         let addresses: Vec<_> = addresses.collect();
         let is_one_of_several =
             |it: &&SocketAddr| addresses.iter().any(|other| other != *it && other.is_ipv4() == it.is_ipv4());
-        asked.extend(addresses.iter().filter(is_one_of_several).map(ToString::to_string));
+        queried.extend(addresses.iter().filter(is_one_of_several).map(ToString::to_string));
     }
-    let mut responses = probe(network, me, asked).await;
+    let mut responses = probe(network, me, queried).await;
     let is_silent = |peer: &String| *peer != me.address && responses.get(peer).is_some_and(Option::is_none);
     let silent = peers.into_iter().filter(is_silent).collect();
     // The list may name this node itself, under any name.
     let is_peer = |it: &Introduction| it.process != me.process && it.name == me.name;
     let named = responses.values().flatten().filter(|it| is_peer(it));
     let named = named.flat_map(|it| it.members.iter().map(|(_, address)| address).chain([&it.address]));
-    let unasked = named.filter(|address| !responses.contains_key(*address)).cloned().collect();
-    responses.extend(probe(network, me, unasked).await);
+    let unqueried = named.filter(|address| !responses.contains_key(*address)).cloned().collect();
+    responses.extend(probe(network, me, unqueried).await);
     // Members reach each other at their advertised addresses, so a response at another one is of no use.
     let usable = |(address, response): (String, Option<Introduction>)| {
         response.filter(|it| is_peer(it) && it.address == address)

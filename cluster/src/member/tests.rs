@@ -187,10 +187,10 @@ impl TestCluster {
 
     /// Starts a cluster of these nodes and waits for it to converge.
     async fn of(ports: &[u16]) -> Self {
-        let mut village = Self::default();
-        village.start(ports.iter().map(|&port| listed(port, ports)).collect()).await;
-        village.rests(ports).await;
-        village
+        let mut cluster = Self::default();
+        cluster.start(ports.iter().map(|&port| listed(port, ports)).collect()).await;
+        cluster.rests(ports).await;
+        cluster
     }
 
     /// Kills a node without a graceful shutdown.

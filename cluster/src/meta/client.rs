@@ -14,7 +14,7 @@ use bytes::Bytes;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use tokio::sync::watch;
 
-use super::command::{Answer, Bootstrap, Command, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
+use super::command::{Bootstrap, Command, CommandResult, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
 use super::documents::{DocumentVersion, Documents};
 use super::member::NodeSpec;
 use super::silences::{SilenceWrite, Silences};
@@ -43,7 +43,7 @@ pub enum MetaError {
     )]
     Protocol { needed: u32, in_force: u32 },
     #[error("cannot decode the response of the metadata leader: run the same release on all nodes")]
-    UnexpectedAnswer,
+    UnexpectedResponse,
 }
 
 impl MetaError {
@@ -170,8 +170,8 @@ impl MetaClient {
     /// Creates the cluster, or returns the existing one. A cluster without members gets `first_member`.
     pub(crate) async fn bootstrap(&self, cluster: Cluster, first_member: FirstMember) -> Result<Cluster, MetaError> {
         match self.change(Command::Bootstrap(Bootstrap { cluster, first_member: Some(first_member) })).await? {
-            Answer::Cluster(cluster) => Ok(cluster),
-            _ => Err(MetaError::UnexpectedAnswer),
+            CommandResult::Cluster(cluster) => Ok(cluster),
+            _ => Err(MetaError::UnexpectedResponse),
         }
     }
 
@@ -199,8 +199,8 @@ impl MetaClient {
             MemberChange::Remove { node, force } => Command::RemoveNode { node, force, at_ms },
         };
         match self.change(command).await? {
-            Answer::Done => Ok(()),
-            _ => Err(MetaError::UnexpectedAnswer),
+            CommandResult::Done => Ok(()),
+            _ => Err(MetaError::UnexpectedResponse),
         }
     }
 
@@ -213,8 +213,8 @@ impl MetaClient {
     /// the cluster has any member that is not among them.
     pub(crate) async fn raise_protocol(&self, to: u32, speakers: BTreeSet<NodeId>) -> Result<(), MetaError> {
         match self.change(Command::RaiseProtocol { to, speakers }).await? {
-            Answer::Done => Ok(()),
-            _ => Err(MetaError::UnexpectedAnswer),
+            CommandResult::Done => Ok(()),
+            _ => Err(MetaError::UnexpectedResponse),
         }
     }
 
@@ -235,9 +235,9 @@ impl MetaClient {
             PlacementChange::Restart(node) => Command::RestartPartition { partition, epoch, node },
         };
         match self.change(command).await? {
-            Answer::Placed(placed) => Ok(placed),
-            Answer::PlacedElsewhere(current) => Err(PlacementError::Conflict { current }),
-            _ => Err(MetaError::UnexpectedAnswer.into()),
+            CommandResult::Placed(placed) => Ok(placed),
+            CommandResult::PlacedElsewhere(current) => Err(PlacementError::Conflict { current }),
+            _ => Err(MetaError::UnexpectedResponse.into()),
         }
     }
 
@@ -280,10 +280,10 @@ impl MetaClient {
 
     async fn write(&self, command: Command, name: String) -> Result<DocumentVersion, DocumentError> {
         match self.change(command).await? {
-            Answer::Written(version) => Ok(version),
-            Answer::WrittenMeanwhile(current) => Err(DocumentError::Conflict { name, current }),
-            Answer::Overtaken(current) => Err(DocumentError::Overtaken { name, current }),
-            _ => Err(MetaError::UnexpectedAnswer.into()),
+            CommandResult::Written(version) => Ok(version),
+            CommandResult::WrittenMeanwhile(current) => Err(DocumentError::Conflict { name, current }),
+            CommandResult::Overtaken(current) => Err(DocumentError::Overtaken { name, current }),
+            _ => Err(MetaError::UnexpectedResponse.into()),
         }
     }
 
@@ -308,9 +308,9 @@ impl MetaClient {
     ) -> Result<(), SilenceError> {
         self.require(Feature::Silences)?;
         match self.change(Command::WriteSilences { writes, forget_before_ms }).await? {
-            Answer::Done => Ok(()),
-            Answer::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
-            _ => Err(MetaError::UnexpectedAnswer.into()),
+            CommandResult::Done => Ok(()),
+            CommandResult::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
+            _ => Err(MetaError::UnexpectedResponse.into()),
         }
     }
 
@@ -322,8 +322,8 @@ impl MetaClient {
     /// Sets the marker that identifies the object store, unless one is already set. Returns the marker in effect.
     pub async fn mark_store(&self, mark: String) -> Result<String, MetaError> {
         match self.change(Command::MarkStore { mark }).await? {
-            Answer::Store(mark) => Ok(mark),
-            _ => Err(MetaError::UnexpectedAnswer),
+            CommandResult::Store(mark) => Ok(mark),
+            _ => Err(MetaError::UnexpectedResponse),
         }
     }
 
@@ -382,24 +382,24 @@ impl MetaClient {
 
     async fn swap(&self, command: Command) -> Result<ManifestPointer, SwapError> {
         match self.change(command).await? {
-            Answer::Swapped(pointer) => Ok(pointer),
-            Answer::Conflict(current) => Err(SwapError::Conflict { current }),
-            _ => Err(MetaError::UnexpectedAnswer.into()),
+            CommandResult::Swapped(pointer) => Ok(pointer),
+            CommandResult::Conflict(current) => Err(SwapError::Conflict { current }),
+            _ => Err(MetaError::UnexpectedResponse.into()),
         }
     }
 
-    async fn change(&self, command: Command) -> Result<Answer, MetaError> {
+    async fn change(&self, command: Command) -> Result<CommandResult, MetaError> {
         self.propose(command, OnUnknownOutcome::Retry).await
     }
 
-    async fn propose(&self, command: Command, repeat: OnUnknownOutcome) -> Result<Answer, MetaError> {
-        let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedAnswer)?;
+    async fn propose(&self, command: Command, repeat: OnUnknownOutcome) -> Result<CommandResult, MetaError> {
+        let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedResponse)?;
         let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat };
-        let answer = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
-        match serde_json::from_slice(&answer) {
-            Ok(Answer::Refused(reason)) => Err(MetaError::Refused { reason }),
-            Ok(answer) => Ok(answer),
-            Err(_) => Err(MetaError::UnexpectedAnswer),
+        let result = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
+        match serde_json::from_slice(&result) {
+            Ok(CommandResult::Refused(reason)) => Err(MetaError::Refused { reason }),
+            Ok(result) => Ok(result),
+            Err(_) => Err(MetaError::UnexpectedResponse),
         }
     }
 }

@@ -172,7 +172,7 @@ pub(super) struct PartitionMove {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Answer {
+pub(super) enum CommandResult {
     Cluster(Cluster),
     Swapped(ManifestPointer),
     /// The manifest pointer is at a different version. Holds the current pointer.
@@ -198,7 +198,7 @@ pub(super) enum Answer {
     Refused(String),
 }
 
-impl Answer {
+impl CommandResult {
     /// Returns whether the command was rejected and changed nothing.
     pub(super) fn is_rejection(&self) -> bool {
         match self {

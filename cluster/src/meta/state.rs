@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backfills::{BackfillChange, Backfills};
 use super::command::{
-    Answer, Bootstrap, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
+    Bootstrap, Command, CommandResult, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
 use super::deletions::{TenantDeletion, TenantDeletions};
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
@@ -80,7 +80,7 @@ fn first_version() -> u32 {
 
 impl State {
     /// Applies a command. The new state and the result depend only on the current state and the command.
-    pub(super) fn apply_command(&mut self, command: Command) -> Answer {
+    pub(super) fn apply_command(&mut self, command: Command) -> CommandResult {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::SwapManifest { partition, tenant, expected, object } => {
@@ -88,7 +88,7 @@ impl State {
                 self.swap_manifest(partition, tenant, expected, wanted)
             }
             Command::AdoptManifest { expected, version, .. } if version <= expected => {
-                Answer::Refused(format!("manifest version {version} is not above {expected}"))
+                CommandResult::Refused(format!("manifest version {version} is not above {expected}"))
             }
             Command::AdoptManifest { partition, tenant, expected, version, object } => {
                 self.swap_manifest(partition, tenant, expected, ManifestPointer { version, object })
@@ -127,30 +127,30 @@ impl State {
             Command::RaiseProtocol { to, speakers } => self.member(|topology| topology.raise_protocol(to, &speakers)),
             Command::MarkStore { mark } if mark.len() > STORE_MARK_BYTES_MAX => {
                 let bytes = mark.len();
-                Answer::Refused(format!("mark of {bytes} bytes, the limit is {STORE_MARK_BYTES_MAX}"))
+                CommandResult::Refused(format!("mark of {bytes} bytes, the limit is {STORE_MARK_BYTES_MAX}"))
             }
-            Command::MarkStore { mark } => Answer::Store(self.store.get_or_insert(mark).clone()),
+            Command::MarkStore { mark } => CommandResult::Store(self.store.get_or_insert(mark).clone()),
             Command::WriteSilences { writes, forget_before_ms } => self.write_silences(writes, forget_before_ms),
             Command::DeleteTenant { tenant, deletion } => self.delete_tenant(&tenant, deletion),
             Command::ChangeTenant { tenant, .. } if self.deletions.is_deleting(&tenant) => {
-                Answer::Refused(format!("tenant {tenant} is being deleted"))
+                CommandResult::Refused(format!("tenant {tenant} is being deleted"))
             }
             Command::ChangeTenant { tenant, change, at_ms } => Arc::make_mut(&mut self.tenant_configs)
                 .change(tenant, change, at_ms)
-                .map_or_else(rejected, |()| Answer::Done),
+                .map_or_else(rejected, |()| CommandResult::Done),
             Command::ChangeLayouts(change) => {
-                self.change_layouts(change).map_or_else(Answer::Refused, |()| Answer::Done)
+                self.change_layouts(change).map_or_else(CommandResult::Refused, |()| CommandResult::Done)
             }
             Command::ChangeBackfill(BackfillChange::Create(job)) if self.deletions.is_deleting(&job.tenant) => {
-                Answer::Refused(format!("tenant {} is being deleted", job.tenant))
+                CommandResult::Refused(format!("tenant {} is being deleted", job.tenant))
             }
-            Command::ChangeBackfill(change) => {
-                Arc::make_mut(&mut self.backfills).change(change).map_or_else(Answer::Refused, |()| Answer::Done)
-            }
+            Command::ChangeBackfill(change) => Arc::make_mut(&mut self.backfills)
+                .change(change)
+                .map_or_else(CommandResult::Refused, |()| CommandResult::Done),
             Command::AdvanceTenantRevision { to } => {
                 let configs = Arc::make_mut(&mut self.tenant_configs);
                 configs.revision = configs.revision.max(to);
-                Answer::Done
+                CommandResult::Done
             }
         }
     }
@@ -164,11 +164,13 @@ impl State {
         self.layouts.change(change, partitions)
     }
 
-    fn bootstrap(&mut self, bootstrap: Bootstrap) -> Answer {
+    fn bootstrap(&mut self, bootstrap: Bootstrap) -> CommandResult {
         let Bootstrap { cluster, first_member } = bootstrap;
         if cluster.name.len() > CLUSTER_NAME_BYTES_MAX {
             let bytes = cluster.name.len();
-            return Answer::Refused(format!("cluster name of {bytes} bytes, the limit is {CLUSTER_NAME_BYTES_MAX}"));
+            return CommandResult::Refused(format!(
+                "cluster name of {bytes} bytes, the limit is {CLUSTER_NAME_BYTES_MAX}"
+            ));
         }
         let topology = Arc::make_mut(&mut self.topology);
         let name = cluster.name.clone();
@@ -180,13 +182,13 @@ impl State {
         if let Some(first_member) = first_member {
             topology.bootstrap(first_member.node, first_member.at_ms);
         }
-        Answer::Cluster(bootstrapped)
+        CommandResult::Cluster(bootstrapped)
     }
 
-    fn member(&mut self, change: impl FnOnce(&mut Topology) -> Result<(), String>) -> Answer {
+    fn member(&mut self, change: impl FnOnce(&mut Topology) -> Result<(), String>) -> CommandResult {
         match change(Arc::make_mut(&mut self.topology)) {
-            Ok(()) => Answer::Done,
-            Err(reason) => Answer::Refused(reason),
+            Ok(()) => CommandResult::Done,
+            Err(reason) => CommandResult::Refused(reason),
         }
     }
 
@@ -194,45 +196,53 @@ impl State {
         &mut self,
         partition: u16,
         change: impl FnOnce(&mut Topology) -> Result<(), PlacementRejection>,
-    ) -> Answer {
+    ) -> CommandResult {
         let changed = change(Arc::make_mut(&mut self.topology));
         let now = || self.topology.placement[usize::from(partition)].clone();
         match changed {
-            Ok(()) => Answer::Placed(now()),
-            Err(PlacementRejection::Conflict) => Answer::PlacedElsewhere(now()),
-            Err(PlacementRejection::Refused(reason)) => Answer::Refused(reason),
+            Ok(()) => CommandResult::Placed(now()),
+            Err(PlacementRejection::Conflict) => CommandResult::PlacedElsewhere(now()),
+            Err(PlacementRejection::Refused(reason)) => CommandResult::Refused(reason),
         }
     }
 
-    fn swap_manifest(&mut self, partition: u16, tenant: String, expected: u64, wanted: ManifestPointer) -> Answer {
+    fn swap_manifest(
+        &mut self,
+        partition: u16,
+        tenant: String,
+        expected: u64,
+        wanted: ManifestPointer,
+    ) -> CommandResult {
         let bytes = wanted.object.len();
         if bytes > OBJECT_NAME_BYTES_MAX {
-            return Answer::Refused(format!("object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"));
+            return CommandResult::Refused(format!(
+                "object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"
+            ));
         }
         let partitions = self.partitions();
         if partition >= partitions {
-            return Answer::Refused(format!("there is no partition {partition}, the cluster has {partitions}"));
+            return CommandResult::Refused(format!("there is no partition {partition}, the cluster has {partitions}"));
         }
         if wanted.version <= self.deletions.version_floor(&tenant) {
-            return Answer::Refused(format!("tenant {tenant} has been deleted"));
+            return CommandResult::Refused(format!("tenant {tenant} has been deleted"));
         }
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
         // Treat a retry of a swap that has already been applied as a success. The caller missed the first result.
         if current == Some(&wanted) {
-            return Answer::Swapped(wanted);
+            return CommandResult::Swapped(wanted);
         }
         if current.map_or(0, |current| current.version) != expected {
-            return Answer::Conflict(current.cloned());
+            return CommandResult::Conflict(current.cloned());
         }
         if current.is_none() && !self.layouts.allows_manifest(&key.1, partition, partitions) {
-            return Answer::Refused(format!("tenant {} is not registered in partition {partition}", key.1));
+            return CommandResult::Refused(format!("tenant {} is not registered in partition {partition}", key.1));
         }
         self.manifests.insert(key, wanted.clone());
-        Answer::Swapped(wanted)
+        CommandResult::Swapped(wanted)
     }
 
-    fn delete_tenant(&mut self, tenant: &str, deletion: TenantDeletion) -> Answer {
+    fn delete_tenant(&mut self, tenant: &str, deletion: TenantDeletion) -> CommandResult {
         let was_deleting = self.deletions.is_deleting(tenant);
         if Arc::make_mut(&mut self.deletions).advance(tenant, deletion) {
             self.manifests.retain(|(_, of), pointer| of != tenant || pointer.version > deletion.version_floor());
@@ -243,14 +253,14 @@ impl State {
                 self.layouts.remove(tenant);
             }
         }
-        Answer::Done
+        CommandResult::Done
     }
 
-    fn write_silences(&mut self, writes: BTreeMap<String, SilenceWrite>, forget_before_ms: i64) -> Answer {
+    fn write_silences(&mut self, writes: BTreeMap<String, SilenceWrite>, forget_before_ms: i64) -> CommandResult {
         match self.silences.check(&writes, forget_before_ms) {
             Ok(()) => {
                 Arc::make_mut(&mut self.silences).write(writes, forget_before_ms);
-                Answer::Done
+                CommandResult::Done
             }
             Err(rejection) => rejected(rejection),
         }
@@ -327,19 +337,19 @@ impl State {
     }
 }
 
-fn rejected(rejection: SilenceRejection) -> Answer {
+fn rejected(rejection: SilenceRejection) -> CommandResult {
     match rejection {
-        SilenceRejection::Conflict(id, current) => Answer::SilenceWrittenMeanwhile { id, current },
-        SilenceRejection::Refused(reason) => Answer::Refused(reason),
+        SilenceRejection::Conflict(id, current) => CommandResult::SilenceWrittenMeanwhile { id, current },
+        SilenceRejection::Refused(reason) => CommandResult::Refused(reason),
     }
 }
 
-fn written(written: Result<DocumentVersion, DocumentRejection>) -> Answer {
+fn written(written: Result<DocumentVersion, DocumentRejection>) -> CommandResult {
     match written {
-        Ok(version) => Answer::Written(version),
-        Err(DocumentRejection::Conflict(current)) => Answer::WrittenMeanwhile(current),
-        Err(DocumentRejection::HistoryLost(current)) => Answer::Overtaken(current),
-        Err(DocumentRejection::Refused(reason)) => Answer::Refused(reason),
+        Ok(version) => CommandResult::Written(version),
+        Err(DocumentRejection::Conflict(current)) => CommandResult::WrittenMeanwhile(current),
+        Err(DocumentRejection::HistoryLost(current)) => CommandResult::Overtaken(current),
+        Err(DocumentRejection::Refused(reason)) => CommandResult::Refused(reason),
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::backfills::Backfills;
 use super::checkpoint_file;
-use super::command::{Answer, ManifestPointer, ManifestRow};
+use super::command::{CommandResult, ManifestPointer, ManifestRow};
 use super::deletions::TenantDeletions;
 use super::documents::Documents;
 use super::eras::EraChange;
@@ -197,15 +197,15 @@ fn publish<T: PartialEq>(readers: &watch::Sender<Arc<T>>, now: &Arc<T>) -> bool 
 impl StateMachine for MetaStateMachine {
     fn apply(&self, commands: &[Bytes]) -> Vec<Bytes> {
         let mut state = self.state.write();
-        let answer = |command: &Bytes| match serde_json::from_slice(command) {
+        let result = |command: &Bytes| match serde_json::from_slice(command) {
             Ok(command) => state.apply_command(command),
-            Err(error) => Answer::Refused(format!("this release does not know the command: {error}")),
+            Err(error) => CommandResult::Refused(format!("this release does not know the command: {error}")),
         };
-        let answers: Vec<Answer> = commands.iter().map(answer).collect();
+        let responses: Vec<CommandResult> = commands.iter().map(result).collect();
         self.publish(&state);
-        self.metrics.commands.inc_by(answers.len() as u64);
-        self.metrics.commands_rejected.inc_by(answers.iter().filter(|answer| answer.is_rejection()).count() as u64);
-        answers.iter().map(to_json).collect()
+        self.metrics.commands.inc_by(responses.len() as u64);
+        self.metrics.commands_rejected.inc_by(responses.iter().filter(|result| result.is_rejection()).count() as u64);
+        responses.iter().map(to_json).collect()
     }
 
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {

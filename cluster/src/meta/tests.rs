@@ -11,7 +11,7 @@ use pharos_model::{NodeId, PartitionId};
 use prometheus::Registry;
 use proptest::prelude::*;
 
-use super::command::{Answer, Bootstrap, Command, PartitionMove};
+use super::command::{Bootstrap, Command, CommandResult, PartitionMove};
 use super::state::State;
 use super::state_machine::MetaStateMachine;
 use super::*;
@@ -59,19 +59,19 @@ fn state(replicas: &[NodeId], others: &[NodeId]) -> State {
     let mut state = State::default();
     state.apply_command(bootstrap(1, Some(replicas[0])));
     for id in replicas[1..].iter().chain(others) {
-        assert_eq!(state.apply_command(put(*id)), Answer::Done);
+        assert_eq!(state.apply_command(put(*id)), CommandResult::Done);
     }
     for (at, id) in replicas.iter().enumerate().skip(1) {
         let placing = placing(at as u64, *id, None);
-        assert!(matches!(state.apply_command(Command::BeginMove(placing.clone())), Answer::Placed(_)));
-        assert!(matches!(state.apply_command(Command::FinishMove(placing)), Answer::Placed(_)));
+        assert!(matches!(state.apply_command(Command::BeginMove(placing.clone())), CommandResult::Placed(_)));
+        assert!(matches!(state.apply_command(Command::FinishMove(placing)), CommandResult::Placed(_)));
     }
     assert_eq!(state.topology.placement[0].replicas, replicas);
     state
 }
 
 /// Applies a command twice, and asserts that the second time changes nothing and returns the same result.
-fn twice(state: &mut State, command: Command) -> Answer {
+fn twice(state: &mut State, command: Command) -> CommandResult {
     let first = state.apply_command(command.clone());
     let after = state.clone();
     assert_eq!(state.apply_command(command), first);
@@ -79,9 +79,9 @@ fn twice(state: &mut State, command: Command) -> Answer {
     first
 }
 
-fn reason(answer: Answer) -> String {
-    match answer {
-        Answer::Refused(reason) => reason,
+fn reason(result: CommandResult) -> String {
+    match result {
+        CommandResult::Refused(reason) => reason,
         other => panic!("expected a refusal, not {other:?}"),
     }
 }
@@ -89,11 +89,11 @@ fn reason(answer: Answer) -> String {
 #[test]
 fn who_founds_is_the_only_member_and_holds_everything() {
     let mut state = State::default();
-    assert_eq!(twice(&mut state, bootstrap(3, Some(NodeId(7)))), Answer::Cluster(cluster(3)));
+    assert_eq!(twice(&mut state, bootstrap(3, Some(NodeId(7)))), CommandResult::Cluster(cluster(3)));
     assert!(state.topology.placement.iter().all(|placed| placed.replicas == [NodeId(7)] && placed.epoch == 1));
     assert_eq!(
         state.apply_command(bootstrap(5, Some(NodeId(8)))),
-        Answer::Cluster(cluster(3)),
+        CommandResult::Cluster(cluster(3)),
         "a second one learns what there is"
     );
     assert_eq!(state.topology.current_members().count(), 1);
@@ -124,7 +124,7 @@ fn a_cluster_from_before_members_gets_its_first_and_a_name() {
     let mut state = State::from_json(FIRST_FORMAT).unwrap();
     assert_eq!(state.topology.current_members().count(), 0);
     let bootstrapped = Cluster { id: "ab".to_owned(), name: "one".to_owned(), partitions: 2 };
-    assert_eq!(twice(&mut state, bootstrap(9, Some(NodeId(7)))), Answer::Cluster(bootstrapped));
+    assert_eq!(twice(&mut state, bootstrap(9, Some(NodeId(7)))), CommandResult::Cluster(bootstrapped));
     assert_eq!(state.topology.placement.len(), 2);
     let reread = State::from_json(&state.to_json()).unwrap();
     assert_eq!(reread, state);
@@ -152,8 +152,8 @@ fn the_active_protocol_rises_only_if_all_members_support_it_and_never_falls() {
         "it came since they were asked"
     );
     assert_eq!(state.topology.protocol(), 1);
-    assert_eq!(twice(&mut state, raise(2, &[1, 2, 3].map(NodeId))), Answer::Done);
-    assert_eq!(state.apply_command(raise(1, &[1, 2, 3].map(NodeId))), Answer::Done);
+    assert_eq!(twice(&mut state, raise(2, &[1, 2, 3].map(NodeId))), CommandResult::Done);
+    assert_eq!(state.apply_command(raise(1, &[1, 2, 3].map(NodeId))), CommandResult::Done);
     assert_eq!(state.topology.protocol(), 2);
     assert_eq!(State::from_json(&state.to_json()).unwrap(), state);
 }
@@ -171,7 +171,7 @@ fn a_node_may_update_its_spec_but_not_take_the_address_of_another() {
     let mut state = state(&[NodeId(1)], &[NodeId(2)]);
     let moved = NodeSpec { zone: "b".to_owned(), peer: "elsewhere:1".to_owned(), ..spec(NodeId(2)) };
     let command = Command::PutNode { node: moved.clone(), replaces: None, force: false, at_ms: 9 };
-    assert_eq!(twice(&mut state, command), Answer::Done);
+    assert_eq!(twice(&mut state, command), CommandResult::Done);
     assert_eq!(state.topology.members[&NodeId(2)], Member { spec: moved, state: MemberState::Active, since_ms: 2 });
     let taken = NodeSpec { peer: spec(NodeId(1)).peer, ..spec(NodeId(3)) };
     let taken = Command::PutNode { node: taken, replaces: None, force: false, at_ms: 9 };
@@ -184,7 +184,7 @@ fn a_node_may_update_its_spec_but_not_take_the_address_of_another() {
 #[test]
 fn a_removed_node_never_comes_back() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[NodeId(4)]);
-    assert_eq!(twice(&mut state, remove(NodeId(4), false)), Answer::Done);
+    assert_eq!(twice(&mut state, remove(NodeId(4), false)), CommandResult::Done);
     for again in [
         put(NodeId(4)),
         Command::DrainNode { node: NodeId(4), at_ms: 5 },
@@ -195,29 +195,29 @@ fn a_removed_node_never_comes_back() {
     assert!(reason(state.apply_command(remove(NodeId(5), false))).contains("not a member"));
     let fresh = NodeSpec { id: NodeId(5), ..spec(NodeId(4)) };
     let fresh = Command::PutNode { node: fresh, replaces: None, force: false, at_ms: 6 };
-    assert_eq!(twice(&mut state, fresh), Answer::Done, "its address is free");
+    assert_eq!(twice(&mut state, fresh), CommandResult::Done, "its address is free");
 }
 
 #[test]
 fn a_node_at_the_address_of_another_takes_its_place() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[]);
-    assert_eq!(twice(&mut state, replace(NodeId(4), NodeId(3), false)), Answer::Done);
+    assert_eq!(twice(&mut state, replace(NodeId(4), NodeId(3), false)), CommandResult::Done);
     assert_eq!(state.topology.state(NodeId(3)), Some(MemberState::Removed));
     assert!(state.topology.is_active(NodeId(4)));
     let before = state.clone();
     assert!(reason(twice(&mut state, replace(NodeId(5), NodeId(2), false))).contains("without a majority"));
     assert_eq!(state, before, "nor was the new one taken in");
-    assert_eq!(twice(&mut state, replace(NodeId(5), NodeId(2), true)), Answer::Done);
+    assert_eq!(twice(&mut state, replace(NodeId(5), NodeId(2), true)), CommandResult::Done);
     assert_eq!(state.topology.partitions_without_quorum(), [0]);
 }
 
 #[test]
 fn no_node_is_removed_while_its_replicas_make_the_majority() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[NodeId(4)]);
-    assert_eq!(state.apply_command(remove(NodeId(1), false)), Answer::Done);
+    assert_eq!(state.apply_command(remove(NodeId(1), false)), CommandResult::Done);
     assert!(reason(twice(&mut state, remove(NodeId(2), false))).contains("partitions, 0 the first, would be left"));
     assert!(state.topology.partitions_without_quorum().is_empty());
-    assert_eq!(twice(&mut state, remove(NodeId(2), true)), Answer::Done);
+    assert_eq!(twice(&mut state, remove(NodeId(2), true)), CommandResult::Done);
     assert_eq!(state.topology.partitions_without_quorum(), [0]);
 }
 
@@ -225,7 +225,7 @@ fn no_node_is_removed_while_its_replicas_make_the_majority() {
 fn who_is_coming_counts_as_if_it_were_there() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[NodeId(4)]);
     state.apply_command(Command::BeginMove(placing(3, NodeId(4), NodeId(3))));
-    assert_eq!(state.apply_command(remove(NodeId(1), false)), Answer::Done);
+    assert_eq!(state.apply_command(remove(NodeId(1), false)), CommandResult::Done);
     assert!(
         reason(state.apply_command(remove(NodeId(4), false))).contains("majority"),
         "the group may have 1, 2, 4 as voters"
@@ -236,25 +236,31 @@ fn who_is_coming_counts_as_if_it_were_there() {
 #[test]
 fn the_last_active_node_stays() {
     let mut state = state(&[NodeId(1)], &[NodeId(2)]);
-    assert_eq!(twice(&mut state, Command::DrainNode { node: NodeId(2), at_ms: 7 }), Answer::Done);
+    assert_eq!(twice(&mut state, Command::DrainNode { node: NodeId(2), at_ms: 7 }), CommandResult::Done);
     assert!(reason(state.apply_command(Command::DrainNode { node: NodeId(1), at_ms: 8 })).contains("last active"));
     assert!(reason(state.apply_command(remove(NodeId(1), true))).contains("last active"));
     assert_eq!(state.topology.members[&NodeId(2)].since_ms, 7);
-    assert_eq!(twice(&mut state, Command::UndrainNode { node: NodeId(2), at_ms: 9 }), Answer::Done);
+    assert_eq!(twice(&mut state, Command::UndrainNode { node: NodeId(2), at_ms: 9 }), CommandResult::Done);
     assert!(reason(state.apply_command(remove(NodeId(1), false))).contains("drain node"));
 }
 
 #[test]
 fn a_move_begins_and_ends_once() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[4, 5].map(NodeId));
-    assert!(matches!(twice(&mut state, Command::BeginMove(placing(3, NodeId(4), NodeId(2)))), Answer::Placed(_)));
-    let conflict = |answer: Answer| matches!(answer, Answer::PlacedElsewhere(_));
+    assert!(matches!(
+        twice(&mut state, Command::BeginMove(placing(3, NodeId(4), NodeId(2)))),
+        CommandResult::Placed(_)
+    ));
+    let conflict = |result: CommandResult| matches!(result, CommandResult::PlacedElsewhere(_));
     assert!(conflict(twice(&mut state, Command::BeginMove(placing(3, NodeId(5), NodeId(2))))), "one move at a time");
     assert!(
         conflict(twice(&mut state, Command::FinishMove(placing(3, NodeId(5), NodeId(2))))),
         "another one is under way"
     );
-    assert!(matches!(twice(&mut state, Command::FinishMove(placing(3, NodeId(4), NodeId(2)))), Answer::Placed(_)));
+    assert!(matches!(
+        twice(&mut state, Command::FinishMove(placing(3, NodeId(4), NodeId(2)))),
+        CommandResult::Placed(_)
+    ));
     let placed = &state.topology.placement[0];
     assert_eq!(
         (placed.epoch, placed.replicas.as_slice(), placed.replica_move),
@@ -274,14 +280,17 @@ fn a_move_begins_and_ends_once() {
 fn a_cancelled_move_does_not_come_back() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[NodeId(4)]);
     state.apply_command(Command::BeginMove(placing(3, NodeId(4), NodeId(2))));
-    assert!(matches!(twice(&mut state, Command::CancelMove(placing(3, NodeId(4), NodeId(2)))), Answer::Placed(_)));
+    assert!(matches!(
+        twice(&mut state, Command::CancelMove(placing(3, NodeId(4), NodeId(2)))),
+        CommandResult::Placed(_)
+    ));
     assert!(matches!(
         state.apply_command(Command::BeginMove(placing(3, NodeId(4), NodeId(2)))),
-        Answer::PlacedElsewhere(_)
+        CommandResult::PlacedElsewhere(_)
     ));
     assert!(matches!(
         state.apply_command(Command::FinishMove(placing(3, NodeId(4), NodeId(2)))),
-        Answer::PlacedElsewhere(_)
+        CommandResult::PlacedElsewhere(_)
     ));
     assert_eq!(state.topology.placement[0].replicas, [1, 2, 3].map(NodeId));
 }
@@ -303,7 +312,7 @@ fn moves_that_make_no_sense_are_refused() {
 fn the_preferred_leader_is_the_first_replica() {
     let mut state = state(&[1, 2, 3].map(NodeId), &[]);
     let prefer = Command::PreferLeader { partition: 0, epoch: 3, leader: NodeId(3) };
-    assert!(matches!(twice(&mut state, prefer), Answer::Placed(_)));
+    assert!(matches!(twice(&mut state, prefer), CommandResult::Placed(_)));
     assert_eq!(state.topology.placement[0].replicas, [3, 1, 2].map(NodeId));
     assert_eq!(state.topology.placement[0].epoch, 4);
 }
@@ -316,9 +325,9 @@ fn roll_back(expected: u64, to: u64) -> Command {
     Command::RollBackDocument { name: "scrape".to_owned(), expected, to, at_ms: 6 }
 }
 
-fn written(answer: Answer) -> (u64, String) {
-    match answer {
-        Answer::Written(version) => (version.version, version.content),
+fn written(result: CommandResult) -> (u64, String) {
+    match result {
+        CommandResult::Written(version) => (version.version, version.content),
         other => panic!("expected a version, not {other:?}"),
     }
 }
@@ -326,12 +335,12 @@ fn written(answer: Answer) -> (u64, String) {
 #[test]
 fn documents_are_written_once_and_roll_back() {
     let mut state = State::default();
-    assert_eq!(twice(&mut state, roll_back(0, 1)), Answer::WrittenMeanwhile(0));
+    assert_eq!(twice(&mut state, roll_back(0, 1)), CommandResult::WrittenMeanwhile(0));
     assert_eq!(written(twice(&mut state, put_document(0, "a"))), (1, "a".to_owned()));
     assert_eq!(written(twice(&mut state, put_document(1, "b"))), (2, "b".to_owned()));
-    assert_eq!(twice(&mut state, put_document(1, "c")), Answer::WrittenMeanwhile(2));
+    assert_eq!(twice(&mut state, put_document(1, "c")), CommandResult::WrittenMeanwhile(2));
     assert_eq!(written(twice(&mut state, roll_back(2, 1))), (3, "a".to_owned()));
-    assert_eq!(twice(&mut state, put_document(2, "a")), Answer::WrittenMeanwhile(3), "a way back is no write");
+    assert_eq!(twice(&mut state, put_document(2, "a")), CommandResult::WrittenMeanwhile(3), "a way back is no write");
     assert!(reason(state.apply_command(roll_back(3, 4))).contains("1 to 3 are"));
     let document = state.documents.get("scrape").unwrap();
     assert_eq!(document.current().rolled_back_to, Some(1));
@@ -350,7 +359,7 @@ fn a_document_that_was_changed_since_does_not_make_a_repeated_write_a_refused_on
     assert_eq!(state.documents.get("scrape").unwrap().current().version, 4);
     // The same content from another caller at a later time is not a retry, so it is rejected.
     let later = Command::PutDocument { name: "scrape".to_owned(), expected: 1, content: "b".to_owned(), at_ms: 6 };
-    assert_eq!(state.apply_command(later), Answer::WrittenMeanwhile(4));
+    assert_eq!(state.apply_command(later), CommandResult::WrittenMeanwhile(4));
 }
 
 #[test]
@@ -361,9 +370,17 @@ fn documents_are_bounded_in_number_size_and_history() {
     }
     let kept: Vec<u64> = state.documents.get("scrape").unwrap().versions().map(|version| version.version).collect();
     assert_eq!(kept, (11..=20).collect::<Vec<_>>());
-    assert_eq!(state.apply_command(put_document(10, "x")), Answer::WrittenMeanwhile(20), "version 11 is another one");
-    assert_eq!(state.apply_command(put_document(9, "x")), Answer::Overtaken(20), "who knows what version 10 was");
-    assert_eq!(state.apply_command(roll_back(9, 12)), Answer::Overtaken(20));
+    assert_eq!(
+        state.apply_command(put_document(10, "x")),
+        CommandResult::WrittenMeanwhile(20),
+        "version 11 is another one"
+    );
+    assert_eq!(
+        state.apply_command(put_document(9, "x")),
+        CommandResult::Overtaken(20),
+        "who knows what version 10 was"
+    );
+    assert_eq!(state.apply_command(roll_back(9, 12)), CommandResult::Overtaken(20));
     let big = "x".repeat(DOCUMENT_BYTES_MAX);
     assert!(reason(state.apply_command(put_document(20, big.clone() + "x"))).contains("the limit is 262144"));
 
@@ -542,21 +559,21 @@ fn an_adopted_manifest_skips_versions_but_never_goes_back() {
     };
     let at = |version| ManifestPointer { version, object: object() };
     for _ in 0..2 {
-        assert_eq!(state.apply_command(adopt(0, 107)), Answer::Swapped(at(107)));
+        assert_eq!(state.apply_command(adopt(0, 107)), CommandResult::Swapped(at(107)));
     }
-    assert_eq!(state.apply_command(adopt(0, 200)), Answer::Conflict(Some(at(107))));
+    assert_eq!(state.apply_command(adopt(0, 200)), CommandResult::Conflict(Some(at(107))));
     assert!(state.apply_command(adopt(107, 5)).is_rejection());
     let swap = Command::SwapManifest { partition: 0, tenant: tenant(), expected: 107, object: object() };
-    assert_eq!(state.apply_command(swap), Answer::Swapped(at(108)));
+    assert_eq!(state.apply_command(swap), CommandResult::Swapped(at(108)));
 }
 
 #[test]
 fn the_first_mark_of_a_store_stays() {
     let mut state = State::default();
     let mark = |mark: &str| Command::MarkStore { mark: mark.to_owned() };
-    assert_eq!(state.apply_command(mark("a")), Answer::Store("a".to_owned()));
-    assert_eq!(state.apply_command(mark("b")), Answer::Store("a".to_owned()));
+    assert_eq!(state.apply_command(mark("a")), CommandResult::Store("a".to_owned()));
+    assert_eq!(state.apply_command(mark("b")), CommandResult::Store("a".to_owned()));
     assert!(state.apply_command(mark(&"x".repeat(65))).is_rejection());
     let mut back = State::from_json(&state.to_json()).unwrap();
-    assert_eq!(back.apply_command(mark("c")), Answer::Store("a".to_owned()));
+    assert_eq!(back.apply_command(mark("c")), CommandResult::Store("a".to_owned()));
 }

@@ -268,14 +268,14 @@ impl NodeOpener<'_> {
 
     /// Bootstraps the cluster at the first start. At later starts, checks that it matches the options.
     async fn bootstrap_or_check_cluster(&self, meta: &MetaClient) -> Result<Cluster, NodeError> {
-        let asked = self.options.partitions;
+        let requested = self.options.partitions;
         let id = format!("{:032x}", self.options.fresh.cluster);
-        let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: asked };
+        let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: requested };
         let node = self.options.cluster.addresses.spec(self.context.node_id);
         let first = FirstMember { node, at_ms: self.options.clock.now_ms() };
         let cluster = meta.bootstrap(fresh, first).await?;
-        if cluster.partitions != asked {
-            return Err(NodeError::Partitions { stored: cluster.partitions, asked });
+        if cluster.partitions != requested {
+            return Err(NodeError::Partitions { stored: cluster.partitions, requested });
         }
         let newest = self.options.cluster.spoken.newest;
         if newest <= meta.topology().borrow().protocol() {

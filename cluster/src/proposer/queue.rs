@@ -18,7 +18,7 @@ use crate::metrics::RaftMetrics;
 pub(super) struct PendingCommand {
     id: u64,
     pub command: Bytes,
-    pub answer: oneshot::Sender<Result<Bytes, ProposeError>>,
+    pub response: oneshot::Sender<Result<Bytes, ProposeError>>,
 }
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct Queue {
     state: Mutex<State>,
     pushed: Notify,
     /// Notified when an entry has completed.
-    answered: Notify,
+    completed: Notify,
     metrics: RaftMetrics,
 }
 
@@ -59,7 +59,7 @@ pub(super) enum Next {
 
 impl Queue {
     pub(super) fn new(options: ProposerOptions, metrics: RaftMetrics, clock: Arc<dyn Clock>) -> Self {
-        Self { options, clock, state: Mutex::default(), pushed: Notify::new(), answered: Notify::new(), metrics }
+        Self { options, clock, state: Mutex::default(), pushed: Notify::new(), completed: Notify::new(), metrics }
     }
 
     /// Queues a command that waits at most `linger` for others to share its Raft entry. Returns an id with which it can
@@ -73,7 +73,7 @@ impl Queue {
         if bytes > max {
             return Err(ProposeError::TooLarge { bytes, max });
         }
-        let (answer, answered) = oneshot::channel();
+        let (response, completed) = oneshot::channel();
         let mut state = self.state.lock();
         if state.closed {
             return Err(ProposeError::Stopped { reason: "the node is shutting down".to_owned() });
@@ -85,7 +85,7 @@ impl Queue {
         let id = state.next_ticket;
         state.next_ticket += 1;
         state.bytes += bytes;
-        state.waiting.push_back(PendingCommand { id, command, answer });
+        state.waiting.push_back(PendingCommand { id, command, response });
         let due = due(self.clock.monotonic(), linger);
         let sooner = state.due.is_none_or(|earliest| due < earliest);
         if sooner {
@@ -103,7 +103,7 @@ impl Queue {
         if wakes {
             self.pushed.notify_one();
         }
-        Ok((id, answered))
+        Ok((id, completed))
     }
 
     /// Removes a command from the queue. Returns `false` if it is no longer queued.
@@ -136,7 +136,7 @@ impl Queue {
             }
             let Some(waiting) = state.waiting.pop_front() else { break };
             self.removed(&mut state, &waiting);
-            if waiting.answer.is_closed() {
+            if waiting.response.is_closed() {
                 continue;
             }
             bytes = entry_bytes;
@@ -153,9 +153,9 @@ impl Queue {
     }
 
     /// Records that an entry has completed.
-    pub(super) fn answered(&self) {
+    pub(super) fn complete_entry(&self) {
         self.state.lock().in_flight -= 1;
-        self.answered.notify_waiters();
+        self.completed.notify_waiters();
     }
 
     /// Pauses or resumes proposals.
@@ -167,12 +167,12 @@ impl Queue {
     /// Waits until no entry is in flight. This is guaranteed to finish only while the queue is paused.
     pub(super) async fn settled(&self) {
         loop {
-            let mut answered = std::pin::pin!(self.answered.notified());
-            answered.as_mut().enable();
+            let mut completed = std::pin::pin!(self.completed.notified());
+            completed.as_mut().enable();
             if self.state.lock().in_flight == 0 {
                 return;
             }
-            answered.await;
+            completed.await;
         }
     }
 
@@ -257,7 +257,7 @@ mod tests {
         clock.advance(MS * 9);
         let _third = push(&queue, 10);
         assert!(matches!(queue.next(), Next::Wait(left) if left == MS));
-        queue.answered();
+        queue.complete_entry();
         assert_eq!(entry(queue.next()), 2, "what it waited for has its answer");
         let _fourth = push(&queue, 10);
         clock.advance(MS * 10);

@@ -273,9 +273,9 @@ impl Link {
 
     async fn call(&self, request: Request, timeout: Duration) -> Outcome {
         let body = wire::encode_append(self.group, request);
-        let answer = self.peers.call(self.to, method::APPEND, body, timeout).await;
-        let answer = answer.map_err(|error| Unreachable::new(&error))?;
-        let response = wire::decode_append_answer(&answer);
+        let reply = self.peers.call(self.to, method::APPEND, body, timeout).await;
+        let reply = reply.map_err(|error| Unreachable::new(&error))?;
+        let response = wire::decode_append_response(&reply);
         match response.map_err(|_| unreachable("cannot decode the response to an append"))? {
             // A member that misses heartbeats may campaign in vain. If it has really seen a newer leader, so have others.
             Response::HigherVote(_) if self.switches.excludes(self.to) => {

@@ -80,7 +80,7 @@ enum LinkError {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("cannot decode the response of node {node}")]
-    Answer { node: NodeId },
+    MalformedResponse { node: NodeId },
     #[error("cannot create a Raft snapshot for node {node}: {reason}")]
     Copy { node: NodeId, reason: String },
     #[error("the Raft snapshot for node {node} made no progress for {waited:?}")]
@@ -123,8 +123,8 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
 }
 
 impl GroupNetwork {
-    fn read<T>(&self, answer: &[u8], decode: impl FnOnce(&[u8]) -> Result<T, Malformed>) -> Result<T, LinkError> {
-        decode(answer).map_err(|_| LinkError::Answer { node: self.to })
+    fn read<T>(&self, response: &[u8], decode: impl FnOnce(&[u8]) -> Result<T, Malformed>) -> Result<T, LinkError> {
+        decode(response).map_err(|_| LinkError::MalformedResponse { node: self.to })
     }
 
     /// Logs why a snapshot was not sent, whenever the reason changes.
@@ -179,7 +179,8 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
     ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
         let body = wire::encode_vote(self.network.group, &request);
         let called = self.network.peers.call(self.to, method::VOTE, body, option.hard_ttl()).await;
-        let decoded = called.map_err(LinkError::from).and_then(|answer| self.read(&answer, wire::decode_vote_answer));
+        let decoded =
+            called.map_err(LinkError::from).and_then(|response| self.read(&response, wire::decode_vote_response));
         Ok(decoded.map_err(|error| Unreachable::new(&error))?)
     }
 

@@ -134,11 +134,11 @@ impl StateMachineDriver {
     pub(crate) fn apply(&self, entries: Vec<RaftEntry>) -> Vec<Responses> {
         let started = self.clock.monotonic();
         let mut applied = self.applied.lock();
-        let answers = entries.into_iter().map(|entry| Responses(self.apply_one(&mut applied, entry))).collect();
+        let responses = entries.into_iter().map(|entry| Responses(self.apply_one(&mut applied, entry))).collect();
         self.progress.send_replace(applied.applied.as_ref().map(to_log_id));
         drop(applied);
         self.metrics.apply_seconds.observe(self.clock.monotonic().saturating_sub(started).as_secs_f64());
-        answers
+        responses
     }
 
     /// Returns whether the entries can be applied on an async thread without blocking other tasks.
@@ -158,9 +158,9 @@ impl StateMachineDriver {
         match entry.payload {
             EntryPayload::Blank => Vec::new(),
             EntryPayload::Normal(Commands(commands)) => {
-                let answers = self.port.apply(&commands);
-                assert_eq!(answers.len(), commands.len(), "a state machine answers every command");
-                answers
+                let responses = self.port.apply(&commands);
+                assert_eq!(responses.len(), commands.len(), "a state machine answers every command");
+                responses
             }
             EntryPayload::Membership(membership) => {
                 state.membership = StoredMembership::new(Some(entry.log_id), membership);

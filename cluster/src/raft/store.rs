@@ -181,8 +181,8 @@ pub(crate) async fn reset_vote(store: &mut LogStore) -> std::result::Result<(), 
 
 /// Waits for the WAL writer's response. The writer responds to every request, so a closed channel means that the WAL
 /// has stopped.
-async fn wait(answer: oneshot::Receiver<std::result::Result<(), LogError>>) -> std::result::Result<(), LogError> {
-    answer.await.unwrap_or(Err(LogError::Stopped))
+async fn wait(response: oneshot::Receiver<std::result::Result<(), LogError>>) -> std::result::Result<(), LogError> {
+    response.await.unwrap_or(Err(LogError::Stopped))
 }
 
 /// Converts `range` to a half-open range of indexes.

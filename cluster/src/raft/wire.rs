@@ -73,9 +73,9 @@ pub(crate) fn decode_append(bytes: &Bytes) -> Result<(GroupId, AppendRequest), M
     require(vote.committed, "vote").map(|()| (group, request))
 }
 
-pub(crate) fn encode_append_answer(answer: &AppendResponse) -> Bytes {
+pub(crate) fn encode_append_response(response: &AppendResponse) -> Bytes {
     let mut out = vec![VERSION];
-    match answer {
+    match response {
         AppendResponse::Success => out.push(SUCCESS),
         AppendResponse::PartialSuccess(upto) => {
             out.push(PARTIAL);
@@ -90,17 +90,17 @@ pub(crate) fn encode_append_answer(answer: &AppendResponse) -> Bytes {
     Bytes::from(out)
 }
 
-pub(super) fn decode_append_answer(bytes: &[u8]) -> Result<AppendResponse, Malformed> {
+pub(super) fn decode_append_response(bytes: &[u8]) -> Result<AppendResponse, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
-    let answer = match reader.u8("answer")? {
+    let response = match reader.u8("answer")? {
         SUCCESS => AppendResponse::Success,
         PARTIAL => AppendResponse::PartialSuccess(option_id(&mut reader)?),
         CONFLICT => AppendResponse::Conflict,
         HIGHER_VOTE => AppendResponse::HigherVote(read_vote(&mut reader)?),
         _ => return Err(Malformed("answer")),
     };
-    reader.end().map(|()| answer)
+    reader.end().map(|()| response)
 }
 
 pub(super) fn encode_vote(group: GroupId, request: &VoteRequest<NodeId>) -> Bytes {
@@ -118,15 +118,15 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(GroupId, VoteRequest<NodeId>)
     require(!request.vote.committed, "vote").map(|()| (group, request))
 }
 
-pub(crate) fn encode_vote_answer(answer: &VoteResponse<NodeId>) -> Bytes {
+pub(crate) fn encode_vote_response(response: &VoteResponse<NodeId>) -> Bytes {
     let mut out = vec![VERSION];
-    put_vote(&mut out, &answer.vote);
-    out.push(u8::from(answer.vote_granted));
-    put_option_id(&mut out, answer.last_log_id);
+    put_vote(&mut out, &response.vote);
+    out.push(u8::from(response.vote_granted));
+    put_option_id(&mut out, response.last_log_id);
     Bytes::from(out)
 }
 
-pub(super) fn decode_vote_answer(bytes: &[u8]) -> Result<VoteResponse<NodeId>, Malformed> {
+pub(super) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<NodeId>, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
     let vote = read_vote(&mut reader)?;

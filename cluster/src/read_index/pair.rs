@@ -102,7 +102,7 @@ impl PairReader {
             let request = group_messages::encode_vote_checks(&checks);
             let response = router.call(peer, method::CHECK_VOTES, request, CONFIRM_TIMEOUT).await?;
             group_messages::decode_votes_checked(&response)
-                .map_err(|_| CallError::NoAnswer { node: peer, reason: UNREADABLE.to_owned() })
+                .map_err(|_| CallError::NoResponse { node: peer, reason: UNREADABLE.to_owned() })
         };
         let calls = Arc::clone(self.calls.lock().entry(peer).or_default());
         let checked = calls.submit_all(votes.iter().map(|vote| vote.check).collect(), call).await.unwrap_or_default();

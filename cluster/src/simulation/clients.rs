@@ -42,7 +42,7 @@ impl Client {
             let element = self.history.lock().propose(partition);
             let command = Bytes::copy_from_slice(&element.to_le_bytes());
             if self.member.node().propose(PartitionId(partition), command, sending).await.is_ok() {
-                self.history.lock().answered(partition, element);
+                self.history.lock().record_acknowledged(partition, element);
             }
         }
     }
@@ -54,7 +54,7 @@ impl Client {
             let own = self.member.node().replicas();
             let own: Vec<PartitionId> = own.into_iter().collect();
             let Some(&partition) = own.get(self.random.usize(0..own.len().max(1))) else { continue };
-            let before = self.history.lock().answers(partition.0);
+            let before = self.history.lock().acknowledged_count(partition.0);
             let point = self.member.node().read_indexes([partition], TIMEOUT).await.remove(&partition);
             let Some(Ok(point)) = point else { continue };
             let store = self.stores.lock().get(&partition).cloned();
@@ -64,7 +64,7 @@ impl Client {
             }
             let mut history = self.history.lock();
             history.reads += 1;
-            let missed = store.lacks(&history.answered_first(partition.0, before));
+            let missed = store.lacks(&history.first_acknowledged(partition.0, before));
             if !missed.is_empty() {
                 let node = self.member.node().node_id();
                 history.violated(format!(

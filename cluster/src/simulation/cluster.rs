@@ -36,7 +36,7 @@ pub(super) struct SimCluster {
     all_off_ms: Arc<AtomicI64>,
     shared: Shared,
     pub works: watch::Sender<bool>,
-    pub houses: Vec<SimHost>,
+    pub sim_hosts: Vec<SimHost>,
     /// The hosts whose process is down, each with its restart time, or `None` if it stays down.
     down: BTreeMap<Host, Option<Duration>>,
     /// The hosts that have left the cluster.
@@ -44,7 +44,7 @@ pub(super) struct SimCluster {
     /// Whether a disk has lost data that may not be fully re-replicated yet.
     pub is_hurt: bool,
     /// The active faults and the times at which they end.
-    mends: Vec<(Duration, Fault)>,
+    active_faults: Vec<(Duration, Fault)>,
     seen: Seen,
     random: fastrand::Rng,
     /// A human-readable log of events.
@@ -85,11 +85,11 @@ impl SimCluster {
             all_off_ms: Arc::default(),
             shared,
             works,
-            houses: Vec::new(),
+            sim_hosts: Vec::new(),
             down: BTreeMap::new(),
             gone: Vec::new(),
             is_hurt: false,
-            mends: Vec::new(),
+            active_faults: Vec::new(),
             seen: Seen::default(),
             random: fastrand::Rng::with_seed(!seed),
             events: Vec::new(),
@@ -104,11 +104,11 @@ impl SimCluster {
 
     /// Adds a host and starts its process immediately.
     fn build(&mut self, flags: BootstrapFlags) {
-        let host = self.houses.len();
+        let host = self.sim_hosts.len();
         let (now_ms, all_off_ms) = (Arc::clone(&self.now_ms), Arc::clone(&self.all_off_ms));
         let clock = Arc::new(HostClock { now_ms, all_off_ms, ..HostClock::default() });
         let sim_host = SimHost::new(name(host), flags, clock, self.shared.clone());
-        self.houses.push(sim_host.clone());
+        self.sim_hosts.push(sim_host.clone());
         let live = move || {
             let sim_host = sim_host.clone();
             async move {
@@ -121,7 +121,7 @@ impl SimCluster {
 
     /// Adds a host that joins the running cluster.
     pub(super) fn join(&mut self) -> Host {
-        let host = self.houses.len();
+        let host = self.sim_hosts.len();
         let through = (0..host).filter(|host| !self.gone.contains(host)).map(address).collect();
         self.build(BootstrapFlags { join: through, ..flags(host) });
         self.log_event(format!("{} comes", name(host)));
@@ -156,7 +156,7 @@ impl SimCluster {
 
     /// Returns the hosts that should be in the cluster.
     pub(super) fn present(&self) -> Vec<SimHost> {
-        let present = self.houses.iter().enumerate().filter(|(host, _)| !self.gone.contains(host));
+        let present = self.sim_hosts.iter().enumerate().filter(|(host, _)| !self.gone.contains(host));
         present.map(|(_, sim_host)| sim_host.clone()).collect()
     }
 
@@ -173,7 +173,7 @@ impl SimCluster {
             self.history().violated(format!("a host failed: {error}"));
         }
         let now = self.now();
-        for host in 0..self.houses.len() {
+        for host in 0..self.sim_hosts.len() {
             self.attend(host);
         }
         let due: Vec<Host> =
@@ -182,7 +182,7 @@ impl SimCluster {
             self.start(host);
         }
         let mut ended = Vec::new();
-        self.mends.retain(|(at, fault)| {
+        self.active_faults.retain(|(at, fault)| {
             let over = *at <= now;
             if over {
                 ended.push(fault.clone());
@@ -202,7 +202,7 @@ impl SimCluster {
         if self.down.contains_key(&host) {
             return;
         }
-        let sim_host = self.houses[host].clone();
+        let sim_host = self.sim_hosts[host].clone();
         let ended = sim_host.0.state.lock().ended.clone();
         let pause = Duration::from_millis(self.random.u64(20..3000));
         match ended {
@@ -230,7 +230,7 @@ impl SimCluster {
 
     /// Kills the process of a host. `disk` is the disk that it finds at its next start.
     pub(super) fn stop(&mut self, host: Host, disk: Disk, again_after: Option<Duration>) {
-        let sim_host = self.houses[host].clone();
+        let sim_host = self.sim_hosts[host].clone();
         let member = {
             let mut state = sim_host.0.state.lock();
             (state.disk, state.ended, state.agreed_clock) = (Some(disk), None, None);
@@ -260,13 +260,13 @@ impl SimCluster {
     pub(super) fn leave(&mut self, host: Host) {
         self.log_event(format!("{} has left", name(host)));
         self.gone.push(host);
-        let disk = self.houses[host].disk().kill();
+        let disk = self.sim_hosts[host].disk().kill();
         self.stop(host, disk, Some(Duration::from_secs(1)));
     }
 
     fn look(&mut self) {
         self.look_at_clocks();
-        let members: Vec<_> = self.houses.iter().filter_map(SimHost::member).collect();
+        let members: Vec<_> = self.sim_hosts.iter().filter_map(SimHost::member).collect();
         for member in members {
             let node = member.node().node_id();
             for group in member.node().groups() {
@@ -279,7 +279,7 @@ impl SimCluster {
     }
 
     fn look_at_clocks(&self) {
-        let states: Vec<_> = self.houses.iter().map(|sim_host| sim_host.0.state.lock()).collect();
+        let states: Vec<_> = self.sim_hosts.iter().map(|sim_host| sim_host.0.state.lock()).collect();
         if states.iter().any(|state| state.began_wrong) {
             return;
         }
@@ -314,19 +314,19 @@ impl SimCluster {
         match fault {
             Fault::PowerLoss(hosts) => {
                 for host in up(hosts) {
-                    let disk = self.houses[host].disk().reboot(self.random.u64(..));
+                    let disk = self.sim_hosts[host].disk().reboot(self.random.u64(..));
                     self.stop(host, disk, Some(lasts));
                 }
             }
             Fault::Kill(hosts) => {
                 for host in up(hosts) {
-                    let disk = self.houses[host].disk().kill();
+                    let disk = self.sim_hosts[host].disk().kill();
                     self.stop(host, disk, Some(lasts));
                 }
             }
             Fault::PowerLossSoon { host, operations } => {
                 let seed = self.random.u64(..);
-                self.houses[*host].disk().lose_power_after(*operations, seed);
+                self.sim_hosts[*host].disk().lose_power_after(*operations, seed);
             }
             Fault::Split(side) => self.cut(|a, b| side.contains(&a) != side.contains(&b)),
             Fault::LeaderAlone => {
@@ -334,13 +334,13 @@ impl SimCluster {
                     let member = sim_host.member()?;
                     Some(member.node().groups().iter().filter(|group| group.status().is_leader).count())
                 };
-                let leader = (0..self.houses.len()).max_by_key(|host| leads(&self.houses[*host])).unwrap_or(0);
+                let leader = (0..self.sim_hosts.len()).max_by_key(|host| leads(&self.sim_hosts[*host])).unwrap_or(0);
                 self.cut(|a, b| a == leader || b == leader);
             }
             Fault::Mute(host) => self.cut(|from, _| from == *host),
             Fault::Deaf(host) => self.cut(|_, to| to == *host),
             Fault::Ring => {
-                let hosts = self.houses.len();
+                let hosts = self.sim_hosts.len();
                 self.cut(|a, b| (a + 1) % hosts != b && (b + 1) % hosts != a);
             }
             Fault::SlowLink(a, b, latency) => self.sim.borrow().set_link_latency(name(*a), name(*b), *latency),
@@ -348,25 +348,25 @@ impl SimCluster {
                 self.sim.get_mut().set_link_fail_rate(name(*a), name(*b), 1.0 / f64::from(*one_in));
             }
             Fault::HeldLink(a, b) => self.sim.borrow().hold(name(*a), name(*b)),
-            Fault::WrongClock(host, by) => drop(self.houses[*host].0.clock.off_ms.fetch_add(*by, Ordering::SeqCst)),
+            Fault::WrongClock(host, by) => drop(self.sim_hosts[*host].0.clock.off_ms.fetch_add(*by, Ordering::SeqCst)),
             Fault::WrongClocks(by) => drop(self.all_off_ms.fetch_add(*by, Ordering::SeqCst)),
             Fault::SlowDisk(host, most) => {
                 let seed = self.random.u64(..);
-                self.houses[*host].disk().set_latency(Duration::from_millis(1), *most, seed);
+                self.sim_hosts[*host].disk().set_latency(Duration::from_millis(1), *most, seed);
             }
-            Fault::FullDisk(host, bytes) => self.houses[*host].disk().set_space_left(Some(*bytes)),
-            Fault::BrokenDisk(host) => self.houses[*host].disk().set_write_error(Some(std::io::ErrorKind::Other)),
-            Fault::FailedSync(host) => self.houses[*host].disk().fail_next_sync(),
-            Fault::NoDeletions(host) => self.houses[*host].disk().fail_removals(true),
+            Fault::FullDisk(host, bytes) => self.sim_hosts[*host].disk().set_space_left(Some(*bytes)),
+            Fault::BrokenDisk(host) => self.sim_hosts[*host].disk().set_write_error(Some(std::io::ErrorKind::Other)),
+            Fault::FailedSync(host) => self.sim_hosts[*host].disk().fail_next_sync(),
+            Fault::NoDeletions(host) => self.sim_hosts[*host].disk().fail_removals(true),
             Fault::ExpiredCertificate(host) => self.set_expired(*host, true),
             Fault::Damage(host) => {
                 // Skip a node that has never been open. It may restart without a WAL, because it does not know whether
                 // it had one.
-                let runs = !up(&[*host]).is_empty() && self.houses[*host].member().is_some();
+                let runs = !up(&[*host]).is_empty() && self.sim_hosts[*host].member().is_some();
                 if !runs || self.is_hurt || !self.has_three_of_all() {
                     return;
                 }
-                let disk = self.houses[*host].disk().kill();
+                let disk = self.sim_hosts[*host].disk().kill();
                 if let Some(harm) = damage::corrupt_disk(&disk, &mut self.random) {
                     self.log_event(format!("on {} {harm}", name(*host)));
                     self.is_hurt = true;
@@ -374,11 +374,11 @@ impl SimCluster {
                 self.stop(*host, disk, Some(lasts));
             }
         }
-        self.mends.push((self.now() + lasts, fault.clone()));
+        self.active_faults.push((self.now() + lasts, fault.clone()));
     }
 
     fn set_expired(&self, host: Host, has_expired: bool) {
-        self.houses[host].0.certificate_has_expired.store(has_expired, Ordering::SeqCst);
+        self.sim_hosts[host].0.certificate_has_expired.store(has_expired, Ordering::SeqCst);
     }
 
     /// Cuts the link from one host to another wherever `is_cut` returns true.
@@ -390,7 +390,7 @@ impl SimCluster {
 
     /// Returns all ordered pairs of distinct hosts.
     fn pairs(&self) -> impl Iterator<Item = (Host, Host)> + use<> {
-        let hosts = self.houses.len();
+        let hosts = self.sim_hosts.len();
         (0..hosts).flat_map(move |from| (0..hosts).filter(move |to| *to != from).map(move |to| (from, to)))
     }
 
@@ -402,13 +402,13 @@ impl SimCluster {
             Fault::LossyLink(a, b, _) => self.sim.get_mut().set_link_fail_rate(name(*a), name(*b), 0.0),
             Fault::SlowDisk(host, _) => {
                 let seed = self.random.u64(..);
-                self.houses[*host].disk().set_latency(Duration::from_micros(100), Duration::from_millis(4), seed);
+                self.sim_hosts[*host].disk().set_latency(Duration::from_micros(100), Duration::from_millis(4), seed);
             }
-            Fault::FullDisk(host, _) => self.houses[*host].disk().set_space_left(None),
-            Fault::BrokenDisk(host) => self.houses[*host].disk().set_write_error(None),
-            Fault::NoDeletions(host) => self.houses[*host].disk().fail_removals(false),
+            Fault::FullDisk(host, _) => self.sim_hosts[*host].disk().set_space_left(None),
+            Fault::BrokenDisk(host) => self.sim_hosts[*host].disk().set_write_error(None),
+            Fault::NoDeletions(host) => self.sim_hosts[*host].disk().fail_removals(false),
             Fault::ExpiredCertificate(host) => self.set_expired(*host, false),
-            Fault::WrongClock(host, by) => drop(self.houses[*host].0.clock.off_ms.fetch_sub(*by, Ordering::SeqCst)),
+            Fault::WrongClock(host, by) => drop(self.sim_hosts[*host].0.clock.off_ms.fetch_sub(*by, Ordering::SeqCst)),
             Fault::WrongClocks(by) => drop(self.all_off_ms.fetch_sub(*by, Ordering::SeqCst)),
             // These faults end by themselves or are permanent.
             Fault::PowerLoss(_) | Fault::PowerLossSoon { .. } | Fault::Kill(_) => {}
@@ -425,11 +425,11 @@ impl SimCluster {
     /// Heals all faults.
     pub(super) fn heal_all(&mut self) {
         self.log_event("all is mended".to_owned());
-        for (_, fault) in std::mem::take(&mut self.mends) {
+        for (_, fault) in std::mem::take(&mut self.active_faults) {
             self.heal(&fault);
         }
         self.reconnect();
-        for (host, sim_host) in self.houses.iter().enumerate() {
+        for (host, sim_host) in self.sim_hosts.iter().enumerate() {
             sim_host.0.state.lock().disk.as_ref().expect("a host has a disk").spare_power();
             if let Some(Some(at)) = self.down.get_mut(&host) {
                 *at = Duration::ZERO;

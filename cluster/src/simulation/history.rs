@@ -13,7 +13,7 @@ pub(super) struct Elements {
     /// All numbers that were proposed, whether or not they were acknowledged.
     pub proposed: Vec<Element>,
     /// The acknowledged numbers, in the order of their acknowledgement.
-    pub answered: Vec<Element>,
+    pub completed: Vec<Element>,
 }
 
 /// A read or a write of a document.
@@ -63,16 +63,16 @@ impl History {
         self.elements_made
     }
 
-    pub(super) fn answered(&mut self, partition: u16, element: Element) {
-        self.elements.entry(partition).or_default().answered.push(element);
+    pub(super) fn record_acknowledged(&mut self, partition: u16, element: Element) {
+        self.elements.entry(partition).or_default().completed.push(element);
     }
 
-    pub(super) fn answers(&self, partition: u16) -> usize {
-        self.elements.get(&partition).map_or(0, |elements| elements.answered.len())
+    pub(super) fn acknowledged_count(&self, partition: u16) -> usize {
+        self.elements.get(&partition).map_or(0, |elements| elements.completed.len())
     }
 
-    pub(super) fn answered_first(&self, partition: u16, count: usize) -> Vec<Element> {
-        self.elements.get(&partition).map_or_else(Vec::new, |elements| elements.answered[..count].to_vec())
+    pub(super) fn first_acknowledged(&self, partition: u16, count: usize) -> Vec<Element> {
+        self.elements.get(&partition).map_or_else(Vec::new, |elements| elements.completed[..count].to_vec())
     }
 
     /// Records the start of a write to a document. [`History::end`] records its outcome.

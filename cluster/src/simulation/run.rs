@@ -31,7 +31,7 @@ pub(super) struct Outcome {
     pub violations: Vec<String>,
     /// The events of the run, in order.
     pub events: Vec<String>,
-    pub answered: usize,
+    pub completed: usize,
     pub reads: u64,
     pub terms: usize,
     /// The simulated duration of the run.
@@ -69,7 +69,10 @@ impl Run {
             self.rest();
         }
         if planted == Planted::LyingDisks {
-            self.cluster.houses.iter().for_each(|sim_host| sim_host.disk().lie_about_syncs_in(Path::new("/node/log")));
+            self.cluster
+                .sim_hosts
+                .iter()
+                .for_each(|sim_host| sim_host.disk().lie_about_syncs_in(Path::new("/node/log")));
         }
         for act in &plan.acts {
             self.act(act);
@@ -169,7 +172,7 @@ impl Run {
         let Change::Remove(host) = change else { return };
         self.cluster.heal_all();
         self.rest();
-        let Some(id) = self.cluster.houses[host].id().filter(|_| self.spares(host)) else { return };
+        let Some(id) = self.cluster.sim_hosts[host].id().filter(|_| self.spares(host)) else { return };
         let removed = self.run_until(CHANGE_MAX, |run| match run.state(id) {
             Some(MemberState::Removed) => true,
             state => {
@@ -189,13 +192,13 @@ impl Run {
     /// Returns whether two active members remain without the host. An earlier operator action may not have taken
     /// effect.
     fn spares(&self, host: Host) -> bool {
-        let Some(id) = self.cluster.houses[host].id() else { return false };
+        let Some(id) = self.cluster.sim_hosts[host].id() else { return false };
         let topology = self.topology();
         topology.is_some_and(|topology| topology.active().filter(|member| member.spec.id != id).count() >= 2)
     }
 
     fn order_of(&mut self, host: Host, change: fn(NodeId) -> MemberChange) {
-        if let Some(id) = self.cluster.houses[host].id() {
+        if let Some(id) = self.cluster.sim_hosts[host].id() {
             self.ordered_at = None;
             self.order(id, change(id));
         }
@@ -232,7 +235,7 @@ impl Run {
     /// reachable.
     fn check_removed(&mut self) {
         for host in self.cluster.gone.clone() {
-            let sim_host = self.cluster.houses[host].clone();
+            let sim_host = self.cluster.sim_hosts[host].clone();
             let reported =
                 |_: &mut Self| matches!(sim_host.0.state.lock().ended, Some(Ended::Refused(_) | Ended::Removed));
             if !self.run_until(CHANGE_MAX, reported) && !self.failed() {
@@ -283,7 +286,7 @@ impl Run {
         Outcome {
             violations: history.violations.clone(),
             events: self.cluster.events.clone(),
-            answered: history.elements.values().map(|elements| elements.answered.len()).sum(),
+            completed: history.elements.values().map(|elements| elements.completed.len()).sum(),
             reads: history.reads,
             terms: self.cluster.terms(),
             lasted: self.cluster.now(),

@@ -78,7 +78,7 @@ impl Scale {
                 series.filter(|it| with.is_none_or(|with| it.get_label().iter().any(|label| label.value() == with)));
             series.map(|it| it.get_counter().get_value() + it.get_gauge().get_value()).sum()
         };
-        self.cluster.houses.iter().map(of_host).collect()
+        self.cluster.sim_hosts.iter().map(of_host).collect()
     }
 
     /// Returns the calls that each node sends during one window.
@@ -95,12 +95,12 @@ impl Scale {
     /// Sends requests for one window. Returns the calls per request, beyond the `idle` calls of a window.
     fn calls_per_request(&mut self, request: Request, idle: f64) -> f64 {
         let (hosts, requests) = match request {
-            Request::WriteOne | Request::ReadOne => (self.cluster.houses.len(), NARROW_REQUESTS),
+            Request::WriteOne | Request::ReadOne => (self.cluster.sim_hosts.len(), NARROW_REQUESTS),
             Request::WriteAll => (1, WIDE_REQUESTS),
-            Request::ReadAll => (self.cluster.houses.len(), WIDE_REQUESTS),
+            Request::ReadAll => (self.cluster.sim_hosts.len(), WIDE_REQUESTS),
         };
         let (done, partitions) = (Arc::new(AtomicUsize::new(0)), self.partitions);
-        for (at, host) in self.cluster.houses.iter().enumerate().take(hosts) {
+        for (at, host) in self.cluster.sim_hosts.iter().enumerate().take(hosts) {
             let (done, mut random) = (Arc::clone(&done), fastrand::Rng::with_seed(at as u64));
             let job = move |member: Arc<Member>| async move {
                 for _ in 0..requests {

@@ -39,7 +39,7 @@ impl FormatTime for SimulatedTime {
 }
 
 /// Enables logging with the filter in `PHAROS_SIM_LOG`, which has the syntax of `RUST_LOG`.
-fn log_if_asked() {
+fn log_if_enabled() {
     if let Ok(filter) = std::env::var("PHAROS_SIM_LOG") {
         let log = tracing_subscriber::fmt().with_timer(SimulatedTime).with_env_filter(filter).with_ansi(false);
         // Another test in this process may have enabled logging already.
@@ -48,9 +48,9 @@ fn log_if_asked() {
 }
 
 fn reported(seed: u64, outcome: &Outcome) -> String {
-    let Outcome { violations, events, answered, reads, terms, lasted, digest } = outcome;
+    let Outcome { violations, events, completed, reads, terms, lasted, digest } = outcome;
     format!(
-        "seed {seed}:\n{}\n{answered} answered, {reads} reads, {terms} terms, {lasted:?} simulated, digest {digest:08x}\n\
+        "seed {seed}:\n{}\n{completed} answered, {reads} reads, {terms} terms, {lasted:?} simulated, digest {digest:08x}\n\
          violations: {violations:#?}\nagain: PHAROS_SIM_SEED={seed}",
         events.join("\n")
     )
@@ -61,7 +61,7 @@ fn reported(seed: u64, outcome: &Outcome) -> String {
 #[test]
 fn clusters_keep_their_promises() {
     if let Some(seed) = variable("PHAROS_SIM_SEED") {
-        log_if_asked();
+        log_if_enabled();
         let outcome = run(seed, &Plan::of(seed), Planted::Nothing);
         println!("{}", reported(seed, &outcome));
         assert_eq!(outcome.violations, [""; 0]);

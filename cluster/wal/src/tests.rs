@@ -64,9 +64,9 @@ struct Pending {
 }
 
 impl Pending {
-    fn of(ask: impl FnOnce(super::OnDurable)) -> Self {
+    fn of(call: impl FnOnce(super::OnDurable)) -> Self {
         let (done, receiver) = mpsc::channel();
-        ask(Box::new(move |result| drop(done.send(result))));
+        call(Box::new(move |result| drop(done.send(result))));
         Self { receiver, outcome: std::cell::OnceCell::new() }
     }
 

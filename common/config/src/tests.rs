@@ -394,8 +394,8 @@ fn each_key_without_effect_causes_one_warning() {
     ];
     for key in keys {
         let start = format!("{key} is accepted but has no effect yet: ");
-        let said = loaded.warnings.iter().filter(|warning| warning.starts_with(&start)).count();
-        assert_eq!(said, 1, "{key}: {:?}", loaded.warnings);
+        let reported = loaded.warnings.iter().filter(|warning| warning.starts_with(&start)).count();
+        assert_eq!(reported, 1, "{key}: {:?}", loaded.warnings);
     }
     assert_eq!(loaded.warnings.len(), keys.len(), "{:?}", loaded.warnings);
 }

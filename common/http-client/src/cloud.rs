@@ -213,9 +213,9 @@ impl TokenClient {
     }
 
     /// Sends the request and returns the response body. A status other than 2xx is an error.
-    async fn ask(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
+    async fn request_token(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
         let TokenRequest { method, url, headers, body, time_max } = request;
-        let asked = async {
+        let requested = async {
             let mut response = self.0.send(method, url, &headers, body).await?;
             let mut read = Vec::new();
             let broken = |problem| CloudError::Broken { issuer, problem };
@@ -231,7 +231,7 @@ impl TokenClient {
             }
             Err(CloudError::Rejected { issuer, status, message: text.chars().take(300).collect() })
         };
-        tokio::time::timeout(time_max, asked).await.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))
+        tokio::time::timeout(time_max, requested).await.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))
     }
 }
 

@@ -50,7 +50,7 @@ type Form = BTreeMap<String, String>;
 
 /// The relevant fields of a token server's response.
 #[derive(Deserialize)]
-struct Answer {
+struct TokenResponse {
     access_token: String,
     token_type: Option<String>,
     expires_in: Option<serde_json::Value>,
@@ -105,28 +105,28 @@ impl TokenSource {
     async fn fetch(&self, secret: Secret, now: Duration) -> Result<Token, ClientError> {
         let connections = self.transport.connections()?;
         let (status, body) = if self.config.grant_type == JWT_BEARER {
-            self.ask_signed(&connections, &secret).await?
+            self.request_signed(&connections, &secret).await?
         } else {
-            self.ask_with_secret(&connections, &secret).await?
+            self.request_with_secret(&connections, &secret).await?
         };
         if !status.is_success() {
             return Err(ClientError::Token(status.to_string()));
         }
         let malformed = || ClientError::Token("the response contains no access_token".into());
-        let answer: Answer = serde_json::from_slice(&body).map_err(|_| malformed())?;
-        if answer.access_token.is_empty() {
+        let response: TokenResponse = serde_json::from_slice(&body).map_err(|_| malformed())?;
+        if response.access_token.is_empty() {
             return Err(malformed());
         }
-        let token_type = answer.token_type.filter(|t| !t.is_empty() && !t.eq_ignore_ascii_case("bearer"));
-        let header = typed(token_type.as_deref().unwrap_or("Bearer"), &Secret::new(answer.access_token))?;
-        let seconds = answer.expires_in.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()));
+        let token_type = response.token_type.filter(|t| !t.is_empty() && !t.eq_ignore_ascii_case("bearer"));
+        let header = typed(token_type.as_deref().unwrap_or("Bearer"), &Secret::new(response.access_token))?;
+        let seconds = response.expires_in.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()));
         let expires_at = seconds.filter(|s| *s > 0).map(|s| now.saturating_add(Duration::from_secs(s)));
         Ok(Token { header, fetched_with: secret, expires_at })
     }
 
     /// Requests a token with the client ID and secret in the `Authorization` header. If the server rejects that,
     /// retries with them in the form.
-    async fn ask_with_secret(
+    async fn request_with_secret(
         &self,
         connections: &Connections,
         secret: &Secret,
@@ -134,21 +134,25 @@ impl TokenSource {
         let id = &self.config.client_id;
         let in_header = basic(&Secret::new(form_escape(id)), &Secret::new(form_escape(secret.expose())))?;
         let mut form = self.form(Form::from([("grant_type".into(), "client_credentials".into())]))?;
-        let (status, body) = self.ask(connections, Some(in_header), &form).await?;
+        let (status, body) = self.request_token(connections, Some(in_header), &form).await?;
         if status.is_success() {
             return Ok((status, body));
         }
         form.extend([("client_id".into(), id.clone()), ("client_secret".into(), secret.expose().to_owned())]);
-        self.ask(connections, None, &form).await
+        self.request_token(connections, None, &form).await
     }
 
-    async fn ask_signed(&self, connections: &Connections, key: &Secret) -> Result<(StatusCode, Vec<u8>), ClientError> {
+    async fn request_signed(
+        &self,
+        connections: &Connections,
+        key: &Secret,
+    ) -> Result<(StatusCode, Vec<u8>), ClientError> {
         let issue = Issue::new(self.context.clock.now_ms())?;
         // Use the URL exactly as it was written, because servers compare it as a string.
         let signed = assertion::sign(&self.config, &self.url.to_string(), key, issue)?;
         let form = Form::from([("grant_type".into(), JWT_BEARER.into()), ("assertion".into(), signed)]);
         let form = self.form(form)?;
-        self.ask(connections, None, &form).await
+        self.request_token(connections, None, &form).await
     }
 
     /// Adds the scopes and the configured endpoint parameters to a form. These parameters may override only the grant
@@ -165,7 +169,7 @@ impl TokenSource {
         Ok(form)
     }
 
-    async fn ask(
+    async fn request_token(
         &self,
         connections: &Connections,
         authorization: Option<HeaderValue>,

@@ -358,8 +358,8 @@ async fn proxies_of_the_environment_are_used_only_if_configured() {
 async fn socks_proxy(server: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<String>>>, JoinSet<io::Result<()>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut serving) = (listener.local_addr().unwrap(), JoinSet::new());
-    let asked = Arc::<Mutex<Vec<String>>>::default();
-    let seen = asked.clone();
+    let requests = Arc::<Mutex<Vec<String>>>::default();
+    let seen = requests.clone();
     serving.spawn(async move {
         let mut connections = JoinSet::new();
         loop {
@@ -387,7 +387,7 @@ async fn socks_proxy(server: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<String>>>
             });
         }
     });
-    (address, asked, serving)
+    (address, requests, serving)
 }
 
 async fn read_bytes(from: &mut TcpStream, count: usize) -> io::Result<Vec<u8>> {
@@ -399,7 +399,7 @@ async fn read_bytes(from: &mut TcpStream, count: usize) -> io::Result<Vec<u8>> {
 #[tokio::test]
 async fn a_socks_proxy_receives_unresolved_host_names() {
     let server = ok_server().await;
-    let (proxy, asked, _serving) = socks_proxy(server.address).await;
+    let (proxy, requests, _serving) = socks_proxy(server.address).await;
     let url = |url: &str| Url::parse(url).unwrap();
     let client = world().client(&format!("{{proxy_url: 'socks5://u:p%20w@{proxy}', no_proxy: 'other.invalid'}}"));
     for _ in 0..2 {
@@ -407,7 +407,7 @@ async fn a_socks_proxy_receives_unresolved_host_names() {
     }
     // Both requests shared one connection. Loopback addresses bypass the proxy once there is a list of exceptions.
     assert_eq!(get(&client, &server.url("/")).await, Ok(200));
-    assert_eq!(*asked.lock(), ["u:p w@somewhere.invalid:80"]);
+    assert_eq!(*requests.lock(), ["u:p w@somewhere.invalid:80"]);
     let sent = server.requests().remove(0);
     assert_eq!(
         (sent.uri.to_string(), &sent.headers["host"]),
@@ -421,13 +421,13 @@ async fn tls_goes_through_a_socks_proxy_of_the_environment() {
     let (mut world, authority) = (world(), Authority::new());
     world.fs.write("/ca.pem", authority.pem());
     let server = authority.server("somewhere.invalid", None).await;
-    let (proxy, asked, _serving) = socks_proxy(server.address).await;
+    let (proxy, requests, _serving) = socks_proxy(server.address).await;
     let name = format!("socks5h://{proxy}");
     world.context.proxies =
         EnvironmentProxies::from_lookup(|variable| (variable == "HTTPS_PROXY").then(|| name.clone()));
     let client = world.client("{proxy_from_environment: true, tls_config: {ca_file: /ca.pem}}");
     assert_eq!(get(&client, &Url::parse("https://somewhere.invalid/").unwrap()).await, Ok(200));
-    assert_eq!(*asked.lock(), ["somewhere.invalid:443"]);
+    assert_eq!(*requests.lock(), ["somewhere.invalid:443"]);
     let error = get(&client, &Url::parse("https://elsewhere.invalid/").unwrap()).await.unwrap_err();
     assert!(error.contains("certificate"), "{error}");
 }

@@ -79,14 +79,14 @@ impl ReadScope {
     }
 
     /// Returns the tenants that a selector reads, each with the matchers to send to storage.
-    pub fn requests<'a>(&'a self, asked: &'a [Matcher]) -> impl Iterator<Item = (&'a TenantId, Vec<Matcher>)> + 'a {
-        self.tenants.iter().filter_map(move |part| Some((&part.tenant, self.matchers(part, asked)?)))
+    pub fn requests<'a>(&'a self, requested: &'a [Matcher]) -> impl Iterator<Item = (&'a TenantId, Vec<Matcher>)> + 'a {
+        self.tenants.iter().filter_map(move |part| Some((&part.tenant, self.matchers(part, requested)?)))
     }
 
     /// Returns the matchers to send to one tenant's storage, or `None` if the selector excludes that tenant.
-    pub fn matchers(&self, part: &TenantScope, asked: &[Matcher]) -> Option<Vec<Matcher>> {
-        let mut stored = Vec::with_capacity(asked.len() + part.matchers.len());
-        for matcher in asked {
+    pub fn matchers(&self, part: &TenantScope, requested: &[Matcher]) -> Option<Vec<Matcher>> {
+        let mut stored = Vec::with_capacity(requested.len() + part.matchers.len());
+        for matcher in requested {
             match self.stored_name(&matcher.name) {
                 Some(name) => {
                     let mut renamed = matcher.clone();
@@ -102,9 +102,9 @@ impl ReadScope {
     }
 
     /// Returns the part of a time range that may be read, or `None` if all of it is too old.
-    pub fn range(&self, asked: TimeRange) -> Option<TimeRange> {
+    pub fn range(&self, requested: TimeRange) -> Option<TimeRange> {
         let oldest_ms = self.limits.oldest_ms.unwrap_or(TimestampMs::MIN);
-        (asked.end_ms >= oldest_ms).then(|| TimeRange::new(asked.start_ms.max(oldest_ms), asked.end_ms))
+        (requested.end_ms >= oldest_ms).then(|| TimeRange::new(requested.start_ms.max(oldest_ms), requested.end_ms))
     }
 
     /// Returns the labels that the caller sees on a series of `tenant`.
@@ -196,10 +196,10 @@ mod tests {
             assert_eq!(shown.len(), stored.len() + usize::from(scope.is_cross_tenant()));
             for (name, value) in names.into_iter().flat_map(|name| ["", "a", "b", "c"].map(|value| (name, value))) {
                 for op in [MatchOp::Equal, MatchOp::NotRegex] {
-                    let asked = [Matcher::new(op, name, value).unwrap()];
-                    let sent = scope.matchers(&scope.tenants()[0], &asked);
+                    let requested = [Matcher::new(op, name, value).unwrap()];
+                    let sent = scope.matchers(&scope.tenants()[0], &requested);
                     let is_selected = sent.is_some_and(|sent| all_match(&sent, &stored));
-                    assert_eq!(is_selected, all_match(&asked, &shown), "{} in {scope}", asked[0]);
+                    assert_eq!(is_selected, all_match(&requested, &shown), "{} in {scope}", requested[0]);
                 }
             }
         }

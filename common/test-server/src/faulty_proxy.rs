@@ -19,9 +19,9 @@ pub enum Fault {
     /// The connection is closed before the request is forwarded.
     Cut,
     /// The request is executed, but the response is dropped.
-    AnswerLost,
+    ResponseLost,
     /// The request is executed, but the response is cut off halfway.
-    AnswerCut,
+    ResponseCut,
     /// A conditional create gets 409 (or 412 for `Exists`), as if another client were creating the same object.
     Conflict,
     Exists,
@@ -33,8 +33,8 @@ impl Fault {
         Self::Busy,
         Self::Slow,
         Self::Cut,
-        Self::AnswerLost,
-        Self::AnswerCut,
+        Self::ResponseLost,
+        Self::ResponseCut,
         Self::Conflict,
         Self::Exists,
     ];
@@ -123,17 +123,17 @@ impl State {
             Some(Fault::Conflict) => return refuse(&mut client, "409 Conflict", ""),
             Some(Fault::Exists) => return refuse(&mut client, "412 Precondition Failed", ""),
             Some(Fault::Slow) => std::thread::sleep(DELAY),
-            Some(Fault::AnswerLost | Fault::AnswerCut) | None => {}
+            Some(Fault::ResponseLost | Fault::ResponseCut) | None => {}
         }
         let mut service = TcpStream::connect(self.service)?;
         let head = request.head.trim_end();
         service.write_all(format!("{head}\r\nConnection: close\r\n\r\n").as_bytes())?;
         service.write_all(&request.body)?;
-        let answer = read_response(&mut BufReader::new(service), head.starts_with("HEAD "))?;
+        let response = read_response(&mut BufReader::new(service), head.starts_with("HEAD "))?;
         match fault {
-            Some(Fault::AnswerLost) => {}
-            Some(Fault::AnswerCut) => client.write_all(&answer[..answer.len() / 2])?,
-            _ => client.write_all(&answer)?,
+            Some(Fault::ResponseLost) => {}
+            Some(Fault::ResponseCut) => client.write_all(&response[..response.len() / 2])?,
+            _ => client.write_all(&response)?,
         }
         client.shutdown(Shutdown::Both)
     }
@@ -156,8 +156,8 @@ impl State {
 }
 
 fn refuse(client: &mut TcpStream, status: &str, header: &str) -> io::Result<()> {
-    let answer = format!("HTTP/1.1 {status}\r\n{header}Content-Length: 0\r\nConnection: close\r\n\r\n");
-    client.write_all(answer.as_bytes())?;
+    let response = format!("HTTP/1.1 {status}\r\n{header}Content-Length: 0\r\nConnection: close\r\n\r\n");
+    client.write_all(response.as_bytes())?;
     client.shutdown(Shutdown::Both)
 }
 

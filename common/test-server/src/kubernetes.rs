@@ -83,7 +83,7 @@ impl Cluster {
     pub async fn start() -> Self {
         let state: Arc<Mutex<State>> = Arc::default();
         let answering = state.clone();
-        let server = TestServer::start(move |request| answering.lock().answer(request)).await;
+        let server = TestServer::start(move |request| answering.lock().respond(request)).await;
         Self { server, state }
     }
 
@@ -100,7 +100,7 @@ impl Cluster {
         object["metadata"]["resourceVersion"] = state.version.to_string().into();
         let id = id(&object);
         let is_new = state.objects.insert(id.clone(), object.clone()).is_none();
-        state.tell(if is_new { "ADDED" } else { "MODIFIED" }, id.0, object);
+        state.notify_watches(if is_new { "ADDED" } else { "MODIFIED" }, id.0, object);
     }
 
     /// Deletes an object if it exists.
@@ -109,7 +109,7 @@ impl Cluster {
         if let Some(mut object) = state.objects.remove(&(resource.into(), namespace.into(), name.into())) {
             state.version += 1;
             object["metadata"]["resourceVersion"] = state.version.to_string().into();
-            state.tell("DELETED", resource.to_owned(), object);
+            state.notify_watches("DELETED", resource.to_owned(), object);
         }
     }
 
@@ -173,21 +173,21 @@ impl Cluster {
     }
 
     /// Returns the number of requests whose query string contains `text`, or lacks it if `has` is false.
-    pub fn asked(&self, text: &str, has: bool) -> usize {
+    pub fn count_requests(&self, text: &str, has: bool) -> usize {
         let requests = self.server.requests();
         requests.iter().filter(|request| request.uri.query().unwrap_or_default().contains(text) == has).count()
     }
 }
 
 impl State {
-    fn tell(&mut self, kind: &'static str, resource: String, object: Value) {
+    fn notify_watches(&mut self, kind: &'static str, resource: String, object: Value) {
         let event = Event { version: self.version, kind, resource, object };
         self.watchers
             .retain(|watcher| event.line(&watcher.wanted).is_none_or(|line| watcher.events.send(line).is_ok()));
         self.events.push(event);
     }
 
-    fn answer(&mut self, request: &Parts) -> Response<Body> {
+    fn respond(&mut self, request: &Parts) -> Response<Body> {
         if !self.refusals.is_empty() {
             let (code, message) = self.refusals.remove(0);
             return refusal(code, "", &message);

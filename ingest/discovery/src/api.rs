@@ -114,7 +114,7 @@ impl ApiClient {
             let sent = self.try_once(method.clone(), url, headers, body.clone());
             let sent = tokio::time::timeout(self.time_max, sent).await;
             match sent.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))? {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(ErrorResponse { status, message, wait }) if is_busy(status, &message) && attempt < TRIES_MAX => {
                     tokio::time::sleep(wait.unwrap_or(pause).min(RETRY_PAUSE_MAX)).await;
                     pause *= 2;
@@ -180,10 +180,10 @@ mod tests {
     use super::super::tests::options;
     use super::*;
 
-    async fn ask(server: &TestServer) -> String {
+    async fn request(server: &TestServer) -> String {
         let client = ApiClient::new(HttpClientConfig::default(), &options().0, Duration::ZERO).unwrap();
-        let answer = client.get_json::<Vec<String>>(&server.url("/list"), &HeaderMap::new()).await;
-        answer.map_or_else(|error| error.to_string(), |list| list.join(" "))
+        let response = client.get_json::<Vec<String>>(&server.url("/list"), &HeaderMap::new()).await;
+        response.map_or_else(|error| error.to_string(), |list| list.join(" "))
     }
 
     #[tokio::test]
@@ -193,12 +193,12 @@ mod tests {
         let server = TestServer::start(endless).await;
         let expected =
             format!("invalid response from 127.0.0.1/list: the body is longer than {RESPONSE_BYTES_MAX} bytes");
-        assert_eq!(ask(&server).await, expected);
+        assert_eq!(request(&server).await, expected);
     }
 
     #[tokio::test]
     async fn throttled_requests_are_retried_and_errors_quote_the_response() {
-        for (status, asked, expected) in [
+        for (status, requested, expected) in [
             (429, 3, "server returned HTTP status 429 Too Many Requests: slow down"),
             (503, 3, "server returned HTTP status 503 Service Unavailable: slow down"),
             (401, 1, "server returned HTTP status 401 Unauthorized: slow down"),
@@ -211,7 +211,7 @@ mod tests {
                 response
             })
             .await;
-            assert_eq!((ask(&server).await.as_str(), server.requests().len()), (expected, asked));
+            assert_eq!((request(&server).await.as_str(), server.requests().len()), (expected, requested));
         }
     }
 }

@@ -202,11 +202,11 @@ impl AzureDiscovery {
     async fn get<T: DeserializeOwned>(&self, url: &Url) -> Result<T, RefreshError> {
         let mut headers = HeaderMap::new();
         self.tokens.authorize(&mut headers).await?;
-        let answer = self.client.get_json(url, &headers).await;
-        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED, .. }) = &answer {
+        let response = self.client.get_json(url, &headers).await;
+        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED, .. }) = &response {
             self.tokens.forget().await;
         }
-        Ok(answer?)
+        Ok(response?)
     }
 
     /// Fetches the network interfaces of `machines` that are not cached or have expired.
@@ -299,18 +299,18 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::TestServer;
 
-    use super::super::tests::mock_service::{Service, recorded_answers};
+    use super::super::tests::mock_service::{Service, recorded_responses};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
 
-    const ANSWERS: &str = include_str!("../testdata/azure/answers.json");
+    const RESPONSES: &str = include_str!("../testdata/azure/answers.json");
     const ACCOUNT: &str = "subscription_id: s1, tenant_id: t, client_id: c, client_secret: s";
 
     /// `tests/compat/clouds.py` checks the expected labels against promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
-        let server = TestServer::start(recorded_answers(ANSWERS)).await;
+        let server = TestServer::start(recorded_responses(RESPONSES)).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
         assert_recorded_labels(options, "azure/machines", &format!("azure_sd_configs: [{{{ACCOUNT}}}]")).await;
@@ -318,17 +318,17 @@ mod tests {
 
     #[tokio::test]
     async fn interfaces_are_cached_for_several_refreshes() {
-        let server = TestServer::start(recorded_answers(ANSWERS)).await;
+        let server = TestServer::start(recorded_responses(RESPONSES)).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
         let config = parse(&format!("{{{ACCOUNT}}}")).unwrap().unwrap();
         let mut discovery = AzureDiscovery::new(config, &options).unwrap();
         let interface = |request: &http::request::Parts| request.uri.path().ends_with("networkInterfaces/first");
-        for (refreshes, asked) in [(1, 1), (9, 1), (4, 2)] {
+        for (refreshes, requested) in [(1, 1), (9, 1), (4, 2)] {
             for _ in 0..refreshes {
                 assert_eq!(discovery.refresh().await.unwrap()[0].targets.len(), 2);
             }
-            assert_eq!(server.requests().iter().filter(|request| interface(request)).count(), asked);
+            assert_eq!(server.requests().iter().filter(|request| interface(request)).count(), requested);
         }
     }
 

@@ -49,7 +49,7 @@ enum QueryResult {
 /// A service whose instances are being watched.
 struct Service {
     task: AbortHandle,
-    was_asked: bool,
+    was_queried: bool,
     group: Option<Arc<TargetGroup>>,
 }
 
@@ -80,7 +80,7 @@ impl Discoverer for ConsulDiscovery {
                     // A result may still arrive after its service has been removed.
                     QueryResult::Service(name, found) => {
                         if let Some(service) = services.get_mut(&name) {
-                            service.was_asked = true;
+                            service.was_queried = true;
                             service.group = found.map(Arc::new).or(service.group.take());
                         }
                     }
@@ -89,7 +89,7 @@ impl Discoverer for ConsulDiscovery {
             }
             while tasks.try_join_next().is_some() {}
             let groups = || services.values().filter_map(|service| service.group.clone()).collect();
-            if services.values().all(|service| service.was_asked) && !reporter.report(groups()).await {
+            if services.values().all(|service| service.was_queried) && !reporter.report(groups()).await {
                 return;
             }
         }
@@ -152,7 +152,7 @@ impl Source {
             let findings = findings.clone();
             services.entry(name).or_insert_with_key(|name| {
                 let task = tasks.spawn(self.clone().watch_service(name.clone(), findings));
-                Service { task, was_asked: false, group: None }
+                Service { task, was_queried: false, group: None }
             });
         }
     }

@@ -45,10 +45,10 @@ impl Poll for DnsDiscovery {
 
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
         let lookups: Vec<_> = self.config.names.iter().map(|name| self.look_up(name)).collect();
-        let answers: Vec<_> = futures::stream::iter(lookups).buffered(LOOKUPS_AT_ONCE_MAX).collect().await;
-        for (name, answer) in self.config.names.iter().zip(answers) {
+        let responses: Vec<_> = futures::stream::iter(lookups).buffered(LOOKUPS_AT_ONCE_MAX).collect().await;
+        for (name, response) in self.config.names.iter().zip(responses) {
             self.metrics.dns_lookups.inc();
-            match answer {
+            match response {
                 Ok(group) => drop(self.groups.insert(name.clone(), group)),
                 Err(error) => {
                     self.metrics.dns_lookup_failures.inc();

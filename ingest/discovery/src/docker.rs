@@ -74,8 +74,8 @@ impl Daemon {
 
     /// Negotiates the API version. This is repeated for each refresh, because the daemon may have been replaced.
     async fn connect(&self) -> Result<Session<'_>, ApiError> {
-        let answer = self.client.get(&self.url("_ping"), &HeaderMap::new()).await?;
-        let version = answer.headers.get("api-version").and_then(|value| {
+        let response = self.client.get(&self.url("_ping"), &HeaderMap::new()).await?;
+        let version = response.headers.get("api-version").and_then(|value| {
             let (major, minor) = value.to_str().ok()?.split_once('.')?;
             Some((major.parse().ok()?, minor.parse().ok()?))
         });

@@ -126,7 +126,7 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::{TestServer, respond};
 
-    use super::super::tests::mock_service::{Service, recorded_answers};
+    use super::super::tests::mock_service::{Service, recorded_responses};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
@@ -134,7 +134,7 @@ mod tests {
     /// `tests/compat/clouds.py` checks the expected labels against promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
-        let server = TestServer::start(recorded_answers(include_str!("../testdata/gce/answers.json"))).await;
+        let server = TestServer::start(recorded_responses(include_str!("../testdata/gce/answers.json"))).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
         let config = "gce_sd_configs: [{project: p, zone: z, filter: 'status = RUNNING'}]";

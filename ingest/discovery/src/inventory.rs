@@ -114,13 +114,13 @@ impl Api {
         let first = self.clouds.url(list.url)?;
         let (mut url, mut all) = (first.clone(), Vec::new());
         for number in 1..=PAGES_MAX {
-            let answer = self.client.get(&url, &list.headers).await?;
-            let mut page: Value = answer.json()?;
+            let response = self.client.get(&url, &list.headers).await?;
+            let mut page: Value = response.json()?;
             let items = match page.pointer_mut(list.items).map(Value::take) {
                 Some(Value::Array(items)) => items,
                 // An empty list may be omitted.
                 None | Some(Value::Null) => Vec::new(),
-                Some(_) => return Err(answer.broken(format!("{} is not a list", list.items)).into()),
+                Some(_) => return Err(response.broken(format!("{} is not a list", list.items)).into()),
             };
             let next = list.next.and_then(|(name, next)| Some((name, next(&page, items.len(), number)?)));
             all.extend(items);

@@ -52,16 +52,16 @@ impl Poll for KumaDiscovery {
         let request = json!({
             "version_info": version, "response_nonce": nonce, "type_url": ASSIGNMENT, "node": { "id": self.config.client_id },
         });
-        let answer = match self.client.post_json(&self.url, &request).await {
+        let response = match self.client.post_json(&self.url, &request).await {
             Err(ApiError::Rejected { status: StatusCode::NOT_MODIFIED, .. }) => return Ok(self.groups.clone()),
-            answer => answer?,
+            response => response?,
         };
-        let found: Value = answer.json()?;
+        let found: Value = response.json()?;
         // Field names may be in snake case or camel case.
         let field = |names: [&str; 2]| names.map(|name| text(&found, name)).concat();
         let kind = field(["/type_url", "/typeUrl"]);
         if kind != ASSIGNMENT {
-            return Err(answer.broken(format!("it has resources of type {kind:?}")).into());
+            return Err(response.broken(format!("it has resources of type {kind:?}")).into());
         }
         let targets = items(&found, "/resources").iter().flat_map(targets).collect();
         self.groups = vec![group(Self::NAME, targets)];
@@ -94,7 +94,7 @@ fn targets(assignment: &Value) -> impl Iterator<Item = Target> {
 mod tests {
     use super::*;
 
-    const ANSWERS: &str = include_str!("../testdata/kuma/answers.json");
+    const RESPONSES: &str = include_str!("../testdata/kuma/answers.json");
 
     #[tokio::test]
     async fn without_news_the_targets_stay() {
@@ -102,9 +102,9 @@ mod tests {
             |_: &_, body: &bytes::Bytes| match String::from_utf8_lossy(body).contains(r#""version_info":"1""#) {
                 true => pharos_test_server::respond(304, "application/json", ""),
                 false => {
-                    let answers: Value = serde_json::from_str(ANSWERS).unwrap();
-                    let answer = &answers["/v3/discovery:monitoringassignments"][""];
-                    pharos_test_server::respond(200, "application/json", answer.to_string())
+                    let responses: Value = serde_json::from_str(RESPONSES).unwrap();
+                    let response = &responses["/v3/discovery:monitoringassignments"][""];
+                    pharos_test_server::respond(200, "application/json", response.to_string())
                 }
             };
         let server = pharos_test_server::TestServer::start_reading(unchanged).await;

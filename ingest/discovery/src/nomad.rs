@@ -111,8 +111,8 @@ mod tests {
         let server = &service.server;
         let config = format!("nomad_sd_configs: [{{server: 'http://{}', namespace: '*'}}]", server.address);
         assert_labels("nomad/services", &config).await;
-        let asked = server.requests().into_iter().rfind(|request| request.uri.path().ends_with("/db")).unwrap();
-        assert_eq!(asked.uri.query(), Some("namespace=other&region=global&stale="));
+        let requested = server.requests().into_iter().rfind(|request| request.uri.path().ends_with("/db")).unwrap();
+        assert_eq!(requested.uri.query(), Some("namespace=other&region=global&stale="));
         service.assert_lasting(&config).await;
     }
 }

@@ -294,10 +294,10 @@ async fn dns_server(broken: Arc<AtomicBool>) -> SocketAddr {
     tokio::spawn(async move {
         let mut buffer = [0; 1500];
         while let Ok((length, peer)) = socket.recv_from(&mut buffer).await {
-            let question = Message::from_vec(&buffer[..length]).unwrap();
-            let mut response = Message::response(question.metadata.id, question.metadata.op_code);
-            response.add_queries(question.queries.clone());
-            let query = question.queries[0].clone();
+            let request = Message::from_vec(&buffer[..length]).unwrap();
+            let mut response = Message::response(request.metadata.id, request.metadata.op_code);
+            response.add_queries(request.queries.clone());
+            let query = request.queries[0].clone();
             let name = query.name().to_utf8();
             let target = |text: &str| Name::from_str(text).unwrap();
             let records = match name.as_str() {
@@ -377,8 +377,8 @@ async fn a_name_that_cannot_be_resolved_keeps_its_targets() {
 
 #[tokio::test]
 async fn mechanisms_that_stay_configured_keep_running_and_replaced_ones_leave_no_gap() {
-    let answers = Arc::new(AtomicBool::new(true));
-    let answering = answers.clone();
+    let responses = Arc::new(AtomicBool::new(true));
+    let answering = responses.clone();
     let server =
         TestServer::start(move |request| match answering.load(Ordering::SeqCst) || request.uri.path() == "/stays" {
             true => respond(200, "application/json", r#"[{"targets": ["h:1"]}]"#),
@@ -398,22 +398,22 @@ async fn mechanisms_that_stay_configured_keep_running_and_replaced_ones_leave_no
     let mut targets = discovery.targets();
     let shown = |path: &str| format!("{{__address__=\"h:1\", __meta_url=\"{}\"}}", server.url(path));
     await_targets(&mut targets, "h", &format!("{}\n{}", shown("/stays"), shown("/one"))).await;
-    let asked = |path: &str| server.requests().iter().filter(|request| request.uri.path() == path).count();
-    assert_eq!(asked("/stays"), 1);
+    let requests = |path: &str| server.requests().iter().filter(|request| request.uri.path() == path).count();
+    assert_eq!(requests("/stays"), 1);
 
     discovery.apply(&[config("/one", "scrape_interval: 5s,")]).await;
-    assert_eq!((asked("/stays"), asked("/one")), (1, 1));
+    assert_eq!((requests("/stays"), requests("/one")), (1, 1));
 
-    answers.store(false, Ordering::SeqCst);
+    responses.store(false, Ordering::SeqCst);
     discovery.apply(&[config("/two", "")]).await;
-    while asked("/two") == 0 {
+    while requests("/two") == 0 {
         tokio::task::yield_now().await;
     }
     await_targets(&mut targets, "h", &format!("{}\n{}", shown("/stays"), shown("/one"))).await;
-    answers.store(true, Ordering::SeqCst);
+    responses.store(true, Ordering::SeqCst);
     discovery.apply(&[config("/three", "")]).await;
     await_targets(&mut targets, "h", &format!("{}\n{}", shown("/stays"), shown("/three"))).await;
-    assert_eq!(asked("/stays"), 1);
+    assert_eq!(requests("/stays"), 1);
 }
 
 #[tokio::test]

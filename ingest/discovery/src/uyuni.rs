@@ -71,13 +71,13 @@ impl Service<'_> {
             "<?xml version=\"1.0\"?><methodCall><methodName>{method}</methodName><params>{parameters}</params></methodCall>"
         );
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("text/xml"))]);
-        let answer = self.api.client.send(Method::POST, &self.url, &headers, Bytes::from(call)).await?;
-        let found = answer.xml("methodResponse", "")?;
+        let response = self.api.client.send(Method::POST, &self.url, &headers, Bytes::from(call)).await?;
+        let found = response.xml("methodResponse", "")?;
         if let Some(fault) = found.pointer("/fault/value") {
-            return Err(answer.broken(format!("{method} failed: {}", text(&plain(fault), "/faultString"))).into());
+            return Err(response.broken(format!("{method} failed: {}", text(&plain(fault), "/faultString"))).into());
         }
         let value = found.pointer("/params/param/value");
-        Ok(plain(value.ok_or_else(|| answer.broken(format!("{method} returned no value")))?))
+        Ok(plain(value.ok_or_else(|| response.broken(format!("{method} returned no value")))?))
     }
 }
 

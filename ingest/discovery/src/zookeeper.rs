@@ -98,15 +98,15 @@ async fn read<C: Format>(
     let mut next: BTreeSet<String> = changed.into_iter().collect();
     while !next.is_empty() {
         let paths: Vec<String> = std::mem::take(&mut next).into_iter().collect();
-        let data = session.ask(RequestKind::Data, &paths).await?;
-        let children = session.ask(RequestKind::Children, &paths).await?;
+        let data = session.request(RequestKind::Data, &paths).await?;
+        let children = session.request(RequestKind::Children, &paths).await?;
         for ((path, data), children) in paths.into_iter().zip(data).zip(children) {
             let (Some(mut data), Some(mut children)) = (data, children) else {
                 forget(nodes, &path);
                 // The watch on the parent reports when the node is recreated, but the parent of a configured path may
                 // not be watched.
                 if roots.contains(&path)
-                    && session.ask(RequestKind::Exists, std::slice::from_ref(&path)).await?[0].is_some()
+                    && session.request(RequestKind::Exists, std::slice::from_ref(&path)).await?[0].is_some()
                 {
                     next.insert(path);
                 }

@@ -56,8 +56,8 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             [] => Ok(()),
             [only] => Err(only.clone()),
             all => {
-                let told = all.iter().take(PROBLEMS_SHOWN_MAX).map(|problem| format!("\n* {problem}"));
-                Err(format!("{} error(s) occurred:{}", all.len(), told.collect::<String>()))
+                let reported = all.iter().take(PROBLEMS_SHOWN_MAX).map(|problem| format!("\n* {problem}"));
+                Err(format!("{} error(s) occurred:{}", all.len(), reported.collect::<String>()))
             }
         }
     }

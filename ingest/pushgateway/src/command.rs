@@ -45,7 +45,7 @@ impl Change {
 
 /// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum PushResult {
     Done,
     /// The push was rejected for the given reason.
     Refused(String),
@@ -122,7 +122,7 @@ impl Command {
     }
 }
 
-impl Answer {
+impl PushResult {
     pub fn encode(&self) -> Vec<u8> {
         match self {
             Self::Done => vec![0],

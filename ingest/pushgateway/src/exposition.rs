@@ -50,9 +50,9 @@ pub fn as_text(groups: &Groups) -> String {
             let help = help.replace('\\', "\\\\").replace('\n', "\\n");
             let _ = writeln!(out, "# HELP {shown} {help}");
         }
-        let told = if r#type == GAUGE_HISTOGRAM { HISTOGRAM } else { r#type };
-        let told = TYPES.get(told as usize).unwrap_or(&"UNTYPED").to_lowercase();
-        let _ = writeln!(out, "# TYPE {shown} {told}");
+        let reported = if r#type == GAUGE_HISTOGRAM { HISTOGRAM } else { r#type };
+        let reported = TYPES.get(reported as usize).unwrap_or(&"UNTYPED").to_lowercase();
+        let _ = writeln!(out, "# TYPE {shown} {reported}");
         for metric in &family.metric {
             write_metric(&mut out, &name, r#type, metric);
         }
@@ -150,15 +150,15 @@ pub fn as_json(groups: &Groups) -> Value {
         ]);
         for (name, own) in group {
             let family = own.family();
-            let mut told = json!({
+            let mut reported = json!({
                 "time_stamp": DateTime::from_timestamp_nanos(own.pushed_at_ns).to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true),
                 "type": TYPES.get(own.r#type as usize),
                 "metrics": family.metric.iter().map(|metric| json_of(own.r#type, metric)).collect::<Vec<_>>(),
             });
             if !family.help().is_empty() {
-                told["help"] = family.help().into();
+                reported["help"] = family.help().into();
             }
-            shown.insert(name.clone(), told);
+            shown.insert(name.clone(), reported);
         }
         list.push(Value::Object(shown));
     });

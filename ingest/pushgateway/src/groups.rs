@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 use prost::Message;
 
 use crate::check::{Check, sanitize};
-use crate::command::{Answer, Change, Command, Labels, labels, pairs};
+use crate::command::{Change, Command, Labels, PushResult, labels, pairs};
 use crate::family::{LabelPair, MetricFamily};
 use crate::limits::GROUP_BYTES_MAX;
 use crate::stored_family::StoredFamily;
@@ -62,9 +62,9 @@ struct FamilyMessage {
 
 impl Groups {
     /// Applies a command from the Raft log and returns its result.
-    pub fn apply(&self, command: &[u8]) -> Answer {
+    pub fn apply(&self, command: &[u8]) -> PushResult {
         let Some((Command { at_ns, change }, bounds_failure)) = Command::decode(command) else {
-            return Answer::Refused(
+            return PushResult::Refused(
                 "cannot decode the record: this node may run an older version than the node that wrote it".into(),
             );
         };
@@ -75,11 +75,11 @@ impl Groups {
             Change::Push { group, families, replace } => {
                 if let Err(reason) = state.push(at_ns, &group, families, replace) {
                     state.note_failure(at_ns, &group, bounds_failure);
-                    return Answer::Refused(reason);
+                    return PushResult::Refused(reason);
                 }
             }
         }
-        Answer::Done
+        PushResult::Done
     }
 
     /// Replaces all groups with those from another replica's Raft snapshot.

@@ -18,7 +18,7 @@ pub mod family;
 pub use family::{MetricFamily, parse_protobuf};
 
 mod command;
-pub use command::{Answer, Change, Command, Labels};
+pub use command::{Change, Command, Labels, PushResult};
 
 mod groups;
 pub use groups::{GROUPS_BYTES_MAX, Groups, Malformed};

@@ -96,7 +96,7 @@ impl NhcbConverter {
             value: 0.0,
             start: emitted.start,
             exemplars: exemplars.collect(),
-            beside_native: false,
+            has_native_twin: false,
             labels: LabelSource::Gathered(&emitted.labels),
         };
         Event::Histogram(Box::new(Histogram { sample, histogram }))
@@ -125,7 +125,7 @@ impl NhcbConverter {
 
     /// Collects the sample if it is a series of a classic histogram, and returns whether it was.
     fn take(&mut self, sample: &Sample<'_>) -> Result<bool, ParseError> {
-        let Some(family) = self.family.as_deref().filter(|_| !sample.beside_native) else { return Ok(false) };
+        let Some(family) = self.family.as_deref().filter(|_| !sample.has_native_twin) else { return Ok(false) };
         let Some(part) = part_of(sample, family)? else { return Ok(false) };
         let set = part.labels.build();
         if self.open.as_ref().is_none_or(|open| open.emitted.key[1..] != *set.as_bytes()) {

@@ -331,7 +331,7 @@ impl<'a> Parser<'a> {
             value: point.value,
             start: this.start.filter(|start| *start != 0),
             exemplars: this.exemplars_of(point),
-            beside_native: false,
+            has_native_twin: false,
             labels: LabelSource::OpenMetrics2(SeriesLabels { parser: this }),
         }
     }

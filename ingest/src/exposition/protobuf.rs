@@ -173,7 +173,7 @@ impl<'a> Parser<'a> {
             value: point.value,
             start: self.metric.start,
             exemplars: point.exemplar.iter().map(|exemplar| exemplar.open(self)).collect(),
-            beside_native: self.metric.has_native(),
+            has_native_twin: self.metric.has_native(),
             labels: LabelSource::Protobuf(MetricLabels { parser: self }),
         }
     }

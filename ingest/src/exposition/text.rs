@@ -56,7 +56,7 @@ impl<'a> Parser<'a> {
                 value: sample.value,
                 start,
                 exemplars: Box::default(),
-                beside_native: false,
+                has_native_twin: false,
                 labels: LabelSource::Text(SeriesText { parser: self, start: entry }),
             })));
         }
@@ -164,7 +164,7 @@ impl<'a> Parser<'a> {
             value: line.value,
             start,
             exemplars: line.exemplar.iter().map(|exemplar| self.exemplar(exemplar)).collect(),
-            beside_native: false,
+            has_native_twin: false,
             labels: LabelSource::Text(SeriesText { parser: self, start: line.series.start }),
         }
     }

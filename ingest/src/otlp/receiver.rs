@@ -155,7 +155,7 @@ impl Admission {
                 receiver.count_refused_samples(UNTRANSLATED, refused.points);
                 Err(ExportError::Untranslated { first, refused: refused.points, points })
             }
-            None => Ok(total.answer()?),
+            None => Ok(total.write_result()?),
         }
     }
 

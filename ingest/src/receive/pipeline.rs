@@ -254,7 +254,7 @@ impl Receiver {
         if must_wait {
             return Err(WriteError::Ahead { ahead: waiting.rejections.count(ahead), samples });
         }
-        self.answer(summary, waiting.rejections)
+        self.write_result(summary, waiting.rejections)
     }
 
     /// Returns whether a batch contains current samples, judging by its last sample.
@@ -281,7 +281,7 @@ impl Receiver {
         if is_long { defer(settle).await? } else { settle() }
     }
 
-    fn answer(&self, mut summary: WriteSummary, rejections: Rejections) -> Result<WriteSummary, WriteError> {
+    fn write_result(&self, mut summary: WriteSummary, rejections: Rejections) -> Result<WriteSummary, WriteError> {
         let samples = summary.samples;
         summary.samples -= rejections.samples;
         summary.histograms -= rejections.histograms;

@@ -73,7 +73,7 @@ impl Total {
         self.summary.deduplicated.exemplars += dropped.exemplars;
     }
 
-    pub(crate) fn answer(self) -> Result<WriteSummary, WriteError> {
+    pub(crate) fn write_result(self) -> Result<WriteSummary, WriteError> {
         match self.first {
             None => Ok(self.summary),
             Some(first) => {

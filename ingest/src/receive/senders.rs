@@ -91,7 +91,7 @@ mod tests {
     const NOW: SampleTimes = SampleTimes { current: true, ahead: false };
     const AHEAD: SampleTimes = SampleTimes { current: false, ahead: true };
 
-    fn told(certainty: Certainty) -> (Senders, TestClock) {
+    fn with_certainty(certainty: Certainty) -> (Senders, TestClock) {
         (Senders::default(), TestClock(ManualClock::at(1_790_000_000_000), certainty))
     }
 
@@ -100,7 +100,7 @@ mod tests {
         for (certainty, at_first, after_an_hour) in
             [(Certainty::Agreed, false, false), (Certainty::Unknown, true, false), (Certainty::Disputed, true, true)]
         {
-            let (senders, clock) = told(certainty);
+            let (senders, clock) = with_certainty(certainty);
             assert_eq!(senders.must_wait(AHEAD, &clock), at_first, "{certainty:?}");
             clock.0.advance(WAIT_MAX);
             assert_eq!(senders.must_wait(AHEAD, &clock), after_an_hour, "{certainty:?}");
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_sender_of_samples_of_now_speaks_for_the_clock_until_that_is_set() {
-        let (senders, clock) = told(Certainty::Disputed);
+        let (senders, clock) = with_certainty(Certainty::Disputed);
         assert!(!senders.must_wait(NOW, &clock));
         assert!(!senders.must_wait(AHEAD, &clock));
         clock.0.advance(EVIDENCE_TTL);

@@ -48,6 +48,6 @@ impl Admission {
     #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
     pub async fn write(self, body: Bytes) -> Result<WriteSummary, WriteError> {
         let (_, total) = self.permit.write(RequestBody { version: self.version, compressed: body }).await?;
-        total.answer()
+        total.write_result()
     }
 }

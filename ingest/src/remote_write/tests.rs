@@ -312,8 +312,8 @@ async fn series_with_invalid_labels_are_left_out_and_counted() {
         };
         assert_eq!(error.to_string(), reason);
         let bench = Bench::new();
-        let answer = bench.send(&request(vec![good(), bad, good()])).await.unwrap();
-        assert_eq!((answer.samples, bench.stored().len()), (2, 1));
+        let response = bench.send(&request(vec![good(), bad, good()])).await.unwrap();
+        assert_eq!((response.samples, bench.stored().len()), (2, 1));
         let counted = bench.counted("prometheus_api_remote_write_invalid_labels_samples_total");
         assert_eq!(counted, ["prometheus_api_remote_write_invalid_labels_samples_total 1"]);
     }

@@ -133,17 +133,17 @@ impl DroppedSnapshot {
     }
 }
 
-/// Returns the metadata of the targets for which `is_asked` holds, for one family or for all. At most `families_max`
+/// Returns the metadata of the targets for which `is_requested` holds, for one family or for all. At most `families_max`
 /// families are returned in total.
 pub fn metadata_of(
     pools: &Pools,
-    is_asked: impl Fn(&LabelSet) -> bool,
+    is_requested: impl Fn(&LabelSet) -> bool,
     family: Option<&str>,
     families_max: usize,
 ) -> Vec<TargetMetadata> {
     let mut left = families_max;
     let mut found = Vec::new();
-    for status in targets(pools).filter(|status| is_asked(&status.target.labels)) {
+    for status in targets(pools).filter(|status| is_requested(&status.target.labels)) {
         if left == 0 {
             break;
         }

@@ -56,18 +56,18 @@ pub(super) enum Cause {
     DiskRefuses,
     StoreFull,
     /// Every object store request fails.
-    StoreAway,
+    StoreDown,
     /// Another node joins. The repair restarts the nodes without the trouble's flags.
     Join,
-    ServiceAway,
-    ServiceAnswers(StatusCode),
+    ServiceDown,
+    ServiceResponds(StatusCode),
 }
 
 impl Cause {
     pub(super) fn needs(&self) -> &'static [Need] {
         match self {
             Self::Fault(fault, _) => fault.needs(),
-            Self::StoreAway => &[Need::PowerCut],
+            Self::StoreDown => &[Need::PowerCut],
             _ => &[],
         }
     }
@@ -110,7 +110,7 @@ impl<'a> Scene<'a> {
     pub(super) async fn prepare(&mut self, cause: &Cause, work: Load) -> Result<()> {
         match cause {
             Cause::DamageAgain(files) => self.strike(Fault::Damage(*files)).await,
-            Cause::Fault(Fault::Undeletable, _) | Cause::StoreFull | Cause::StoreAway if work == Load::Hurried => {
+            Cause::Fault(Fault::Undeletable, _) | Cause::StoreFull | Cause::StoreDown if work == Load::Hurried => {
                 timeout(SEALING_MAX, self.store_is_in_use()).await.context("the nodes sealed too few blocks")
             }
             _ => Ok(()),
@@ -147,15 +147,15 @@ impl<'a> Scene<'a> {
             Cause::FewDescriptors => self.environment.nodes[0].limit_descriptors(DESCRIPTORS_FEW).await?,
             Cause::DiskRefuses => self.environment.nodes[0].disk.pin_files(true)?,
             Cause::StoreFull => self.store()?.fill()?,
-            Cause::StoreAway => self.store()?.sync_and_cut_power().await?,
+            Cause::StoreDown => self.store()?.sync_and_cut_power().await?,
             Cause::Join => drop(self.environment.grow().await?),
-            Cause::ServiceAway => self.service.stop().await,
-            Cause::ServiceAnswers(status) => self.service.answer(*status).await?,
+            Cause::ServiceDown => self.service.stop().await,
+            Cause::ServiceResponds(status) => self.service.respond_with(*status).await?,
         }
         Ok(())
     }
 
-    pub(super) async fn mend(&mut self, cause: &Cause) -> Result<()> {
+    pub(super) async fn repair(&mut self, cause: &Cause) -> Result<()> {
         match cause {
             Cause::Load | Cause::Damage(_) | Cause::DamageAgain(_) | Cause::Restarts(_) => Ok(()),
             // The nemesis would reset the clocks to a time at which no deletion is due yet.
@@ -174,13 +174,13 @@ impl<'a> Scene<'a> {
             Cause::FewDescriptors => self.environment.nodes[0].limit_descriptors(DESCRIPTORS_MANY).await,
             Cause::DiskRefuses => self.environment.nodes[0].disk.pin_files(false),
             Cause::StoreFull => self.store()?.free(),
-            Cause::StoreAway => self.store()?.restore_power().await,
+            Cause::StoreDown => self.store()?.restore_power().await,
             Cause::Join => {
                 self.environment.set_flags(super::flags(&[]));
                 let step = self.step(Fault::Rolling, &Detail::None);
                 inject(self.environment, &step).await
             }
-            Cause::ServiceAway | Cause::ServiceAnswers(_) => self.service.answer(StatusCode::OK).await,
+            Cause::ServiceDown | Cause::ServiceResponds(_) => self.service.respond_with(StatusCode::OK).await,
         }
     }
 

@@ -41,10 +41,10 @@ impl Load {
     /// Starts the load, which runs until the returned set is dropped. Clients use the nodes in round-robin order.
     pub(super) fn start(self, client: &Client, nodes: &[Endpoint]) -> JoinSet<()> {
         let clients = if let Self::Flood(clients) | Self::Queries(clients) = self { clients } else { 1 };
-        (0..clients).map(|_| self.ask(client.clone(), nodes.to_vec())).collect()
+        (0..clients).map(|_| self.run_query(client.clone(), nodes.to_vec())).collect()
     }
 
-    async fn ask(self, client: Client, nodes: Vec<Endpoint>) {
+    async fn run_query(self, client: Client, nodes: Vec<Endpoint>) {
         let (hours, within) = HURRIED;
         let clock = SampleClock::new(if self == Self::Hurried { hours } else { 0.0 }, within);
         // The body is encoded only once, because a repeated write still goes through the WAL.

@@ -114,8 +114,8 @@ impl Observer {
         struct Labels {
             alertname: String,
         }
-        let asked = self.client.data(&self.api, "/api/v1/alerts").await;
-        let mut data = asked.map_err(|error| anyhow!("the observer: {error}"))?;
+        let outcome = self.client.data(&self.api, "/api/v1/alerts").await;
+        let mut data = outcome.map_err(|error| anyhow!("the observer: {error}"))?;
         let mut active = Active::default();
         for Alert { state, labels } in serde_json::from_value::<Vec<_>>(data["alerts"].take())? {
             if state == "firing" { &mut active.firing } else { &mut active.pending }.insert(labels.alertname);

@@ -24,12 +24,12 @@ pub(super) struct Service {
 impl Service {
     pub(super) async fn start(host: IpAddr) -> Result<Self> {
         let mut service = Self { address: SocketAddr::new(host, 0), listening: JoinSet::new() };
-        service.answer(StatusCode::OK).await?;
+        service.respond_with(StatusCode::OK).await?;
         Ok(service)
     }
 
     /// Restarts the server at the same address, and makes it respond to every request with `status`.
-    pub(super) async fn answer(&mut self, status: StatusCode) -> Result<()> {
+    pub(super) async fn respond_with(&mut self, status: StatusCode) -> Result<()> {
         self.stop().await;
         let listener = TcpListener::bind(self.address).await?;
         self.address = listener.local_addr()?;
@@ -47,13 +47,13 @@ async fn accept(listener: TcpListener, status: StatusCode) {
     let mut connections = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
-        let service = service_fn(move |request| answer(request, status));
+        let service = service_fn(move |request| respond(request, status));
         connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn answer(request: Request<Incoming>, status: StatusCode) -> Result<Response<Full<Bytes>>, hyper::Error> {
+async fn respond(request: Request<Incoming>, status: StatusCode) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let is_scrape = request.uri().path() == "/metrics";
     request.into_body().collect().await?;
     let (kind, text) = if is_scrape { ("text/plain; version=0.0.4", "jepsen 1\n") } else { ("application/json", "[]") };

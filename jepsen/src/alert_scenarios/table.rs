@@ -220,7 +220,7 @@ pub const TROUBLES: &[Trouble] = &[
         about: "the object store can be neither read nor written",
         alerts: &["PharosObjectStoreFailing", "PharosSealingFailing"],
         work: Load::Hurried,
-        cause: Cause::StoreAway,
+        cause: Cause::StoreDown,
         config: IN_ORDER,
         ..CLUSTER
     },
@@ -231,7 +231,7 @@ pub const TROUBLES: &[Trouble] = &[
         flags: &["--object-store.ship-interval=1s"],
         // Nothing is sealed, because failed deletions would still be backing off minutes after so long an outage.
         work: Load::Steady,
-        cause: Cause::StoreAway,
+        cause: Cause::StoreDown,
         unnoticed: Duration::from_secs(180),
         ..CLUSTER
     },
@@ -276,7 +276,7 @@ pub const TROUBLES: &[Trouble] = &[
         alerts: &["PharosRemoteWriteBehind"],
         config: REMOTE_WRITE,
 
-        cause: Cause::ServiceAway,
+        cause: Cause::ServiceDown,
         unnoticed: Duration::from_secs(300),
         ..CLUSTER
     },
@@ -285,7 +285,7 @@ pub const TROUBLES: &[Trouble] = &[
         about: "the remote-write destination responds with 401",
         alerts: &["PharosRemoteWriteRefused"],
         config: REMOTE_WRITE,
-        cause: Cause::ServiceAnswers(StatusCode::UNAUTHORIZED),
+        cause: Cause::ServiceResponds(StatusCode::UNAUTHORIZED),
         ..CLUSTER
     },
     Trouble {
@@ -293,7 +293,7 @@ pub const TROUBLES: &[Trouble] = &[
         about: "an HTTP service discovery endpoint is down",
         alerts: &["PharosDiscoveryFailing"],
         config: "scrape_configs: [{job_name: a, http_sd_configs: [{url: 'http://SERVICE/', refresh_interval: 1s}]}]",
-        cause: Cause::ServiceAway,
+        cause: Cause::ServiceDown,
         ..ALONE
     },
     Trouble {
@@ -359,7 +359,7 @@ pub const TROUBLES: &[Trouble] = &[
         about: "the receiver of notifications is down",
         alerts: &["PharosNotificationsFailing"],
         config: RULES,
-        cause: Cause::ServiceAway,
+        cause: Cause::ServiceDown,
         minute_seconds: 3,
         ..CLUSTER
     },
@@ -368,7 +368,7 @@ pub const TROUBLES: &[Trouble] = &[
         about: "an external Alertmanager is down",
         alerts: &["PharosAlertsDropped"],
         config: "rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: ['SERVICE']}]}]}",
-        cause: Cause::ServiceAway,
+        cause: Cause::ServiceDown,
         ..ALONE
     },
     Trouble {

@@ -51,7 +51,7 @@ pub fn check(events: &[Event]) -> Verdict {
     let mut verdict = Verdict::new("A-told");
     let courses = courses(events);
     let end = mark(events, Mark::AlertsSettled).unwrap_or_else(|| events.last().map_or(0, |event| event.t_ns));
-    let (mut receivers, mut told) = (Receivers::default(), BTreeSet::<u32>::new());
+    let (mut receivers, mut notified) = (Receivers::default(), BTreeSet::<u32>::new());
     let (mut notices, mut doubles, troubles) = (0, BTreeMap::<_, usize>::new(), troubles(events));
     for event in events {
         let Action::Notice(notice) = &event.action else { continue };
@@ -62,7 +62,7 @@ pub fn check(events: &[Event]) -> Verdict {
                 verdict.violate("ended wrongly", || format!("firing alert {number} resolved at {}", event.t_ns));
             }
         }
-        told.extend(&notice.firing);
+        notified.extend(&notice.firing);
         if let Some(before) = receivers.take(event, notice) {
             match Cause::find(before, event, &troubles) {
                 Some(cause) => *doubles.entry(cause).or_default() += 1,
@@ -75,7 +75,7 @@ pub fn check(events: &[Event]) -> Verdict {
     for (number, course) in &courses {
         let Some(fires) = course.fires else { continue };
         let until = course.over_begun.unwrap_or(end);
-        if until.saturating_sub(fires) > NOTIFIED_WITHIN_NS && !told.contains(number) {
+        if until.saturating_sub(fires) > NOTIFIED_WITHIN_NS && !notified.contains(number) {
             verdict.violate("lost", || format!("alert {number} fired from {fires} to {until}"));
         }
     }
@@ -86,12 +86,12 @@ pub fn check(events: &[Event]) -> Verdict {
         }
     }
     verdict.count("alerts", courses.values().filter(|course| course.fires.is_some()).count());
-    verdict.count("told", told.len());
+    verdict.count("told", notified.len());
     verdict.count("notifications", notices);
     for cause in Cause::ALL {
         verdict.count(cause.name(), doubles.get(&cause).copied().unwrap_or(0));
     }
-    verdict.unknown_if(told.is_empty());
+    verdict.unknown_if(notified.is_empty());
     verdict
 }
 
@@ -161,10 +161,10 @@ mod tests {
 
     #[test]
     fn each_notified_receiver_must_get_the_resolution() {
-        let told = [fires(1), notice(2, "a", &[7], &[]), notice(9, "b", &[7], &[]), over(100)];
+        let notified = [fires(1), notice(2, "a", &[7], &[]), notice(9, "b", &[7], &[]), over(100)];
         let ended = |receivers: &[&str]| {
             let ends = receivers.iter().map(|receiver| notice(105, receiver, &[], &[7]));
-            violations(&told.iter().cloned().chain(ends).collect::<Vec<_>>())
+            violations(&notified.iter().cloned().chain(ends).collect::<Vec<_>>())
         };
         assert_eq!(ended(&["a", "b"]), [""; 0]);
         assert_eq!(ended(&["b"]), ["never ended"]);

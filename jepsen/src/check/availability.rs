@@ -64,8 +64,8 @@ mod tests {
         let judged = |judged| Some(Limit { promised: Duration::from_secs(5), judged: Duration::from_secs(judged) });
         assert_eq!(verdict(&[1, 5, 9, 23], judged(5)).outcome, Outcome::Holds);
         assert_eq!(verdict(&[1, 7, 9, 23], judged(5)).violated("silent"), 1);
-        let told = verdict(&[1, 7, 9, 23], judged(6));
-        assert_eq!((told.outcome, told.figures["beyond the promise"]), (Outcome::Holds, 1.0));
+        let found = verdict(&[1, 7, 9, 23], judged(6));
+        assert_eq!((found.outcome, found.figures["beyond the promise"]), (Outcome::Holds, 1.0));
         assert_eq!(verdict(&[1, 9, 26], None).figures["longest silence s"], 8.0);
     }
 }

@@ -83,7 +83,7 @@ impl Elements {
 /// Returns the reads that succeeded.
 pub(super) fn reads(events: &[Event], read_of: fn(&Action) -> Option<&Read>) -> Vec<DoneRead<'_>> {
     let done = operations(events, |action| read_of(action).is_some());
-    let answered = done.into_iter().filter_map(|operation| {
+    let responded = done.into_iter().filter_map(|operation| {
         let event = operation.ok()?;
         Some(DoneRead {
             invoked_ns: operation.invoke.t_ns,
@@ -92,5 +92,5 @@ pub(super) fn reads(events: &[Event], read_of: fn(&Action) -> Option<&Read>) -> 
             node: event.node.as_deref().unwrap_or("?"),
         })
     });
-    answered.collect()
+    responded.collect()
 }

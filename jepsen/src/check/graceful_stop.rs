@@ -28,9 +28,9 @@ pub fn check(events: &[Event], several: bool, bounds: TimeBounds) -> Verdict {
 }
 
 fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, verdict: &mut Verdict) {
-    let (mut queries, mut unanswered, mut balanced, mut refused) = (0, 0, 0, 0);
-    let asked = operations(events, |action| matches!(action, Action::Ask(_)));
-    for query in asked.iter().filter(|query| windows.iter().any(|window| window.contains(&query.invoke.t_ns))) {
+    let (mut queries, mut pending, mut balanced, mut refused) = (0, 0, 0, 0);
+    let requested = operations(events, |action| matches!(action, Action::Ask(_)));
+    for query in requested.iter().filter(|query| windows.iter().any(|window| window.contains(&query.invoke.t_ns))) {
         // The completion is missing if the run finished first.
         let Some(end) = query.complete else { continue };
         queries += 1;
@@ -38,7 +38,7 @@ fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, v
         match query.invoke.action {
             _ if query.ok().is_some() => {}
             Action::Ask(QueryPath::Retried) => {
-                unanswered += 1;
+                pending += 1;
                 verdict.violate("unanswered", about);
             }
             _ => {
@@ -54,7 +54,7 @@ fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, v
         refused += usize::from(within && attempt.ok().is_none());
     }
     verdict.count("queries meanwhile", queries);
-    verdict.count("of them unanswered by all nodes", unanswered);
+    verdict.count("of them unanswered by all nodes", pending);
     verdict.count("of them failed behind a load balancer", balanced);
     verdict.count("answered by the next node only", refused);
 }
@@ -102,7 +102,7 @@ mod tests {
     use crate::history::{FaultEvent, Kind};
 
     /// Builds a history with one query during a fault.
-    fn asked(fault: &str, path: QueryPath, kind: Kind) -> Vec<Event> {
+    fn query_events(fault: &str, path: QueryPath, kind: Kind) -> Vec<Event> {
         let trouble = || FaultEvent { fault: fault.into(), nodes: Vec::new(), whole: false, leads: 1 };
         let mut script = Script::default();
         script.event(1, Kind::Info, Action::Fault(trouble()));
@@ -123,19 +123,19 @@ mod tests {
     #[test]
     fn a_query_fails_at_all_nodes_or_not_at_all() {
         let strict = |events: &[Event]| check(events, true, TimeBounds::Strict);
-        assert_eq!(strict(&asked("rolling", QueryPath::Retried, Kind::Info)).violated("unanswered"), 1);
-        assert_eq!(strict(&asked("rolling", QueryPath::Retried, Kind::Ok)).outcome, Outcome::Holds);
-        assert_eq!(strict(&asked("kill", QueryPath::Retried, Kind::Info)).outcome, Outcome::Holds, "it died");
-        let alone = check(&asked("terminate", QueryPath::Retried, Kind::Info), false, TimeBounds::Strict);
+        assert_eq!(strict(&query_events("rolling", QueryPath::Retried, Kind::Info)).violated("unanswered"), 1);
+        assert_eq!(strict(&query_events("rolling", QueryPath::Retried, Kind::Ok)).outcome, Outcome::Holds);
+        assert_eq!(strict(&query_events("kill", QueryPath::Retried, Kind::Info)).outcome, Outcome::Holds, "it died");
+        let alone = check(&query_events("terminate", QueryPath::Retried, Kind::Info), false, TimeBounds::Strict);
         assert_eq!(alone.outcome, Outcome::Holds, "there is no other node");
     }
 
     #[test]
     fn a_load_balancer_knows_in_time() {
-        let events = asked("terminate", QueryPath::Balanced, Kind::Info);
+        let events = query_events("terminate", QueryPath::Balanced, Kind::Info);
         assert_eq!(check(&events, true, TimeBounds::Strict).violated("balanced"), 1);
-        let told = check(&events, true, TimeBounds::Lenient);
-        assert_eq!((told.outcome, told.figures["of them failed behind a load balancer"]), (Outcome::Holds, 1.0));
+        let found = check(&events, true, TimeBounds::Lenient);
+        assert_eq!((found.outcome, found.figures["of them failed behind a load balancer"]), (Outcome::Holds, 1.0));
     }
 
     #[test]
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(violated(&[true], true), ["silent"]);
         assert_eq!(violated(&[true], false), [""; 0]);
         assert_eq!(violated(&[false, true, false], false), ["ready again"]);
-        let told = check(&report(&[true, false, false]), true, TimeBounds::Strict);
-        assert_eq!(told.figures["not ready, and answering, min ms"], 1.0);
+        let found = check(&report(&[true, false, false]), true, TimeBounds::Strict);
+        assert_eq!(found.figures["not ready, and answering, min ms"], 1.0);
     }
 }

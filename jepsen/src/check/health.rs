@@ -75,7 +75,7 @@ fn check_status(events: &[Event], periods: &[Period<'_>], bounds: TimeBounds, ve
 }
 
 fn check_writes(events: &[Event], periods: &[Period<'_>], bounds: TimeBounds, verdict: &mut Verdict) {
-    let (limit, gaps) = (bounds.writes_beside_a_sick_node(), silences(events));
+    let (limit, gaps) = (bounds.writes_with_an_unhealthy_node(), silences(events));
     let (mut longest_ns, mut beyond) = (0, 0);
     for period in periods.iter().filter(|period| !period.event.whole) {
         let overlaps =

@@ -27,11 +27,11 @@ pub fn check(events: &[Event]) -> Verdict {
             if known.contains_key(leader.as_str()) {
                 continue;
             }
-            if let Some((first, told)) = known.last_key_value().filter(|(greatest, _)| **greatest > leader.as_str()) {
+            if let Some((first, found)) = known.last_key_value().filter(|(greatest, _)| **greatest > leader.as_str()) {
                 verdict.violate("two leaders", || {
                     format!(
                         "partition {partition} in term {term}: {first} by {:?} at {} ns, {leader} by {:?} at {} ns",
-                        told.node, told.t_ns, event.node, event.t_ns
+                        found.node, found.t_ns, event.node, event.t_ns
                     )
                 });
             }

@@ -54,7 +54,7 @@ impl TimeBounds {
         self.limit(FAILOVER_MAX, Duration::from_secs(60))
     }
 
-    pub fn writes_beside_a_sick_node(self) -> Limit {
+    pub fn writes_with_an_unhealthy_node(self) -> Limit {
         self.limit(SICK_NODE_GAP_MAX, SICK_NODE_GAP_MAX + LASTING_FAULT_SLACK)
     }
 

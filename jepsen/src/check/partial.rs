@@ -21,14 +21,14 @@ pub fn check(events: &[Event]) -> Verdict {
             errors += 1;
             continue;
         };
-        let Action::Count(answer) = event.action else { continue };
+        let Action::Count(result) = event.action else { continue };
         let least = acked.partition_point(|&at| at < operation.invoke.t_ns) as u64;
         let most = sent.partition_point(|&at| at <= event.t_ns) as u64;
-        let count = answer.count.unwrap_or(0);
+        let count = result.count.unwrap_or(0);
         let about = || format!("{count} of {least} to {most} from {:?} at {} ns", event.node, event.t_ns);
         if count > most {
             verdict.violate("too many", about);
-        } else if answer.flagged {
+        } else if result.flagged {
             flagged += 1;
         } else if count < least {
             verdict.violate("silently short", about);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::Verdict;
 use crate::history::{Action, Event, RegisterCall, RegisterOp, operations};
-use search::{Answer, Call, search};
+use search::{Call, SearchResult, search};
 
 /// The maximum number of search states that are memoized for one key. If the search needs more, the outcome is unknown.
 const MEMO_MAX: usize = 4_000_000;
@@ -20,11 +20,11 @@ pub fn check(events: &[Event]) -> Verdict {
     let mut given_up = 0;
     for (key, calls) in &calls {
         match search(calls, MEMO_MAX) {
-            Answer::Linearizable => {}
-            Answer::Impossible { stuck } => verdict.violate("not linearizable", || {
+            SearchResult::Linearizable => {}
+            SearchResult::Impossible { stuck } => verdict.violate("not linearizable", || {
                 format!("key {key}: no order explains {:?} among {} calls", calls[stuck], calls.len())
             }),
-            Answer::GivenUp => given_up += 1,
+            SearchResult::GivenUp => given_up += 1,
         }
     }
     verdict.count("keys", calls.len());

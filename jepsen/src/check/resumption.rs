@@ -64,8 +64,8 @@ pub fn query_failures(events: &[Event]) -> Vec<u64> {
         .collect();
     queries.sort_unstable();
     let (mut windows, mut since) = (Vec::new(), None);
-    for (completed, invoked, answered) in queries {
-        if !answered {
+    for (completed, invoked, responded) in queries {
+        if !responded {
             since.get_or_insert(invoked);
         } else if let Some(since) = since.take()
             && !outages.iter().any(|outage| outage.start < completed && since < outage.end)
@@ -166,8 +166,8 @@ mod tests {
         let limit = |judged| Some(Limit { promised: Duration::from_secs(5), judged: Duration::from_secs(judged) });
         assert_eq!(check(&death(false, 5000), limit(5)).outcome, Outcome::Holds);
         assert_eq!(check(&death(false, 5001), limit(5)).violated("late"), 1);
-        let told = check(&death(false, 5001), limit(6));
-        assert_eq!((told.outcome, told.figures["beyond the promise"]), (Outcome::Holds, 1.0));
+        let found = check(&death(false, 5001), limit(6));
+        assert_eq!((found.outcome, found.figures["beyond the promise"]), (Outcome::Holds, 1.0));
         assert_eq!(check(&death(false, 5001), None).outcome, Outcome::Holds);
     }
 

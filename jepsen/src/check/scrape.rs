@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn a_target_that_is_never_scraped_again_is_missed() {
         assert_eq!(verdict(&[(5, "a")], vec![]).violated("missed"), 1);
-        let told = judged(&[(5, "a")], vec![], Duration::from_secs(80));
-        assert_eq!((told.outcome, told.figures["beyond the promise"]), (Outcome::Holds, 1.0));
+        let found = judged(&[(5, "a")], vec![], Duration::from_secs(80));
+        assert_eq!((found.outcome, found.figures["beyond the promise"]), (Outcome::Holds, 1.0));
     }
 
     #[test]

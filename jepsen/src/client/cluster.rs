@@ -134,8 +134,8 @@ pub(super) fn data(status: StatusCode, text: &[u8]) -> Result<Value, String> {
     if !status.is_success() {
         return Err(format!("{status}: {}", String::from_utf8_lossy(text).trim()));
     }
-    let mut answer: Value = serde_json::from_slice(text).map_err(|error| format!("not JSON: {error}"))?;
-    Ok(answer["data"].take())
+    let mut response: Value = serde_json::from_slice(text).map_err(|error| format!("not JSON: {error}"))?;
+    Ok(response["data"].take())
 }
 
 /// Returns the newest of all document versions in a response.

@@ -17,12 +17,12 @@ pub struct Reading {
 
 impl Reading {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
-        let mut answer: Value = serde_json::from_slice(text).map_err(|error| format!("not JSON: {error}"))?;
-        if answer["status"] != "success" {
+        let mut response: Value = serde_json::from_slice(text).map_err(|error| format!("not JSON: {error}"))?;
+        if response["status"] != "success" {
             return Err(format!("no success: {}", String::from_utf8_lossy(text)));
         }
-        let flagged = answer["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty());
-        Ok(Self { result: answer["data"]["result"].take(), flagged })
+        let flagged = response["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty());
+        Ok(Self { result: response["data"]["result"].take(), flagged })
     }
 
     /// Returns the samples of a matrix result, and whether the response is flagged.

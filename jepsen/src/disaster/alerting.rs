@@ -25,21 +25,21 @@ pub(super) async fn watchdog(stage: &mut Stage<'_>) -> Result<()> {
     stage.start_and_settle(&all).await?;
     webhook.wait_for_repeats(WATCHDOG).await?;
 
-    stage.say("restart all nodes while the bucket is down");
+    stage.log_step("restart all nodes while the bucket is down");
     set_bucket_down(stage, true)?;
     stage.kill(&all).await;
     stage.start_and_settle(&all).await?;
     webhook.wait_for_repeats(WATCHDOG).await?;
     set_bucket_down(stage, false)?;
 
-    stage.say("kill a majority");
+    stage.log_step("kill a majority");
     stage.kill(&all[1..]).await;
     webhook.wait_for_repeats(NODE_MISSING).await?;
     let before = webhook.count("firing", WATCHDOG);
     webhook.wait_for_repeats(NODE_MISSING).await?;
     stage.expect("heartbeats without a quorum", 0, webhook.count("firing", WATCHDOG) - before);
 
-    stage.say("restart the majority");
+    stage.log_step("restart the majority");
     stage.start_and_settle(&all[1..]).await?;
     webhook.wait_for_repeats(WATCHDOG).await?;
     stage.expect("resolutions of the Watchdog", 0, webhook.count("resolved", WATCHDOG));

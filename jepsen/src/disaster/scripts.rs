@@ -41,7 +41,7 @@ pub(super) async fn default_shipping(stage: &mut Stage<'_>) -> Result<()> {
     // Neither a seal nor a deletion takes these samples to the object store.
     let (client, api, ts_ms) = (stage.client.clone().for_tenant("shipped"), stage.api(0), wall_ms());
     retry("write the witnesses", || witnesses::write(&client, &api, KEPT, ts_ms)).await?;
-    stage.say("wait for one shipping interval");
+    stage.log_step("wait for one shipping interval");
     tokio::time::sleep(DEFAULT_SHIP_INTERVAL + SHIPPING_TIME).await;
     stage.destroy(&stage.all()).await?;
     stage.restore_from(&cluster).await?;
@@ -54,7 +54,7 @@ pub(super) async fn snapshot(stage: &mut Stage<'_>) -> Result<()> {
     let store = store_directory(stage)?;
     let (cluster, all, api) = (build_history(stage).await?, stage.all(), stage.api(0));
     stage.delete_witnesses(0).await?;
-    stage.say("take a snapshot");
+    stage.log_step("take a snapshot");
     stage.mark_recovery_point();
     let name = retry("take a snapshot", || stage.client.snapshot(&api)).await?;
     stage.kill(&all).await;
@@ -78,7 +78,7 @@ pub(super) async fn oversized_heads(stage: &mut Stage<'_>) -> Result<()> {
     for _ in 0..EXPLOSION_REQUESTS {
         retry("create series", explode).await?;
     }
-    stage.say("restart with a budget that is too small");
+    stage.log_step("restart with a budget that is too small");
     stage.kill(&all).await;
     stage.environment.set_flags([stage.environment.flags(), &[SMALL_HEADS.to_owned()]].concat());
     stage.start_and_settle(&all).await?;
@@ -92,7 +92,7 @@ pub(super) async fn oversized_heads(stage: &mut Stage<'_>) -> Result<()> {
 pub(super) async fn one_survivor(stage: &mut Stage<'_>) -> Result<()> {
     build_history(stage).await?;
     let (survivor, others) = (0, [1, 2]);
-    stage.say("kill the survivor, so that it misses samples, seals and a deletion");
+    stage.log_step("kill the survivor, so that it misses samples, seals and a deletion");
     stage.kill(&[survivor]).await;
     stage.delete_witnesses(others[0]).await?;
     // New leaders replace the shipped WAL with a snapshot, which no longer has the deletion as a command.
@@ -110,11 +110,11 @@ pub(super) async fn lost_partitions(stage: &mut Stage<'_>) -> Result<()> {
     build_history(stage).await?;
     stage.delete_witnesses(0).await?;
     let victims = quorum_of_a_partition(stage).await?;
-    let asked = stage.all().into_iter().find(|at| !victims.contains_key(at)).context("no node is left")?;
+    let queried = stage.all().into_iter().find(|at| !victims.contains_key(at)).context("no node is left")?;
     let nodes: Vec<usize> = victims.keys().copied().collect();
     stage.destroy(&nodes).await?;
 
-    let (api, environment) = (stage.api(asked), &*stage.environment);
+    let (api, environment) = (stage.api(queried), &*stage.environment);
     for id in victims.values() {
         retry("remove a node", || stage.client.force_removal(&api, id)).await?;
     }
@@ -124,8 +124,8 @@ pub(super) async fn lost_partitions(stage: &mut Stage<'_>) -> Result<()> {
         if is_lost { Ok(()) } else { Err("no partition is lost".to_owned()) }
     };
     retry("see the lost partitions", lost).await?;
-    stage.say("restart the lost partitions");
-    environment.cluster_command(asked, &["restart-partitions", "--yes", "--timeout=55s"]).await?;
+    stage.log_step("restart the lost partitions");
+    environment.cluster_command(queried, &["restart-partitions", "--yes", "--timeout=55s"]).await?;
     for &at in &nodes {
         stage.environment.replace(at).await?;
     }
@@ -135,7 +135,7 @@ pub(super) async fn lost_partitions(stage: &mut Stage<'_>) -> Result<()> {
 
 pub(super) async fn old_disks(stage: &mut Stage<'_>) -> Result<()> {
     let (cluster, all) = (build_history(stage).await?, stage.all());
-    stage.say("copy the disks");
+    stage.log_step("copy the disks");
     stage.kill(&all).await;
     for node in &stage.environment.nodes {
         node.back_up().await?;
@@ -162,13 +162,13 @@ pub(super) async fn first_disk(stage: &mut Stage<'_>) -> Result<()> {
     let (mut waiting, mut is_acknowledged) = (stage.all(), false);
     while !is_acknowledged {
         anyhow::ensure!(!waiting.is_empty(), "no write was acknowledged within {FIRST_WRITE_TIMEOUT:?}");
-        stage.say("start a node");
+        stage.log_step("start a node");
         stage.start(&[waiting.remove(0)]).await?;
         let patience = if waiting.is_empty() { FIRST_WRITE_TIMEOUT } else { START_GAP };
         is_acknowledged = timeout(patience, first_write()).await.is_ok();
     }
     stage.kill(&[0]).await;
-    stage.say("a write was acknowledged, so replace the first disk");
+    stage.log_step("a write was acknowledged, so replace the first disk");
     stage.environment.replace(0).await?;
     waiting.push(0);
     stage.start_and_settle(&waiting).await?;
@@ -200,7 +200,7 @@ fn store_directory(stage: &Stage<'_>) -> Result<PathBuf> {
 async fn build_history(stage: &mut Stage<'_>) -> Result<String> {
     stage.start_and_settle(&stage.all()).await?;
     stage.create_witnesses().await?;
-    stage.say("wait for data files");
+    stage.log_step("wait for data files");
     stage.wait_for_more(SAMPLES_SEALED).await?;
     stage.cluster_id().await
 }
@@ -209,7 +209,7 @@ async fn build_history(stage: &mut Stage<'_>) -> Result<String> {
 async fn verify_recovery(stage: &mut Stage<'_>) -> Result<()> {
     stage.recovered();
     stage.observe_witnesses().await?;
-    stage.say("force elections, and wait for a compaction");
+    stage.log_step("force elections, and wait for a compaction");
     let all = stage.all();
     stage.kill(&all).await;
     stage.start_and_settle(&all).await?;

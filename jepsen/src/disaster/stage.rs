@@ -52,7 +52,7 @@ impl<'a> Stage<'a> {
         self.environment.nodes[at].address.api.to_string()
     }
 
-    pub(super) fn say(&self, step: &str) {
+    pub(super) fn log_step(&self, step: &str) {
         println!("{:7.1} s  {step}", self.recorder.elapsed_ns() as f64 / 1e9);
     }
 
@@ -106,7 +106,7 @@ impl<'a> Stage<'a> {
 
     /// Wipes a quorum of disks. This is the only step that D-loss permits to lose samples.
     pub(super) async fn destroy(&mut self, nodes: &[usize]) -> Result<()> {
-        self.say(&format!("destroy {} disks", nodes.len()));
+        self.log_step(&format!("destroy {} disks", nodes.len()));
         self.record(Action::Fault(self.fault()));
         self.record(Action::DisksLost { ship_interval_ms: self.disaster.ship_interval().as_millis() as u64 });
         self.wipe(nodes).await?;
@@ -116,13 +116,13 @@ impl<'a> Stage<'a> {
     }
 
     pub(super) fn recovered(&self) {
-        self.say("recovered");
+        self.log_step("recovered");
         self.record(Action::Heal(self.fault()));
     }
 
     /// Starts all nodes with `--object-store.restore-from`. Later starts do not have the flag.
     pub(super) async fn restore_from(&mut self, cluster: &str) -> Result<()> {
-        self.say("restore from the object store");
+        self.log_step("restore from the object store");
         let flags = self.environment.flags().to_vec();
         self.environment.set_flags([&flags[..], &[format!("--object-store.restore-from={cluster}")]].concat());
         let started = self.start_and_settle(&self.all()).await;
@@ -132,7 +132,7 @@ impl<'a> Stage<'a> {
 
     /// Starts all nodes, and expects that one exits with `reason` in its log before any of them is ready.
     pub(super) async fn expect_refusal(&mut self, reason: &str) -> Result<()> {
-        self.say("start nodes that must refuse to serve");
+        self.log_step("start nodes that must refuse to serve");
         self.start(&self.all()).await?;
         let outcome = self.first_exit_or_readiness(reason).await?;
         self.expect(format!("a start that must fail with `{reason}`"), "a refusal", outcome);

@@ -70,7 +70,7 @@ impl Stage<'_> {
 
     /// Deletes one group through a node.
     pub(super) async fn delete_witnesses(&self, at: usize) -> Result<()> {
-        self.say("delete series");
+        self.log_step("delete series");
         let (api, selector) = (self.api(at), format!("{METRIC}{{writer=\"{DELETED}\"}}"));
         for (_, client, _) in self.tenants() {
             retry("delete the witnesses", || client.delete_series(&api, &selector)).await?;

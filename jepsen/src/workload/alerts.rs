@@ -89,7 +89,7 @@ pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
             alerts.push(Alert::new(number, shared.clock.now_ms(), Instant::now(), lasts));
             made += 1;
         }
-        source.tell(&mut alerts, Instant::now(), &shared).await;
+        source.send_alerts(&mut alerts, Instant::now(), &shared).await;
         sleep(RESEND.min(Duration::from_secs(1))).await;
     }
     let now = Instant::now();
@@ -99,19 +99,19 @@ pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
             alert.ends_at = if alert.number % 10 == 0 { now + Duration::from_secs(3600) } else { now };
         }
     }
-    let told = async {
+    let notified = async {
         while alerts.iter().any(|alert| !alert.is_known || alert.ends_at <= now) {
-            source.tell(&mut alerts, Instant::now(), &shared).await;
+            source.send_alerts(&mut alerts, Instant::now(), &shared).await;
             sleep(Duration::from_millis(200)).await;
         }
     };
-    let _ = timeout(LAST_WORDS_MAX, told).await;
+    let _ = timeout(LAST_WORDS_MAX, notified).await;
 }
 
 impl Source {
     /// Sends the firing and the resolved alerts. An accepted resolution is sent once more, and the alert is then
     /// forgotten.
-    async fn tell(&mut self, alerts: &mut Vec<Alert>, now: Instant, shared: &Shared) {
+    async fn send_alerts(&mut self, alerts: &mut Vec<Alert>, now: Instant, shared: &Shared) {
         if !alerts.iter().any(|alert| alert.is_sent(now)) {
             return;
         }
@@ -132,8 +132,8 @@ impl Source {
         for alert in alerts.iter_mut().filter(|alert| alert.ends_at <= now) {
             alert.ended_ms.get_or_insert(wall);
         }
-        let told: Vec<Alert> = alerts.iter().filter(|alert| alert.is_sent(now)).copied().collect();
-        let body = if self.by_rules { self.measured(&told, now, wall) } else { posted(&told, wall) };
+        let notified: Vec<Alert> = alerts.iter().filter(|alert| alert.is_sent(now)).copied().collect();
+        let body = if self.by_rules { self.measured(&notified, now, wall) } else { posted(&notified, wall) };
         for endpoint in shared.endpoints_from_any(&mut self.rng) {
             let outcome = match self.by_rules {
                 true => shared.client.write(&endpoint.api, body.clone()).await,

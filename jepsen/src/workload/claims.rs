@@ -10,14 +10,14 @@ use crate::client::cluster::Status;
 use crate::history::{Action, Claim, EventDetails, Kind};
 
 /// Polls the nodes until the run stops, and records each claim the first time that a node makes it.
-pub async fn ask_until_stopped(rate: f64, shared: Shared) {
+pub async fn query_until_stopped(rate: f64, shared: Shared) {
     let mut pace = Pace::new(rate, shared.stop.clone());
     let process = shared.processes.next();
     let mut known: BTreeMap<String, BTreeSet<Claim>> = BTreeMap::new();
     while pace.turn().await {
         let endpoints = shared.endpoints.borrow().clone();
-        let asked = endpoints.iter().map(|endpoint| shared.client.status(&endpoint.api));
-        for (endpoint, status) in endpoints.iter().zip(join_all(asked).await) {
+        let requests = endpoints.iter().map(|endpoint| shared.client.status(&endpoint.api));
+        for (endpoint, status) in endpoints.iter().zip(join_all(requests).await) {
             // A node that does not respond makes no claims.
             let Ok(status) = status else { continue };
             let known = known.entry(endpoint.node.clone()).or_default();

@@ -29,8 +29,8 @@ pub async fn watch_pending_until_stopped(shared: Shared) {
     let mut known = BTreeSet::new();
     while pace.turn().await {
         let endpoints = shared.endpoints.borrow().clone();
-        let asked = endpoints.iter().map(|endpoint| shared.client.data(&endpoint.api, "/api/v1/alerts"));
-        for (endpoint, data) in endpoints.iter().zip(join_all(asked).await) {
+        let requests = endpoints.iter().map(|endpoint| shared.client.data(&endpoint.api, "/api/v1/alerts"));
+        for (endpoint, data) in endpoints.iter().zip(join_all(requests).await) {
             let alerts = data.iter().filter_map(|data| data["alerts"].as_array()).flatten();
             for alert in alerts {
                 let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();

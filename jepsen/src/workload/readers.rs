@@ -34,16 +34,16 @@ pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng:
         let now_ms = shared.clock.now_ms();
         let (from_ms, to_ms) = (now_ms - shared.clock.of(RECENT), now_ms + AHEAD_MS);
         let wanted = Read { writer, from_ms, to_ms, ..Read::default() };
-        let ask = QueryRequest::begin(QueryPath::Retried, &shared);
-        let mut answered = false;
+        let call = QueryRequest::begin(QueryPath::Retried, &shared);
+        let mut responded = false;
         for endpoint in shared.endpoints_from_any(&mut rng) {
-            answered = read(process, family, wanted.clone(), &endpoint, &shared).await;
-            if answered {
+            responded = read(process, family, wanted.clone(), &endpoint, &shared).await;
+            if responded {
                 break;
             }
             process = shared.processes.next();
         }
-        ask.end(answered, &shared);
+        call.end(responded, &shared);
     }
 }
 
@@ -60,8 +60,8 @@ impl QueryRequest {
         Self { process, path }
     }
 
-    fn end(self, answered: bool, shared: &Shared) {
-        let kind = if answered { Kind::Ok } else { Kind::Info };
+    fn end(self, responded: bool, shared: &Shared) {
+        let kind = if responded { Kind::Ok } else { Kind::Info };
         shared.recorder.record(self.process, kind, Action::Ask(self.path), EventDetails::default());
     }
 }
@@ -103,9 +103,9 @@ async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, s
     };
     shared.recorder.record(process, Kind::Invoke, action(wanted.clone()), EventDetails::node(&endpoint.node));
     let query = read_query(family, wanted.writer, wanted.to_ms - wanted.from_ms);
-    let answer = shared.client.query(&endpoint.api, &query, wanted.to_ms).await.and_then(Reading::into_samples);
-    let done = answer.is_ok();
-    let (kind, read, error) = match answer {
+    let response = shared.client.query(&endpoint.api, &query, wanted.to_ms).await.and_then(Reading::into_samples);
+    let done = response.is_ok();
+    let (kind, read, error) = match response {
         Ok((samples, flagged)) => (Kind::Ok, Read { samples: in_order(family, samples), flagged, ..wanted }, None),
         Err(error) => (Kind::Info, wanted, Some(error)),
     };
@@ -127,16 +127,16 @@ pub async fn count_until_stopped(rate: f64, mut rng: fastrand::Rng, shared: Shar
     let mut pace = Pace::new(rate, shared.stop.clone());
     let mut process = shared.processes.next();
     while pace.turn().await {
-        let ask = QueryRequest::begin(QueryPath::Retried, &shared);
-        let mut answered = false;
+        let call = QueryRequest::begin(QueryPath::Retried, &shared);
+        let mut responded = false;
         for endpoint in shared.endpoints_from_any(&mut rng) {
-            answered = count(process, &endpoint, &shared).await;
-            if answered {
+            responded = count(process, &endpoint, &shared).await;
+            if responded {
                 break;
             }
             process = shared.processes.next();
         }
-        ask.end(answered, &shared);
+        call.end(responded, &shared);
     }
 }
 
@@ -160,10 +160,10 @@ async fn count_balanced(rate: f64, mut rng: fastrand::Rng, ready: &Ready, shared
             continue;
         }
         let endpoint = endpoints.swap_remove(rng.usize(..endpoints.len()));
-        let ask = QueryRequest::begin(QueryPath::Balanced, shared);
-        let answered = count(process, &endpoint, shared).await;
-        ask.end(answered, shared);
-        if !answered {
+        let call = QueryRequest::begin(QueryPath::Balanced, shared);
+        let responded = count(process, &endpoint, shared).await;
+        call.end(responded, shared);
+        if !responded {
             process = shared.processes.next();
         }
     }
@@ -201,9 +201,9 @@ async fn count(process: u32, endpoint: &Endpoint, shared: &Shared) -> bool {
     shared.recorder.record(process, Kind::Invoke, invoked.clone(), EventDetails::node(&endpoint.node));
     let to_ms = shared.clock.now_ms() + AHEAD_MS;
     let query = count_query(to_ms - shared.clock.since_ms() + 1);
-    let answer = shared.client.query(&endpoint.api, &query, to_ms).await.and_then(Reading::into_count);
-    let done = answer.is_ok();
-    let (kind, action, error) = match answer {
+    let response = shared.client.query(&endpoint.api, &query, to_ms).await.and_then(Reading::into_count);
+    let done = response.is_ok();
+    let (kind, action, error) = match response {
         Ok((count, flagged)) => (Kind::Ok, Action::Count(Count { count: Some(count), flagged }), None),
         Err(error) => (Kind::Info, invoked, Some(error)),
     };

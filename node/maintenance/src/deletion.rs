@@ -83,7 +83,7 @@ impl Admin {
             now_ms: self.clock.now_ms(),
         };
         let (local, request) = (&*self.local, &request);
-        let ask = |node: NodeId| async move {
+        let call = |node: NodeId| async move {
             if node == self.local.cluster.node_id() {
                 return run(local, partition, deletion, request.now_ms).await;
             }
@@ -91,10 +91,10 @@ impl Admin {
                 Ok(DeleteResponse::Done) => Some(Ok(())),
                 Ok(DeleteResponse::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
                 Ok(DeleteResponse::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
-                Err(error @ CallError::NoAnswer { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
+                Err(error @ CallError::NoResponse { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
             }
         };
-        let done = self.local.cluster.call_leader(partition, LEADER_MAX, ask).await;
+        let done = self.local.cluster.call_leader(partition, LEADER_MAX, call).await;
         done.unwrap_or_else(
             || Err(HeadLogError(format!("partition {partition} has no leader now, retry later")).into()),
         )

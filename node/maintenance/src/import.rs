@@ -163,7 +163,7 @@ impl Admin {
         let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
         let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
         let (request, part) = (&request, &part);
-        let ask = |node: NodeId| async move {
+        let call = |node: NodeId| async move {
             let response = if node == self.local.cluster.node_id() {
                 run(&self.local, request, part.clone()).await
             } else {
@@ -179,7 +179,7 @@ impl Admin {
         if partition >= self.local.cluster.partitions() {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
-        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
+        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
         done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
     }
 

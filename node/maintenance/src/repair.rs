@@ -95,7 +95,7 @@ impl Admin {
         }
         let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
         let request = &RepairRequest { partition, tenant, key: key.to_owned(), now_ms };
-        let ask = |node: NodeId| async move {
+        let call = |node: NodeId| async move {
             let response = if node == self.local.cluster.node_id() {
                 respond(&self.local, request).await
             } else {
@@ -111,7 +111,7 @@ impl Admin {
                 RepairResponse::Elsewhere => None,
             }
         };
-        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
+        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
         done.unwrap_or_else(|| Err(format!("partition {partition} has no leader now, retry later")))
     }
 }

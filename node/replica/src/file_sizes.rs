@@ -44,14 +44,14 @@ async fn of_partition(
     if let Some(peers) = peers
         && local.cluster.supports(Feature::FileSizeReports)
         && local.stores.get(partition).is_none()
-        && let Some(sizes) = ask_replica(local, peers, partition).await
+        && let Some(sizes) = request_from_replica(local, peers, partition).await
     {
         return Ok(sizes);
     }
     FileSizes::of_partition(local.catalogs.get(partition)).await
 }
 
-async fn ask_replica(local: &LocalPartitions, peers: &Liveness, partition: PartitionId) -> Option<FileSizes> {
+async fn request_from_replica(local: &LocalPartitions, peers: &Liveness, partition: PartitionId) -> Option<FileSizes> {
     let topology = local.cluster.meta().topology().borrow().clone();
     let mut nodes = peers.filter_alive(topology.placement.get(usize::from(partition.0))?.replicas.iter().copied());
     nodes.remove(&local.cluster.node_id());

@@ -74,11 +74,11 @@ impl PartitionStateMachine {
             return dropped_tenants::REFUSED.to_vec();
         }
         let Some(mut noting) = self.auxiliary.sent.noting() else { return self.partition.apply(command) };
-        let (answer, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
+        let (response, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
         if let Some(behind) = behind {
             noting.note(&behind.tenant, &behind.samples);
         }
-        answer
+        response
     }
 }
 
@@ -111,7 +111,7 @@ impl StateMachine for PartitionStateMachine {
         !commands.iter().any(may_take_long) && self.partition.applies_at_once(commands)
     }
 
-    fn does_without_lost_commands(&self) -> bool {
+    fn tolerates_lost_commands(&self) -> bool {
         // Older samples are in data files, and new samples are unaffected. Rule groups resume from their state before
         // the lost commands, and destinations receive some samples again.
         true

@@ -181,22 +181,22 @@ async fn series(readers: &[PartitionReader], request: &IndexRequest) -> Result<V
     let affordable = (request.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
     let mut limit = SERIES_FIRST.min(affordable).min(request.limit);
     loop {
-        let reckoned = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
-        request.memory.try_grow(reckoned)?;
+        let estimated = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
+        request.memory.try_grow(estimated)?;
         let read =
             |readers, select: SelectRequest| async move { PartitionReader::series(readers, &select, limit).await };
         let lists = of_groups(readers, request, read).await?;
         if limit == request.limit || lists.iter().all(|list| list.len() < limit) {
             let found: Vec<_> = lists.into_iter().map(|list| IndexResult::Series(list.into_iter().collect())).collect();
             let bytes: usize = found.iter().map(IndexResult::memory_bytes).sum();
-            match bytes.checked_sub(reckoned) {
+            match bytes.checked_sub(estimated) {
                 Some(more) => request.memory.try_grow(more)?,
-                None => request.memory.shrink(reckoned - bytes),
+                None => request.memory.shrink(estimated - bytes),
             }
             return Ok(found);
         }
         drop(lists);
-        request.memory.shrink(reckoned);
+        request.memory.shrink(estimated);
         let more = limit.saturating_mul(SERIES_GROWTH).min(request.limit);
         limit = if limit < affordable { more.min(affordable) } else { more };
     }

@@ -116,7 +116,7 @@ impl RemoteReadClients {
             match read {
                 Ok(lists) => series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
                 // Use all of an endpoint's samples or none, because sums over partial data would look correct.
-                Err(error @ ReadError::NoAnswer(_)) => warnings.push(error.to_string()),
+                Err(error @ ReadError::NoResponse(_)) => warnings.push(error.to_string()),
                 Err(ReadError::Aborted(text)) => {
                     return Err(QueryError::Execution(format!("expanding series: {text}")));
                 }

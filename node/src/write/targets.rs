@@ -100,10 +100,10 @@ impl LocalScrapes {
                     Ok(matchers) => matchers,
                     Err(error) => return TargetResponse::Failed(error.to_string()),
                 };
-                let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
+                let is_requested = |labels: &LabelSet| all_match(&matchers, labels);
                 let gathered = target_report::metadata_of(
                     &self.status.pools_of(tenant),
-                    is_asked,
+                    is_requested,
                     family.as_deref(),
                     families_max,
                 );
@@ -136,7 +136,7 @@ impl App {
 
     /// Returns a tenant's targets on all nodes.
     pub async fn targets(&self, tenant: &TenantId, choice: &TargetFilter) -> ClusterResponse<PoolSnapshots> {
-        let gathered = self.ask_for(tenant, TargetRequest::Targets(choice.clone())).await;
+        let gathered = self.request_for(tenant, TargetRequest::Targets(choice.clone())).await;
         let pools = gathered.merged.into_iter().filter_map(|response| match response {
             TargetResponse::Targets(pools) => Some(pools),
             _ => None,
@@ -155,7 +155,7 @@ impl App {
     ) -> ClusterResponse<Vec<TargetMetadata>> {
         let matchers = matchers.iter().map(MatcherText::from).collect();
         let request = TargetRequest::Metadata { matchers, family: family.map(str::to_owned), families_max };
-        let gathered = self.ask_for(tenant, request).await;
+        let gathered = self.request_for(tenant, request).await;
         let responses = gathered.merged.into_iter().filter_map(|response| match response {
             TargetResponse::Metadata(metadata) => Some(metadata),
             _ => None,
@@ -166,7 +166,7 @@ impl App {
     /// Returns the metadata of a tenant's targets, and of its metrics received by remote write.
     pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterResponse<BTreeSet<Family>> {
         let request = TargetRequest::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
-        let gathered = self.ask_all(&request).await;
+        let gathered = self.request_from_all(&request).await;
         let families = gathered.merged.into_iter().filter_map(|response| match response {
             TargetResponse::Families(families) => Some(families),
             _ => None,
@@ -175,20 +175,20 @@ impl App {
     }
 
     /// Asks every node about a tenant's targets.
-    async fn ask_for(&self, tenant: &TenantId, request: TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
+    async fn request_for(&self, tenant: &TenantId, request: TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         if *tenant == TenantId::anonymous() {
-            return self.ask_all(&request).await;
+            return self.request_from_all(&request).await;
         }
         if !self.node.cluster.supports(Feature::ScrapeTenants) {
             let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
             return ClusterResponse { merged: Vec::new(), warnings: vec![warning.to_owned()] };
         }
-        self.ask_all(&TargetRequest::OfTenant { tenant: tenant.to_string(), request: Box::new(request) }).await
+        self.request_from_all(&TargetRequest::OfTenant { tenant: tenant.to_string(), request: Box::new(request) }).await
     }
 
     /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move
     /// to another node.
-    async fn ask_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
+    async fn request_from_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         let memory = self.memory.account(MemoryKind::Metadata);
         let mut gathered = ClusterResponse {
             merged: vec![self.scrapes.respond(request.clone()).scraped_by(self.node.id())],

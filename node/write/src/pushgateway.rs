@@ -8,7 +8,7 @@ use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{Feature, NodeId, PartitionId};
-use pharos_pushgateway::{Answer, Command, GROUPS_BYTES_MAX, Groups};
+use pharos_pushgateway::{Command, GROUPS_BYTES_MAX, Groups, PushResult};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Handlers, Raw, client, rejected};
 use pharos_replica::stores::Stores;
@@ -51,7 +51,7 @@ pub struct Pushgateway {
 impl Pushgateway {
     /// Commits a command. When this returns, the command is on disk on a quorum of replicas and is visible through
     /// every node.
-    pub async fn push(&self, command: &Command) -> Result<Answer, PushError> {
+    pub async fn push(&self, command: &Command) -> Result<PushResult, PushError> {
         if !self.local.cluster.supports(Feature::PushedMetrics) {
             return Err(PushError::OldNodes);
         }
@@ -60,7 +60,7 @@ impl Pushgateway {
         let is_bounded = self.local.cluster.supports(Feature::BoundedPushFailures);
         let record = if is_bounded { command.encode_bounded() } else { command.encode() };
         let response = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
-        Answer::decode(&response).ok_or(PushError::InvalidResponse)
+        PushResult::decode(&response).ok_or(PushError::InvalidResponse)
     }
 
     /// Returns everything that was pushed before this call, from a local or a remote replica.

@@ -63,7 +63,7 @@ impl RowBuffer {
     }
 
     /// Returns an empty reservation for data derived from the rows. It counts against the same limit.
-    pub fn reserve_beside(&self) -> MemoryReservation {
+    pub fn reserve_derived(&self) -> MemoryReservation {
         self.reservation.new_empty()
     }
 

@@ -57,7 +57,7 @@ pub(super) fn of(form: ResultForm, rows: RowBuffer, grid: &Grid, query: &QueryCo
 }
 
 fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryContext) -> Result<Value> {
-    let memory = rows.reserve_beside();
+    let memory = rows.reserve_derived();
     let mut elements: Vec<VectorElement> = Vec::new();
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;
@@ -86,7 +86,7 @@ fn reject_equal(elements: &[VectorElement], query: &QueryContext) -> Result<()> 
 
 /// Builds the matrix result of a range query or of a top-level subquery.
 fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Value> {
-    let memory = rows.reserve_beside();
+    let memory = rows.reserve_derived();
     let mut series: Vec<Series> = Vec::new();
     let mut positions: HashMap<LabelSet, usize> = HashMap::new();
     let mut joined: HashSet<usize> = HashSet::new();

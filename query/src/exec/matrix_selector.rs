@@ -65,7 +65,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
 
 /// Unpacks the series from the rows, in no particular order.
 pub fn unpack(mut rows: RowBuffer, query: &QueryContext) -> Result<Vec<Series>> {
-    let memory = rows.reserve_beside();
+    let memory = rows.reserve_derived();
     let mut list = Vec::new();
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;

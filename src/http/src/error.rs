@@ -214,7 +214,7 @@ impl From<MetaError> for ApiError {
             }
             MetaError::NoCluster => return Self::temporary(error.to_string()),
             MetaError::Protocol { .. } => ErrorType::Unavailable,
-            MetaError::UnexpectedAnswer => ErrorType::Internal,
+            MetaError::UnexpectedResponse => ErrorType::Internal,
         };
         Self::new(kind, with_causes(&error))
     }

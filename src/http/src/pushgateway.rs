@@ -16,8 +16,8 @@ use pharos_cluster::proposer::ProposeError;
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
 use pharos_node::App;
 use pharos_pushgateway::{
-    Answer, Change, Command, Groups, InvalidPush, Labels, MetricFamily, RequestError, as_json, as_protobuf, as_text,
-    check_readable, check_size, group_labels, parse_protobuf, parse_text,
+    Change, Command, Groups, InvalidPush, Labels, MetricFamily, PushResult, RequestError, as_json, as_protobuf,
+    as_text, check_readable, check_size, group_labels, parse_protobuf, parse_text,
 };
 use pharos_replica::off_thread;
 use pharos_write::pushgateway::PushError;
@@ -154,8 +154,8 @@ async fn change(
 async fn apply(app: &App, change: Change) -> Result<(), Rejection> {
     let at_ns = app.clock.now_ms().saturating_mul(1_000_000);
     match app.node.pushgateway().push(&Command { at_ns, change }).await.map_err(Rejection::Push)? {
-        Answer::Done => Ok(()),
-        Answer::Refused(reason) => Err(invalid(reason)),
+        PushResult::Done => Ok(()),
+        PushResult::Refused(reason) => Err(invalid(reason)),
     }
 }
 

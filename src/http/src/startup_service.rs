@@ -103,7 +103,7 @@ mod tests {
     fn a_starting_node_reports_what_it_waits_for() {
         assert_eq!(unavailable(&Phase::Opening), "Service Unavailable");
         let nodes = vec!["a:1".to_owned(), "b:1".to_owned()];
-        let waiting = Phase::Waiting { nodes, reason: WaitReason::ForAnswers };
+        let waiting = Phase::Waiting { nodes, reason: WaitReason::ForResponses };
         assert_eq!(
             unavailable(&waiting),
             "Service Unavailable: waiting for a:1, b:1 to answer: start them, or correct --cluster.initial-nodes"

@@ -65,7 +65,7 @@ impl StoreMetrics {
     }
 
     /// Records the time until the response headers arrived, in seconds.
-    pub(crate) fn answered(&self, response_type: &str, seconds: f64) {
+    pub(crate) fn record_response(&self, response_type: &str, seconds: f64) {
         let [name, url] = &self.store;
         self.all.duration.with_label_values(&[name, url, response_type]).observe(seconds);
     }

@@ -47,7 +47,7 @@ pub trait Memory: Send + Sync {
 pub enum ReadError {
     /// The store returned no usable response. The samples from other sources are still valid.
     #[error("remote_read: {0}")]
-    NoAnswer(String),
+    NoResponse(String),
     /// The response stream failed partway through.
     #[error("remote_read: {0}")]
     Aborted(String),
@@ -136,10 +136,10 @@ impl Store {
     pub async fn read(&self, query: &StoreQuery, memory: &dyn Memory) -> Result<Vec<Series>, ReadError> {
         let _running = self.metrics.begin();
         let (limit, mut has_begun) = (self.config.remote_timeout.as_std(), false);
-        let read = timeout(limit, self.answer(query, memory, &mut has_begun)).await;
+        let read = timeout(limit, self.read_response(query, memory, &mut has_begun)).await;
         read.unwrap_or_else(|_| {
             let text = format!("context deadline exceeded: request timed out after {}", self.config.remote_timeout);
-            Err(if has_begun { ReadError::Aborted(text) } else { ReadError::NoAnswer(self.not_sent(&text)) })
+            Err(if has_begun { ReadError::Aborted(text) } else { ReadError::NoResponse(self.not_sent(&text)) })
         })
     }
 
@@ -147,43 +147,43 @@ impl Store {
         format!("error sending request: Post {}: {problem}", quote(&self.shown_url))
     }
 
-    async fn answer(
+    async fn read_response(
         &self,
         query: &StoreQuery,
         memory: &dyn Memory,
         has_begun: &mut bool,
     ) -> Result<Vec<Series>, ReadError> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let accepted_response_types = query.accepted_response_types();
         let request = ReadRequest { queries: vec![query.query.clone()], accepted_response_types };
         let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
-        let body = Bytes::from(body.map_err(|error| ReadError::NoAnswer(error.to_string()))?);
+        let body = Bytes::from(body.map_err(|error| ReadError::NoResponse(error.to_string()))?);
         let response = self.client.send(Method::POST, &self.url, &self.headers(query), body).await;
-        let response = response.map_err(|error| ReadError::NoAnswer(self.not_sent(&error.problem)))?;
+        let response = response.map_err(|error| ReadError::NoResponse(self.not_sent(&error.problem)))?;
         let status = response.status();
         if !status.is_success() {
             let (url, text) = (&self.shown_url, error_body(response).await);
             let text = format!("remote server {url} returned http status {status}: {}", text.trim_matches('\n'));
-            return Err(ReadError::NoAnswer(text));
+            return Err(ReadError::NoResponse(text));
         }
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let (content_type, code) = (content_type.unwrap_or_default().to_owned(), status.as_str().to_owned());
-        let seconds = asked.elapsed().as_secs_f64();
+        let seconds = requested_at.elapsed().as_secs_f64();
         if content_type.starts_with(STREAMED) {
-            self.metrics.answered("chunked", seconds);
+            self.metrics.record_response("chunked", seconds);
             let frames = Frames::new(response, self.config.chunked_read_limit);
             let read = streamed(frames, query, memory, has_begun).await;
             self.metrics.ended("chunked", if read.is_ok() { &code } else { "aborted_stream" });
             return read;
         }
         if content_type.starts_with("application/x-protobuf") {
-            self.metrics.answered("sampled", seconds);
+            self.metrics.record_response("sampled", seconds);
             self.metrics.ended("sampled", &code);
             return read_sampled(response, query, memory).await;
         }
-        self.metrics.answered("unsupported", seconds);
+        self.metrics.record_response("unsupported", seconds);
         self.metrics.ended("unsupported", &code);
-        Err(ReadError::NoAnswer(format!("unsupported content type: {content_type}")))
+        Err(ReadError::NoResponse(format!("unsupported content type: {content_type}")))
     }
 
     fn headers(&self, query: &StoreQuery) -> HeaderMap {
@@ -219,7 +219,7 @@ async fn streamed(
 ) -> Result<Vec<Series>, ReadError> {
     let mut all: Vec<Series> = Vec::new();
     loop {
-        let broken = |text| if *has_begun { ReadError::Aborted(text) } else { ReadError::NoAnswer(text) };
+        let broken = |text| if *has_begun { ReadError::Aborted(text) } else { ReadError::NoResponse(text) };
         let Some(frame) = frames.next().await.map_err(broken)? else { return Ok(all) };
         let message = ChunkedReadResponse::decode(frame).map_err(|error| broken(error.to_string()))?;
         for own in &message.chunked_series {
@@ -247,7 +247,7 @@ async fn read_sampled(
     query: &StoreQuery,
     memory: &dyn Memory,
 ) -> Result<Vec<Series>, ReadError> {
-    let failed = |text| ReadError::NoAnswer(format!("error reading response: {text}"));
+    let failed = |text| ReadError::NoResponse(format!("error reading response: {text}"));
     let mut compressed = Vec::new();
     while let Some(piece) = response.chunk().await.map_err(|error| failed(body_problem(&error)))? {
         memory.grow(piece.len()).map_err(ReadError::Memory)?;
@@ -267,7 +267,7 @@ async fn read_sampled(
     let message = ReadResponse::decode(message.as_slice());
     let mut results = message.map_err(|error| failed(error.to_string()))?.results;
     if results.len() != 1 {
-        return Err(ReadError::NoAnswer(format!("responses: want 1, got {}", results.len())));
+        return Err(ReadError::NoResponse(format!("responses: want 1, got {}", results.len())));
     }
     let mut all = Vec::new();
     for own in results.remove(0).timeseries {

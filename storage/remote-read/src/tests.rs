@@ -102,8 +102,8 @@ async fn streaming(body: Vec<u8>) -> TestServer {
 
 #[tokio::test]
 async fn a_read_request_matches_that_of_prometheus() {
-    let asked = Arc::<Mutex<Vec<(HeaderMap, ReadRequest)>>>::default();
-    let noting = asked.clone();
+    let requests = Arc::<Mutex<Vec<(HeaderMap, ReadRequest)>>>::default();
+    let noting = requests.clone();
     let server = TestServer::start_reading(move |request, body| {
         let message = snap::raw::Decoder::new().decompress_vec(body).unwrap();
         noting.lock().push((request.headers.clone(), ReadRequest::decode(message.as_slice()).unwrap()));
@@ -121,7 +121,7 @@ async fn a_read_request_matches_that_of_prometheus() {
     let series = read(&stores, &memory).await.unwrap();
     assert_eq!(series, [up("a", &[(2000, 1.0)]), up("b", &[(2000, 1.0)])]);
     assert!(memory.held.load(Ordering::Relaxed) < 1000, "what is decoded is not paid for any more");
-    let (headers, request) = asked.lock().remove(0);
+    let (headers, request) = requests.lock().remove(0);
     for (name, value) in [
         ("accept-encoding", "snappy"),
         ("content-encoding", "snappy"),

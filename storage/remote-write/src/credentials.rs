@@ -158,12 +158,12 @@ mod tests {
             let (url, mut headers) = (server.url("/write"), HeaderMap::new());
             credentials.authorize(&url, &mut headers, b"").await.unwrap();
             assert_eq!(headers[AUTHORIZATION], format!("Bearer {expected}"), "{entry}");
-            let asked = server.requests().len();
+            let requests = server.requests().len();
             credentials.authorize(&url, &mut headers, b"").await.unwrap();
-            assert_eq!(server.requests().len(), asked, "a token is kept");
+            assert_eq!(server.requests().len(), requests, "a token is kept");
             credentials.forget().await;
             credentials.authorize(&url, &mut headers, b"").await.unwrap();
-            assert_eq!(server.requests().len(), asked + 1, "one that was refused is not");
+            assert_eq!(server.requests().len(), requests + 1, "one that was refused is not");
         }
     }
 }

@@ -99,8 +99,8 @@ impl Runner {
             }
         }
         // Record in the Raft logs which time ranges were sent completely, so that the next leader does not resend them.
-        let told = join_all(self.sent.iter().map(|(partition, sent)| self.commit_sent_round(*partition, *sent)));
-        let _ = tokio::time::timeout(FINISH_MAX, told).await;
+        let reported = join_all(self.sent.iter().map(|(partition, sent)| self.commit_sent_round(*partition, *sent)));
+        let _ = tokio::time::timeout(FINISH_MAX, reported).await;
     }
 
     async fn commit_sent_round(&self, partition: PartitionId, sent: Sent) {

@@ -23,8 +23,8 @@ const ABSENT_MAX: usize = 100_000;
 pub struct KnownMetadata(Arc<dyn Fn() -> Vec<(String, Metadata)> + Send + Sync>);
 
 impl KnownMetadata {
-    pub fn new(ask: impl Fn() -> Vec<(String, Metadata)> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(ask))
+    pub fn new(call: impl Fn() -> Vec<(String, Metadata)> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(call))
     }
 
     pub(crate) fn list(&self) -> Vec<(String, Metadata)> {

@@ -65,9 +65,9 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub fn decode(answer: &[u8]) -> Option<Self> {
+    pub fn decode(response: &[u8]) -> Option<Self> {
         let all = [Self::Applied, Self::Outdated, Self::TooManyDestinations, Self::Malformed];
-        all.into_iter().find(|verdict| answer == [*verdict as u8])
+        all.into_iter().find(|verdict| response == [*verdict as u8])
     }
 }
 

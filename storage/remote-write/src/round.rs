@@ -41,8 +41,8 @@ pub(crate) fn next_step(position: Option<&Position>, seen: PartitionProgress) ->
     };
     // Commit that a time range was sent even if nothing new has arrived, because the next leader would otherwise resend
     // it.
-    let is_told = position.is_empty() && position.behind.is_empty() && watermark_ms == position.watermark_ms;
-    if is_told { Step::Wait } else { Step::Write(Change::Next { sent_round: position.round, watermark_ms }) }
+    let is_committed = position.is_empty() && position.behind.is_empty() && watermark_ms == position.watermark_ms;
+    if is_committed { Step::Wait } else { Step::Write(Change::Next { sent_round: position.round, watermark_ms }) }
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ impl Sender {
             };
             let (counts, bytes, begun) = (batch.counts(), body.len(), Instant::now());
             self.metrics.count_sent(counts);
-            let answer = self.request(message, body, attempt).await;
+            let response = self.request(message, body, attempt).await;
             self.metrics.duration.observe(begun.elapsed().as_secs_f64());
             let sent = RequestSummary {
                 message,
@@ -151,8 +151,8 @@ impl Sender {
                 retry_on_429: self.destination.config.queue_config.retry_on_http_429,
                 now_ms: self.clock.now_ms(),
             };
-            let (verdict, reason) = match answer {
-                Ok(answer) => (judge(answer.status, &answer.headers, sent), answer.reason()),
+            let (verdict, reason) = match response {
+                Ok(response) => (judge(response.status, &response.headers, sent), response.reason()),
                 Err(reason) => (Verdict::Retry { after: None }, reason),
             };
             match verdict {
@@ -255,10 +255,10 @@ impl Sender {
     }
 
     /// Sends one request. An error means that no response was received.
-    async fn request(&self, message: WriteMessage, body: Bytes, attempt: u32) -> Result<Answer, String> {
+    async fn request(&self, message: WriteMessage, body: Bytes, attempt: u32) -> Result<DestinationResponse, String> {
         let mut headers = self.headers(message, attempt);
         let Destination { client, url, config, credentials, .. } = &self.destination;
-        let answer = async {
+        let reply = async {
             if let Some(credentials) = credentials {
                 let authorized = credentials.authorize(url, &mut headers, &body).await;
                 authorized.map_err(|error| format!("cannot sign the request: {}", with_causes(&error)))?;
@@ -268,17 +268,17 @@ impl Sender {
             if let (Some(credentials), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) = (credentials, status) {
                 credentials.forget().await;
             }
-            let mut answer = Answer { status, headers, text: Vec::new() };
+            let mut reply = DestinationResponse { status, headers, text: Vec::new() };
             let mut response = response;
             // Read the body to its end, so that the connection can be reused.
             while let Ok(Some(piece)) = response.chunk().await {
-                let room = LOGGED_RESPONSE_BYTES_MAX.saturating_sub(answer.text.len());
-                answer.text.extend_from_slice(&piece[..piece.len().min(room)]);
+                let room = LOGGED_RESPONSE_BYTES_MAX.saturating_sub(reply.text.len());
+                reply.text.extend_from_slice(&piece[..piece.len().min(room)]);
             }
-            Ok(answer)
+            Ok(reply)
         };
         let limit = config.remote_timeout.as_std();
-        timeout(limit, answer).await.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
+        timeout(limit, reply).await.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
     }
 
     fn headers(&self, message: WriteMessage, attempt: u32) -> HeaderMap {
@@ -300,20 +300,22 @@ impl Sender {
     pub(crate) async fn deliver_metadata(&self, entries: usize, request: &[u8]) {
         let body = compress(request);
         for attempt in 0..METADATA_ATTEMPTS_MAX {
-            let answer = self.request(WriteMessage::V1, body.clone(), attempt).await;
-            let reason = match answer {
-                Ok(answer) if answer.status.is_success() => {
+            let response = self.request(WriteMessage::V1, body.clone(), attempt).await;
+            let reason = match response {
+                Ok(response) if response.status.is_success() => {
                     self.metrics.metadata_sent.inc_by(entries as u64);
                     self.metrics.metadata_bytes.inc_by(body.len() as u64);
                     return;
                 }
-                Ok(answer) if !answer.status.is_server_error() && answer.status != StatusCode::TOO_MANY_REQUESTS => {
+                Ok(response)
+                    if !response.status.is_server_error() && response.status != StatusCode::TOO_MANY_REQUESTS =>
+                {
                     let Destination { remote_name, shown_url: url, .. } = &self.destination;
-                    let err = answer.reason();
+                    let err = response.reason();
                     error!(remote_name, url, count = entries, err, "non-recoverable error while sending metadata");
                     break;
                 }
-                Ok(answer) => answer.reason(),
+                Ok(response) => response.reason(),
                 Err(reason) => reason,
             };
             if self.may_log() {
@@ -330,14 +332,14 @@ impl Sender {
 /// The maximum number of attempts for a metadata request. It is small because metadata is resent periodically anyway.
 const METADATA_ATTEMPTS_MAX: u32 = 3;
 
-struct Answer {
+struct DestinationResponse {
     status: StatusCode,
     headers: HeaderMap,
     /// The beginning of the response body.
     text: Vec<u8>,
 }
 
-impl Answer {
+impl DestinationResponse {
     fn reason(&self) -> String {
         let text = String::from_utf8_lossy(&self.text);
         let hint = match self.status {

@@ -135,11 +135,11 @@ impl Source for Memory {
         metrics: &'a [String],
     ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>> {
         Box::pin(async move {
-            let is_asked = |labels: &Vec<u8>| {
+            let is_requested = |labels: &Vec<u8>| {
                 metrics.is_empty() || iter_canonical(labels).any(|label| metrics.contains(&label.value.to_owned()))
             };
             let samples =
-                self.partition(partition).lock().samples.clone().into_iter().filter(|(labels, _)| is_asked(labels));
+                self.partition(partition).lock().samples.clone().into_iter().filter(|(labels, _)| is_requested(labels));
             let of_series = |(labels, samples): (_, BTreeMap<_, _>)| {
                 let (ts, values) = samples
                     .into_iter()

@@ -203,25 +203,25 @@ impl HeadSelection {
     /// Estimates the samples and bytes of one series. Counting stops at a corrupt chunk, which the actual read reports.
     fn estimate_series(&self, series: &SelectedSeries) -> (u64, u64) {
         // Earlier samples are read from data files.
-        let asked = TimeRange::new(self.range.start_ms.max(self.complete_from_ms), self.range.end_ms);
+        let requested = TimeRange::new(self.range.start_ms.max(self.complete_from_ms), self.range.end_ms);
         let out_of_order_histograms = self.out_of_order_histograms.get(&series.series).map_or(0, Vec::len);
         let mut samples = u64::from(series.out_of_order_len) + out_of_order_histograms as u64;
         let mut bytes = u64::from(series.out_of_order_len) * size_of::<(TimestampMs, u64)>() as u64
             + (out_of_order_histograms * OUT_OF_ORDER_HISTOGRAM_BYTES) as u64;
         let open = &self.streams[series.stream_at..][..usize::from(series.stream_len)];
         let mut decoded = SampleColumns::default();
-        let wanted = HistogramRequest { range: asked, form: HistogramDetail::Whole };
+        let wanted = HistogramRequest { range: requested, form: HistogramDetail::Whole };
         if decode_into(open, series.open_count, series.open_kind, wanted, &mut decoded).is_ok() {
             samples += decoded.len() as u64;
             bytes += decoded.len() as u64 * u64::from(series.stream_len) / u64::from(series.open_count.max(1));
         }
         let mut found = ChunkBytes::default();
-        let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, asked.start_ms);
+        let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, requested.start_ms);
         while let Some(Ok(header)) = walk.next(&mut found) {
             let Some(first) = first_ts(found.stream()) else { break };
             let chunk = TimeRange::new(first, header.max_ts);
-            samples += share_within(asked, chunk, u64::from(header.count));
-            bytes += share_within(asked, chunk, found.stream().len() as u64);
+            samples += share_within(requested, chunk, u64::from(header.count));
+            bytes += share_within(requested, chunk, found.stream().len() as u64);
         }
         (samples, bytes)
     }

@@ -277,8 +277,8 @@ async fn downsampled_imports_neither_hide_nor_duplicate_overlapping_head_samples
     node.compact(owner(1)).await.unwrap();
     let counts = async || {
         let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: BLOCK_MS });
-        let asked = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
-        let mut selection = node.reader().select(&asked).await.unwrap();
+        let requested = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
+        let mut selection = node.reader().select(&requested).await.unwrap();
         let (mut counts, mut scratch) = (Vec::new(), SampleColumns::default());
         while let Some(batch) = selection.next_batch().await.unwrap() {
             for i in 0..batch.len() {

@@ -172,9 +172,9 @@ fn a_pattern_that_takes_long_is_matched_before_the_selection() {
     (110..200).for_each(|i| _ = insert(&mut index, i));
     regex_matches.decide(index.select_by(&matchers, &regex_matches).unwrap_err(), || Ok::<_, ()>(())).unwrap();
     assert_eq!(index.select_by(&matchers, &regex_matches).unwrap().len(), 100);
-    let mut anew = Index::new(1);
-    (100..200).for_each(|i| _ = insert(&mut anew, i));
-    anew.select_by(&matchers, &regex_matches).unwrap_err();
+    let mut rebuilt = Index::new(1);
+    (100..200).for_each(|i| _ = insert(&mut rebuilt, i));
+    rebuilt.select_by(&matchers, &regex_matches).unwrap_err();
 }
 
 #[test]

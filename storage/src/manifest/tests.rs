@@ -214,8 +214,8 @@ async fn a_new_leader_fences_earlier_ones_and_deletes_their_orphans() {
         "no longer the leader of partition 7 (term 1 has ended): the new leader continues, no action needed"
     );
     assert_eq!(new.current(&tenant()).await.unwrap().files, [kept]);
-    let anew = old.begin_change(&tenant()).await.commit(&add, owner(1), 0).await.unwrap();
-    assert_eq!(anew.files.len(), 2, "the same node, whose group had to begin anew");
+    let rebuilt = old.begin_change(&tenant()).await.commit(&add, owner(1), 0).await.unwrap();
+    assert_eq!(rebuilt.files.len(), 2, "the same node, whose group had to begin anew");
 }
 
 #[tokio::test]

@@ -159,21 +159,21 @@ impl Metrics {
         self.0.over_series_limit.inc_by(samples as u64);
     }
 
-    pub(super) fn count_append(&self, answer: &AppendResponse, counts: &AppendCounts) {
+    pub(super) fn count_append(&self, response: &AppendResponse, counts: &AppendCounts) {
         let own = &self.0;
         own.samples.inc_by(counts.samples);
         own.out_of_order_samples.inc_by(counts.out_of_order_samples);
-        if counts.late_samples > 0 || answer.deferred > 0 {
+        if counts.late_samples > 0 || response.deferred > 0 {
             own.late_samples.inc_by(counts.late_samples);
-            own.deferred_samples.inc_by(u64::from(answer.deferred));
+            own.deferred_samples.inc_by(u64::from(response.deferred));
         }
         own.series_created.inc_by(counts.series_created);
         own.exemplars.inc_by(counts.exemplars);
         own.exemplars_rejected.inc_by(counts.exemplars_rejected);
         own.damaged_chunks.inc_by(counts.damaged_chunks);
-        own.duplicates.inc_by(u64::from(answer.duplicates));
-        own.stale_references.inc_by(answer.unknown_refs.len() as u64);
-        for rejected in &answer.rejected {
+        own.duplicates.inc_by(u64::from(response.duplicates));
+        own.stale_references.inc_by(response.unknown_refs.len() as u64);
+        for rejected in &response.rejected {
             match rejected.reason {
                 RejectReason::OutOfOrder => own.out_of_order.inc(),
                 RejectReason::TooOld => own.too_old.inc(),

@@ -160,14 +160,14 @@ pub(super) fn labels_in(
     state: &State,
     request: &SelectRequest,
     regex_matches: &RegexMatches,
-    answer: impl Fn(&Index, Option<&RoaringBitmap>) -> StringList,
+    result: impl Fn(&Index, Option<&RoaringBitmap>) -> StringList,
 ) -> Result<StringList, Undecided> {
     let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
     let mut lists = Vec::new();
     for head in state.heads_of(&request.tenant).filter(|head| overlaps(head, state, request.range)) {
         let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
         if among.as_ref().is_none_or(|among| !among.is_empty()) {
-            lists.push(answer(head.index(), among.as_ref()));
+            lists.push(result(head.index(), among.as_ref()));
         }
     }
     Ok(if lists.len() > 1 { StringList::merge(&lists, usize::MAX) } else { lists.pop().unwrap_or_default() })

@@ -83,8 +83,8 @@ fn append(partition: &Partition, window_ms: i64, samples: &[(usize, i64, f64)]) 
 /// Appends `count` samples to one series, 15 s apart.
 fn append_run(partition: &Partition, series: usize, from_ts: i64, count: i64) {
     let samples: Vec<_> = (0..count).map(|i| (series, from_ts + i * 15_000, i as f64 * 1.1)).collect();
-    let answer = append(partition, HOUR_MS, &samples);
-    assert!(answer.rejected.is_empty(), "{answer:?}");
+    let response = append(partition, HOUR_MS, &samples);
+    assert!(response.rejected.is_empty(), "{response:?}");
 }
 
 fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest {

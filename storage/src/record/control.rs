@@ -82,7 +82,7 @@ pub struct TooManyMatchers {
 }
 
 /// Encodes a command that deletes the samples in `range` of the series that satisfy all matchers.
-/// [`super::decode_delete_answer`] decodes its response.
+/// [`super::decode_delete_response`] decodes its response.
 pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
     deletion(RecordKind::DeleteSeries, tenant, matchers, range)
 }

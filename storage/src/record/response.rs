@@ -156,18 +156,18 @@ fn expect_tag(reader: &mut Reader<'_>, tag: ResponseKind) -> Result<(), RecordEr
     }
 }
 
-pub(crate) fn encode_malformed_answer() -> Vec<u8> {
+pub(crate) fn encode_malformed_response() -> Vec<u8> {
     vec![ResponseKind::Malformed as u8]
 }
 
-pub(crate) fn encode_delete_answer(series: u64) -> Vec<u8> {
+pub(crate) fn encode_delete_response(series: u64) -> Vec<u8> {
     let mut out = vec![ResponseKind::Delete as u8];
     put_varint(&mut out, series);
     out
 }
 
 /// Decodes the response to a delete command: the number of affected series in the head.
-pub fn decode_delete_answer(bytes: &[u8]) -> Result<u64, RecordError> {
+pub fn decode_delete_response(bytes: &[u8]) -> Result<u64, RecordError> {
     let mut reader = Reader::new(bytes);
     expect_tag(&mut reader, ResponseKind::Delete)?;
     Ok(reader.varint("count of deleted series")?)

@@ -135,8 +135,8 @@ proptest! {
                 ][code],
             })
             .collect();
-        let answer = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), rejected, duplicates, deferred: duplicates % 3 };
-        prop_assert_eq!(AppendResponse::decode(&answer.encode()), Ok(answer));
+        let response = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), rejected, duplicates, deferred: duplicates % 3 };
+        prop_assert_eq!(AppendResponse::decode(&response.encode()), Ok(response));
     }
 
     #[test]
@@ -147,7 +147,7 @@ proptest! {
         let _ = Command::decode(&bytes);
         let _ = Command::decode(&command);
         let _ = AppendResponse::decode(&bytes);
-        let _ = decode_delete_answer(&bytes);
+        let _ = decode_delete_response(&bytes);
     }
 
     #[test]
@@ -182,8 +182,8 @@ fn reject_reasons_keep_their_numbers() {
         .zip(rejections)
         .map(|(at, reason)| RejectedSample { position: SamplePosition::Fresh(at), reason })
         .collect();
-    let answer = AppendResponse { rejected, ..AppendResponse::default() };
-    assert_eq!(answer.encode(), [1, 0, 0, 0, 6, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5]);
+    let response = AppendResponse { rejected, ..AppendResponse::default() };
+    assert_eq!(response.encode(), [1, 0, 0, 0, 6, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5]);
 }
 
 /// A fixture of a record that carries the proposer's time. The file must never change.
@@ -295,7 +295,7 @@ fn one_start_for_all_samples_takes_a_few_bytes() {
 fn a_fully_stored_record_has_an_empty_response() {
     assert!(AppendResponse::default().encode().is_empty());
     assert_eq!(AppendResponse::decode(&[]), Ok(AppendResponse::default()));
-    assert_eq!(AppendResponse::decode(&encode_malformed_answer()), Err(RecordError::RejectedAsMalformed));
+    assert_eq!(AppendResponse::decode(&encode_malformed_response()), Err(RecordError::RejectedAsMalformed));
 }
 
 #[test]
@@ -311,7 +311,7 @@ fn control_commands_round_trip() {
     }
     assert!(matches!(Command::decode(&seal_floor(&tenant, -7)), Ok(Command::SealFloor { until_ms: -7, .. })));
     assert!(matches!(Command::decode(&drop_covered(&tenant, 9)), Ok(Command::DropCovered { until_ms: 9, .. })));
-    assert_eq!(decode_delete_answer(&encode_delete_answer(300)), Ok(300));
+    assert_eq!(decode_delete_response(&encode_delete_response(300)), Ok(300));
 }
 
 #[test]

@@ -46,14 +46,14 @@ impl SelectedFile {
 
     /// Returns the aggregate to read from this file. `Ends` falls back to `Last` if the file is coarser than requested,
     /// because a range that starts within a window would give wrong results.
-    pub(super) fn aggregate(&self, asked: Option<Downsampling>) -> Aggregate {
-        match asked {
+    pub(super) fn aggregate(&self, requested: Option<Downsampling>) -> Aggregate {
+        match requested {
             Some(Downsampling { aggregate: Aggregate::Ends { .. }, resolution_ms })
                 if self.resolution_ms > resolution_ms =>
             {
                 Aggregate::Last
             }
-            _ => asked.map(|asked| asked.aggregate).unwrap_or_default(),
+            _ => requested.map(|requested| requested.aggregate).unwrap_or_default(),
         }
     }
 
@@ -62,8 +62,8 @@ impl SelectedFile {
         self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
     }
 
-    /// Removes the rows for which one tombstone hides everything within `asked`.
-    pub(super) fn drop_deleted(&self, rows: &mut Vec<u32>, asked: TimeRange) {
+    /// Removes the rows for which one tombstone hides everything within `requested`.
+    pub(super) fn drop_deleted(&self, rows: &mut Vec<u32>, requested: TimeRange) {
         if self.hidden.is_empty() {
             return;
         }
@@ -73,7 +73,7 @@ impl SelectedFile {
             index.label_bytes(*row, &mut bytes);
             let hidden = self.deleted_ranges(&LabelSet::from_canonical_trusted(&bytes));
             let TimeRange { start_ms, end_ms } = index.row_range(*row);
-            let (first, last) = (start_ms.max(asked.start_ms), end_ms.min(asked.end_ms));
+            let (first, last) = (start_ms.max(requested.start_ms), end_ms.min(requested.end_ms));
             !hidden.iter().any(|range| range.start_ms <= first && last <= range.end_ms)
         });
     }

@@ -342,8 +342,9 @@ async fn the_newest_sample_is_read_alone_unless_it_is_too_new() {
         node.append(&labels(&[("__name__", "m")]), ts, ts as f64);
     }
     let read = async |end_ms| {
-        let asked = SelectRequest { newest_only: true, ..request(Vec::new(), TimeRange::new(end_ms - 25_000, end_ms)) };
-        let mut selection = node.reader().select(&asked).await.unwrap();
+        let requested =
+            SelectRequest { newest_only: true, ..request(Vec::new(), TimeRange::new(end_ms - 25_000, end_ms)) };
+        let mut selection = node.reader().select(&requested).await.unwrap();
         let batch = selection.next_batch().await.unwrap().unwrap();
         batch.samples(0, &mut SampleColumns::default()).unwrap().ts.to_vec()
     };

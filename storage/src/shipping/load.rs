@@ -17,7 +17,7 @@ use super::names::{Listing, ObjectKind, ObjectName, folder};
 use crate::object::{Bucket, ObjectError};
 use crate::partition::{Import, Metrics, Partition, PartitionOptions};
 use crate::read::{ReadError, run_blocking};
-use crate::record::encode_malformed_answer;
+use crate::record::encode_malformed_response;
 
 /// Number of objects that are downloaded ahead of the one being applied.
 const OBJECTS_AHEAD: usize = 4;
@@ -118,7 +118,7 @@ impl Loader {
                 self.heads.install(import, &[]).map_err(io::Error::other)?;
             }
             (ObjectKind::Segment, None) => {
-                let unreadable = encode_malformed_answer();
+                let unreadable = encode_malformed_response();
                 if commands(&payload).map_err(damaged)?.iter().any(|command| self.heads.apply(command) == unreadable) {
                     return Err(LoadError::Unreadable { key: key.to_owned() });
                 }

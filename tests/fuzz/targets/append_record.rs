@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pharos_storage::record::{
-    AppendRecord, AppendRecordBuilder, AppendResponse, Command, decode_delete_answer, delete_series, drop_covered,
+    AppendRecord, AppendRecordBuilder, AppendResponse, Command, decode_delete_response, delete_series, drop_covered,
     drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 
@@ -21,10 +21,10 @@ fuzz_target!(|input: &[u8]| {
         Some((b's', rest)) => check(&record_of(6, 5, rest)),
         _ => check(input),
     }
-    if let Ok(answer) = AppendResponse::decode(input) {
-        assert_eq!(AppendResponse::decode(&answer.encode()), Ok(answer));
+    if let Ok(response) = AppendResponse::decode(input) {
+        assert_eq!(AppendResponse::decode(&response.encode()), Ok(response));
     }
-    let _ = decode_delete_answer(input);
+    let _ = decode_delete_response(input);
 });
 
 fn check(bytes: &[u8]) {

@@ -14,7 +14,7 @@ use pharos_fs::Disk;
 use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
 use pharos_storage::record::{
-    AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, StartTimestampMode, decode_delete_answer,
+    AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, StartTimestampMode, decode_delete_response,
     delete_series, drop_covered, seal_floor,
 };
 use pharos_storage::select::{SampleColumns, SelectRequest};
@@ -184,8 +184,8 @@ impl World {
                 let value = (series.0 % 4).to_string();
                 let matchers = [Matcher::new(MatchOp::Equal, "series", value).expect("no pattern to compile")];
                 let command = delete_series(&tenant, &matchers, range).expect("one matcher");
-                let answer = self.partition.apply(&command);
-                decode_delete_answer(&answer).expect("an answer to a delete");
+                let response = self.partition.apply(&command);
+                decode_delete_response(&response).expect("an answer to a delete");
                 self.deleted.push((series.labels(), range));
             }
             Op::Restart => {
@@ -227,11 +227,12 @@ impl World {
                 }
             }
         }
-        let answer = AppendResponse::decode(&self.partition.apply(&builder.finish())).expect("an answer to an append");
-        self.remember(&answer, &fresh);
-        let refused = |position| answer.rejected.iter().any(|refused| refused.position == position);
+        let response =
+            AppendResponse::decode(&self.partition.apply(&builder.finish())).expect("an answer to an append");
+        self.remember(&response, &fresh);
+        let refused = |position| response.rejected.iter().any(|refused| refused.position == position);
         for (at, sent) in (0..).zip(&known) {
-            if !answer.unknown_refs.contains(&at) && !refused(SamplePosition::Known(at as usize)) {
+            if !response.unknown_refs.contains(&at) && !refused(SamplePosition::Known(at as usize)) {
                 self.take(sent);
             }
         }
@@ -242,9 +243,9 @@ impl World {
         }
     }
 
-    fn remember(&mut self, answer: &AppendResponse, fresh: &[Sent]) {
-        assert!(answer.fresh.len() == fresh.len() || answer.fresh.is_empty(), "a reference for each fresh sample");
-        for ((labels, ..), series) in fresh.iter().zip(&answer.fresh) {
+    fn remember(&mut self, response: &AppendResponse, fresh: &[Sent]) {
+        assert!(response.fresh.len() == fresh.len() || response.fresh.is_empty(), "a reference for each fresh sample");
+        for ((labels, ..), series) in fresh.iter().zip(&response.fresh) {
             let Some(series) = series else { continue };
             let owner = self.refs.entry(*series).or_insert_with(|| labels.clone());
             assert_eq!(owner, labels, "a reference was used again");

@@ -54,8 +54,8 @@ fuzz_target!(|input: &[u8]| {
 });
 
 /// Returns the outcome that a sender would see, as text.
-fn outcome(answer: Result<impl std::fmt::Debug, WriteError>) -> String {
-    match answer {
+fn outcome(response: Result<impl std::fmt::Debug, WriteError>) -> String {
+    match response {
         Ok(summary) => format!("{summary:?}"),
         Err(error) => error.to_string(),
     }

@@ -151,8 +151,8 @@ fn commands_of_the_manual_work() {
                 .unwrap();
             count += 1;
             if !output.status.success() {
-                let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-                failed.push_str(&format!("{}: {command}\n{}\n", page.display(), said.concat()));
+                let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+                failed.push_str(&format!("{}: {command}\n{}\n", page.display(), printed.concat()));
             }
         }
     }

@@ -15,9 +15,9 @@ fn count(node: &Node, ts: i64) -> bool {
         )
     });
     let body = format!(r#"{{"resourceMetrics": [{}]}}"#, resources.collect::<Vec<_>>().join(","));
-    let (status, answer) =
+    let (status, response) =
         node.post("/api/v1/otlp/v1/metrics", &[("content-type", "application/json")], body.as_bytes());
-    assert!(status == 200 || status == 503, "{status} {answer}");
+    assert!(status == 200 || status == 503, "{status} {response}");
     status == 200
 }
 

@@ -44,8 +44,8 @@ fn write(node: &Node, tenant: &str, metric: &str, ts: i64) {
 fn get(node: &Node, tenant: &str, path: &str, form: &[(&str, &str)]) -> Value {
     let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let line = format!("GET /api/v1/{path}?{form} HTTP/1.1");
-    let ask = || send(&line, &node.address, &[("x-scope-orgid", tenant)], b"").filter(|(status, _)| *status == 200);
-    serde_json::from_str(&eventually_some(&line, ask).1).unwrap()
+    let query = || send(&line, &node.address, &[("x-scope-orgid", tenant)], b"").filter(|(status, _)| *status == 200);
+    serde_json::from_str(&eventually_some(&line, query).1).unwrap()
 }
 
 fn partitions(node: &Node, tenant: &str) -> Vec<u64> {

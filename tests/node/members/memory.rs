@@ -26,12 +26,12 @@ fn explode_as(node: &Node, tenant: &str, ids: Range<u32>, ts: i64) -> (u16, Stri
 
 /// Writes like [`explode_as`], and retries as a sender does.
 fn explode(node: &Node, ids: Range<u32>, ts: i64) -> (u16, String) {
-    let mut answer = (0, String::new());
+    let mut response = (0, String::new());
     eventually("the write is accepted or refused", || {
-        answer = explode_as(node, "anonymous", ids.clone(), ts);
-        answer.0 != 503
+        response = explode_as(node, "anonymous", ids.clone(), ts);
+        response.0 != 503
     });
-    answer
+    response
 }
 
 fn write_one(node: &Node, metric: &str, ts: i64) -> (u16, String) {

@@ -43,7 +43,7 @@ fn receivers_are_notified_once_and_get_the_resolution_although_a_node_dies() {
 
     let evaluates = |node: &Node| node.get("/metrics").1.contains("prometheus_rule_group_rules{");
     let leader = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
-    let has_told = metric(&cluster.nodes[leader], "alertmanager_notifications_total{integration=\"webhook\"}");
+    let has_notified = metric(&cluster.nodes[leader], "alertmanager_notifications_total{integration=\"webhook\"}");
     cluster.nodes[leader].kill();
     let others = [&cluster.nodes[(leader + 1) % 3], &cluster.nodes[(leader + 2) % 3]];
     eventually("another node evaluates the group", || others.iter().any(|node| evaluates(node)));
@@ -52,7 +52,7 @@ fn receivers_are_notified_once_and_get_the_resolution_although_a_node_dies() {
     others.iter().for_each(|node| assert_eq!(node.post("/-/reload", &[], b"").0, 200));
     webhook.wait_for("resolved Down");
     // A duplicate is allowed only if the killed node was the sender, because the others cannot know what it delivered.
-    let twice = usize::from(has_told == Some(1.0));
+    let twice = usize::from(has_notified == Some(1.0));
     assert!(webhook.count("firing Down") <= 1 + twice, "{:?}", webhook.notes.lock().unwrap());
 }
 

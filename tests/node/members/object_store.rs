@@ -125,10 +125,10 @@ fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
     let mut minutes = 0;
     // Write 90 minutes in total, because a block is sealed once the newest sample is 65 minutes later.
     for round in 0..3 {
-        let (killed, asked) = (round % 3, (round + 1) % 3);
-        write(&cluster.nodes[asked], start_ms, minutes..minutes + 15);
+        let (killed, queried) = (round % 3, (round + 1) % 3);
+        write(&cluster.nodes[queried], start_ms, minutes..minutes + 15);
         cluster.nodes[killed].kill();
-        write(&cluster.nodes[asked], start_ms, minutes + 15..minutes + 30);
+        write(&cluster.nodes[queried], start_ms, minutes + 15..minutes + 30);
         minutes += 30;
         cluster.nodes[killed].relaunch();
         cluster.wait_ready();

@@ -20,7 +20,7 @@ fn a_query_is_ended_from_any_node() {
     let query = form_urlencoded::byte_serialize(LONG.as_bytes()).collect::<String>();
     let line = format!("GET /api/v1/query_range?query={query}&start={}&end={end}&step=1 HTTP/1.1", end - 10_900);
     let address = cluster.nodes[0].address.clone();
-    let asked = std::thread::spawn(move || send(&line, &address, &[], b"").unwrap());
+    let requested = std::thread::spawn(move || send(&line, &address, &[], b"").unwrap());
     let is_slow = |query: &Value| query["duration"].as_str().is_some_and(|text| !text.starts_with("0."));
     eventually("another node lists it", || long_ones(&cluster.nodes[1]).iter().any(is_slow));
     let found = long_ones(&cluster.nodes[1]).remove(0);
@@ -32,8 +32,8 @@ fn a_query_is_ended_from_any_node() {
     let id = found["id"].as_str().unwrap();
     let cancel = || cluster.nodes[2].post_form("/api/v1/status/active_queries/cancel", &[("id", id)]);
     assert_eq!(cancel().0, 200);
-    let (status, answer) = asked.join().unwrap();
-    assert!(status == 499 && answer.contains(r#""errorType":"canceled""#), "{status} {answer}");
+    let (status, response) = requested.join().unwrap();
+    assert!(status == 499 && response.contains(r#""errorType":"canceled""#), "{status} {response}");
     assert!(long_ones(&cluster.nodes[1]).is_empty());
     assert_eq!(cancel().0, 404);
     let slow = cluster.nodes[2].data("/api/v1/status/slow_queries");

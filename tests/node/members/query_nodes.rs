@@ -10,8 +10,8 @@ use crate::late_samples::metric;
 const SEALING: &str = "--storage.seal-interval=1m";
 const COPIED: &str = "pharos_query_remote_head_bytes_total";
 
-fn query_nodes(asked: &Node) -> Vec<Value> {
-    let mut nodes = asked.data("/api/v1/status/cluster")["nodes"].as_array().unwrap().clone();
+fn query_nodes(queried: &Node) -> Vec<Value> {
+    let mut nodes = queried.data("/api/v1/status/cluster")["nodes"].as_array().unwrap().clone();
     nodes.retain(|node| node["state"] == "query");
     nodes
 }

@@ -83,8 +83,8 @@ impl Alertmanager {
                     let body = text.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
                     if let Some(Value::Array(alerts)) = body {
                         noted.lock().unwrap().extend(alerts);
-                        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-                        let _ = connection.write_all(answer);
+                        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+                        let _ = connection.write_all(response);
                         break;
                     }
                 }
@@ -118,8 +118,9 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
     let alertmanager = Alertmanager::start();
     let own = tempfile::tempdir().unwrap();
     std::fs::write(own.path().join("my.rules"), ENDING).unwrap();
-    let told = format!("{{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{}']}}]}}]}}", alertmanager.port);
-    let config = format!("rule_files: [../my.rules]\nalerting: {told}\n");
+    let notified =
+        format!("{{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{}']}}]}}]}}", alertmanager.port);
+    let config = format!("rule_files: [../my.rules]\nalerting: {notified}\n");
     let mut cluster = Cluster::with(own, 3, &config, |_| Vec::new());
     let set = |node: &Node, value: f64| {
         let series: [(&str, &str); 1] = [("__name__", "trigger")];

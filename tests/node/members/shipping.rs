@@ -24,10 +24,10 @@ fn partitions(node: &Node) -> Vec<Value> {
 /// Waits until every partition has shipped what it had acknowledged at `since_ms`.
 pub(super) fn wait_shipped(node: &Node, since_ms: i64) {
     eventually("all partitions are shipped", || {
-        let asked_ms = now_ms();
+        let requested_ms = now_ms();
         let is_shipped = |led: &Value| {
             let age_ms = (led["unshipped_age_seconds"].as_f64().unwrap() * 1000.0) as i64;
-            led["error"].is_null() && (age_ms == 0 || asked_ms - age_ms > since_ms)
+            led["error"].is_null() && (age_ms == 0 || requested_ms - age_ms > since_ms)
         };
         let partitions = partitions(node);
         partitions.len() == PARTITIONS && partitions.iter().all(is_shipped)

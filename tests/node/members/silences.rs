@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Cluster;
 use crate::harness::{Node, eventually, send};
 
-fn ask(node: &Node, line: &str, body: &Value) -> (u16, String) {
+fn request(node: &Node, line: &str, body: &Value) -> (u16, String) {
     let headers = [("content-type", "application/json")];
     send(&format!("{line} HTTP/1.1"), &node.address, &headers, body.to_string().as_bytes()).unwrap()
 }
@@ -32,15 +32,17 @@ fn silences_are_on_every_node_and_outlive_a_minority_and_a_full_restart() {
     std::fs::write(&file, "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n").unwrap();
     let flag = format!("--alertmanager.config.file={}", file.display());
     let mut cluster = Cluster::with(own, 3, "global: {}\n", |_| vec![flag.clone()]);
-    eventually("silences can be written", || ask(&cluster.nodes[0], "POST /api/v2/silences", &silence("one")).0 == 200);
+    eventually("silences can be written", || {
+        request(&cluster.nodes[0], "POST /api/v2/silences", &silence("one")).0 == 200
+    });
     eventually("every node has it", || cluster.nodes.iter().all(|node| comments(node) == ["one"]));
 
     cluster.nodes[0].kill();
-    eventually("the others go on", || ask(&cluster.nodes[1], "POST /api/v2/silences", &silence("two")).0 == 200);
+    eventually("the others go on", || request(&cluster.nodes[1], "POST /api/v2/silences", &silence("two")).0 == 200);
     eventually("both have it", || comments(&cluster.nodes[2]).contains(&"two".to_owned()));
     let known = comments(&cluster.nodes[1]);
     cluster.nodes[1].kill();
-    let (status, reason) = ask(&cluster.nodes[2], "POST /api/v2/silences", &silence("three"));
+    let (status, reason) = request(&cluster.nodes[2], "POST /api/v2/silences", &silence("three"));
     assert!(status == 503 && reason.contains("requires a quorum"), "{status} {reason}");
     assert_eq!(comments(&cluster.nodes[2]), known, "reading needs nobody");
 

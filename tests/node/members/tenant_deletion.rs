@@ -22,13 +22,13 @@ fn flags(more: &[String]) -> Vec<String> {
     timing.split(' ').chain([MIMIR_API]).map(str::to_owned).chain(more.iter().cloned()).collect()
 }
 
-fn ask(node: &Node, tenant: &str, line: &str) -> (u16, String) {
+fn request(node: &Node, tenant: &str, line: &str) -> (u16, String) {
     send(&format!("{line} HTTP/1.1"), &node.address, &[("x-scope-orgid", tenant)], b"").unwrap()
 }
 
 fn get(node: &Node, tenant: &str, path: &str) -> Value {
     eventually_some(path, || {
-        let (status, body) = ask(node, tenant, &format!("GET {path}"));
+        let (status, body) = request(node, tenant, &format!("GET {path}"));
         assert!(matches!(status, 200 | 503), "{path}: {status} {body}");
         (status == 200).then(|| serde_json::from_str(&body).unwrap())
     })
@@ -86,14 +86,17 @@ fn a_deletion_survives_the_death_of_its_leader_and_leaves_nothing_to_the_next_ow
     assert_eq!((a.silence("Old").0, a.post_alert("OldPosted").0), (200, 200));
     eventually("the alert fires", || metrics(first, "a")[0] == "ALERTS");
     cluster.nodes.iter().for_each(|node| assert_eq!(counts(node, "a", start_ms), ["8", "8"]));
-    assert_eq!(ask(first, "", "POST /compactor/delete_tenant").0, 400);
+    assert_eq!(request(first, "", "POST /compactor/delete_tenant").0, 400);
 
     // A file in place of the markers' folder holds the deletion up.
     let obstacle = store.path.join("deleted-tenants-v1");
     fs::write(&obstacle, "").unwrap();
-    let (status, body) = ask(first, "a", "POST /compactor/delete_tenant");
+    let (status, body) = request(first, "a", "POST /compactor/delete_tenant");
     assert!(status == 503 && body.contains("the deletion has begun"), "{body}");
-    assert_eq!((write(first, "a", "m", 0..1, 1, now_ms()).0, ask(first, "ab|a", "GET /api/v1/labels").0), (403, 403));
+    assert_eq!(
+        (write(first, "a", "m", 0..1, 1, now_ms()).0, request(first, "ab|a", "GET /api/v1/labels").0),
+        (403, 403)
+    );
     assert_eq!(first.data("/api/v1/status/tenants")[0]["state"], "deleting");
     let is_working = |node: &Node| node.logged().contains("cannot finish deleting a tenant");
     let leader = eventually_some("a node works on the deletion", || cluster.nodes.iter().position(is_working));
@@ -141,7 +144,7 @@ fn a_restore_finishes_a_deletion_and_keeps_a_tenant_that_reused_a_name() {
     wait_shipped(node, now_ms());
     store.wait_for_state("Old");
 
-    assert_eq!(ask(node, "doomed", "POST /compactor/delete_tenant").0, 200);
+    assert_eq!(request(node, "doomed", "POST /compactor/delete_tenant").0, 200);
     let Cluster { own, nodes, .. } = old;
     drop(nodes);
     fs::remove_dir_all(own.path().join("0")).unwrap();
@@ -164,7 +167,7 @@ fn a_recovery_from_a_node_that_missed_a_deletion_does_not_revive_the_tenant() {
     cluster.nodes[2].terminate();
 
     let node = &cluster.nodes[0];
-    eventually("the deletion begins", || ask(node, "a", "POST /compactor/delete_tenant").0 == 200);
+    eventually("the deletion begins", || request(node, "a", "POST /compactor/delete_tenant").0 == 200);
     wait_deleted(node, "a");
     fill(node, &store, "a", 1, start_ms);
     wait_shipped(node, now_ms());

@@ -69,7 +69,7 @@ fn comparable(value: &mut Value) {
     }
 }
 
-fn answer(address: &str, line: &str, body: &str) -> (u16, Value) {
+fn fetch_response(address: &str, line: &str, body: &str) -> (u16, Value) {
     let (status, text) = send(&format!("{line} HTTP/1.1"), address, JSON, body.as_bytes()).unwrap();
     let mut value = serde_json::from_str(&text).unwrap_or(json!(text));
     comparable(&mut value);
@@ -140,8 +140,8 @@ fn a_node_responds_like_an_alertmanager() {
     let folder = tempfile::tempdir().unwrap();
     let (real, node) = both(folder.path());
     for request in REQUESTS {
-        let expected = answer(&real.address, request.0, request.1);
-        assert_eq!(answer(&node.address, request.0, request.1), expected, "{} {}", request.0, request.1);
+        let expected = fetch_response(&real.address, request.0, request.1);
+        assert_eq!(fetch_response(&node.address, request.0, request.1), expected, "{} {}", request.0, request.1);
         if request.0 == "POST /api/v2/alerts" && expected.0 == 200 {
             wait_dispatched(&real);
         }

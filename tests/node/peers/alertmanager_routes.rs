@@ -128,14 +128,14 @@ fn a_node_routes_as_an_alertmanager() {
     let alerts = Value::from_iter(alerts).to_string();
     for address in [&real.address, &node.address] {
         let headers = [("content-type", "application/json")];
-        let (status, answer) = send("POST /api/v2/alerts HTTP/1.1", address, &headers, alerts.as_bytes()).unwrap();
-        assert_eq!(status, 200, "{answer}");
+        let (status, response) = send("POST /api/v2/alerts HTTP/1.1", address, &headers, alerts.as_bytes()).unwrap();
+        assert_eq!(status, 200, "{response}");
     }
     for tree in 0..TREES {
         std::fs::write(&config, Rng(tree).config()).unwrap();
         for address in [&real.address, &node.address] {
-            let (status, answer) = send("POST /-/reload HTTP/1.1", address, &[], b"").unwrap();
-            assert_eq!(status, 200, "tree {tree}: {answer}");
+            let (status, response) = send("POST /-/reload HTTP/1.1", address, &[], b"").unwrap();
+            assert_eq!(status, 200, "tree {tree}: {response}");
         }
         let (expected, found) = (receivers(&real.address), receivers(&node.address));
         assert!(expected.len() > LABEL_SETS / 2);
@@ -150,7 +150,7 @@ fn a_node_routes_as_an_alertmanager() {
 fn commands_agree(config: &Path, label_sets: &[BTreeMap<&str, &str>]) {
     let file = format!("--config.file={}", config.display());
     let agree = |arguments: &[String]| {
-        let said = |mut command: Command| {
+        let printed = |mut command: Command| {
             let output = command.args(["config", "routes"]).args(arguments).arg(&file).output().unwrap();
             // The real amtool draws its tree with no-break spaces, which look like ordinary ones.
             (text(&output.stdout).replace('\u{a0}', " "), output.status.code())
@@ -158,8 +158,8 @@ fn commands_agree(config: &Path, label_sets: &[BTreeMap<&str, &str>]) {
         let mut own = binary();
         std::os::unix::process::CommandExt::arg0(&mut own, "amtool");
         assert_eq!(
-            said(own),
-            said(Command::new("amtool")),
+            printed(own),
+            printed(Command::new("amtool")),
             "{arguments:?} {}",
             std::fs::read_to_string(config).unwrap()
         );

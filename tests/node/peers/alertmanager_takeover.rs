@@ -16,8 +16,8 @@ use crate::harness::{BINARY, Node, binary, eventually, free_port, send};
 type Notifications = Arc<Mutex<Vec<String>>>;
 
 async fn receiver() -> (TestServer, Notifications) {
-    let told = Notifications::default();
-    let seen = told.clone();
+    let notified = Notifications::default();
+    let seen = notified.clone();
     let server = TestServer::start_reading(move |_, body| {
         let message: Value = serde_json::from_slice(body).unwrap();
         let name = |key: &str| message[key].as_str().unwrap_or_default().to_owned();
@@ -26,15 +26,15 @@ async fn receiver() -> (TestServer, Notifications) {
         respond(200, "text/plain", "")
     })
     .await;
-    (server, told)
+    (server, notified)
 }
 
 fn post(address: &str, path: &str, body: &Value) -> Value {
     let headers = [("content-type", "application/json")];
-    let (status, answer) =
+    let (status, response) =
         send(&format!("POST {path} HTTP/1.1"), address, &headers, body.to_string().as_bytes()).unwrap();
-    assert_eq!(status, 200, "{answer}");
-    serde_json::from_str(&answer).unwrap_or_default()
+    assert_eq!(status, 200, "{response}");
+    serde_json::from_str(&response).unwrap_or_default()
 }
 
 fn alerts(names: &[&str], ends_at: &str) -> Value {
@@ -60,7 +60,7 @@ fn queries(real: &Peer) -> f64 {
 }
 
 /// Runs a real Alertmanager, which leaves its files in `data` below `folder`.
-fn real(folder: &Path, told: &Notifications) -> Value {
+fn real(folder: &Path, notified: &Notifications) -> Value {
     let port = free_port();
     let mut real = Peer::start(
         Command::new("prometheus-alertmanager")
@@ -76,7 +76,7 @@ fn real(folder: &Path, told: &Notifications) -> Value {
     let ended = format!("DELETE /api/v2/silence/{} HTTP/1.1", ended["silenceID"].as_str().unwrap());
     assert_eq!(send(&ended, &real.address, &[], b"").unwrap().0, 200);
     post(&real.address, "/api/v2/alerts", &alerts(&["Down", "Quiet"], "2099-01-01T00:00:00Z"));
-    eventually("the receiver is told", || told.lock().unwrap().contains(&"firing Down".to_owned()));
+    eventually("the receiver is told", || notified.lock().unwrap().contains(&"firing Down".to_owned()));
     // The group's next flush queries the notification log, which contains the notification by then.
     eventually("it is in the log", || queries(&real) > 1.0);
     let kept = silences(&real.address);
@@ -90,7 +90,7 @@ async fn a_node_goes_on_where_an_alertmanager_ended() {
     if !installed("prometheus-alertmanager") {
         return;
     }
-    let (server, told) = receiver().await;
+    let (server, notified) = receiver().await;
     let folder = tempfile::tempdir().unwrap();
     let config = format!(
         "route: {{receiver: hook, group_by: [alertname], group_wait: 1s, group_interval: 1s, repeat_interval: 1h}}\n\
@@ -98,7 +98,7 @@ async fn a_node_goes_on_where_an_alertmanager_ended() {
         server.url("/")
     );
     std::fs::write(folder.path().join("alertmanager.yml"), &config).unwrap();
-    let kept = real(folder.path(), &told);
+    let kept = real(folder.path(), &notified);
     let files = folder.path().join("data");
     assert!(files.join("nflog").metadata().unwrap().len() > 0);
 
@@ -107,13 +107,13 @@ async fn a_node_goes_on_where_an_alertmanager_ended() {
     let node = Node::launch_program(&program, folder.path(), &config, &["--cluster.listen-address="]);
     eventually("the node is ready", || node.get("/-/ready").0 == 200);
     assert_eq!(silences(&node.address), kept, "{}", node.logged());
-    told.lock().unwrap().clear();
+    notified.lock().unwrap().clear();
     // The notification of the new alert proves that the groups have been flushed since the start.
     post(&node.address, "/api/v2/alerts", &alerts(&["Down", "Quiet", "New"], "2099-01-01T00:00:00Z"));
-    eventually("the receiver is told of the new alert", || !told.lock().unwrap().is_empty());
+    eventually("the receiver is told of the new alert", || !notified.lock().unwrap().is_empty());
     post(&node.address, "/api/v2/alerts", &alerts(&["Down"], "2020-01-02T00:00:00Z"));
-    eventually("the receiver hears of the end", || told.lock().unwrap().len() > 1);
-    assert_eq!(*told.lock().unwrap(), ["firing New", "resolved Down"]);
+    eventually("the receiver hears of the end", || notified.lock().unwrap().len() > 1);
+    assert_eq!(*notified.lock().unwrap(), ["firing New", "resolved Down"]);
 
     // A manual import of the same files adds nothing, because all silences are already known.
     let import = |path: &Path| {
@@ -121,12 +121,12 @@ async fn a_node_goes_on_where_an_alertmanager_ended() {
         let output = binary().args(["silence", "import", &url]).arg(path).output().unwrap();
         (text(&output.stdout) + &text(&output.stderr), output.status.code())
     };
-    let (said, code) = import(&files);
-    assert!(said.starts_with("0 of 2 silences taken over") && code == Some(0), "{said}");
+    let (printed, code) = import(&files);
+    assert!(printed.starts_with("0 of 2 silences taken over") && code == Some(0), "{printed}");
     let whole = std::fs::read(files.join("silences")).unwrap();
     let cut = folder.path().join("cut");
     std::fs::write(&cut, &whole[..whole.len() - 1]).unwrap();
-    let (said, code) = import(&cut);
-    assert!(said.contains("the file is cut off or damaged from byte") && code == Some(1), "{said}");
+    let (printed, code) = import(&cut);
+    assert!(printed.contains("the file is cut off or damaged from byte") && code == Some(1), "{printed}");
     assert_eq!(silences(&node.address), kept);
 }

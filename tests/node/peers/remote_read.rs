@@ -13,7 +13,7 @@ use crate::harness::{
 };
 
 /// Encodes a `ReadRequest` for all series whose name matches a pattern.
-fn read_request(pattern: &str, start: i64, end: i64, answer_type: u8) -> Vec<u8> {
+fn read_request(pattern: &str, start: i64, end: i64, response_type: u8) -> Vec<u8> {
     let mut matcher = vec![0x08, 2];
     field(&mut matcher, 0x12, b"__name__");
     field(&mut matcher, 0x1a, pattern.as_bytes());
@@ -25,7 +25,7 @@ fn read_request(pattern: &str, start: i64, end: i64, answer_type: u8) -> Vec<u8>
     field(&mut query, 0x1a, &matcher);
     let mut request = Vec::new();
     field(&mut request, 0x0a, &query);
-    request.extend([0x10, answer_type]);
+    request.extend([0x10, response_type]);
     compress(&request)
 }
 
@@ -77,21 +77,21 @@ fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
         let (status, text) = send("POST /api/v1/write HTTP/1.1", address, &WRITE_HEADERS, &request).unwrap();
         assert_eq!(status, 204, "{text}");
     }
-    for answer_type in [0, 1] {
+    for response_type in [0, 1] {
         for (pattern, range) in [(".*", (0, start + 3_600_000)), ("b", (start, start + 60_000)), ("none", (0, start))] {
             // Prometheus returns whole chunks, while Pharos trims them to the range.
-            let range = if answer_type == 1 { (0, start + 3_600_000) } else { range };
-            let request = read_request(pattern, range.0, range.1, answer_type);
+            let range = if response_type == 1 { (0, start + 3_600_000) } else { range };
+            let request = read_request(pattern, range.0, range.1, response_type);
             let ((head, theirs), (our_head, ours)) = (read(&peer.address, &request), read(&node.address, &request));
             for header in ["content-type: ", "content-encoding: "] {
                 let value = |head: &str| head.lines().find_map(|line| line.strip_prefix(header).map(str::to_owned));
                 assert_eq!(value(&our_head), value(&head), "{header}");
             }
-            let plain = |body: Vec<u8>| match answer_type {
+            let plain = |body: Vec<u8>| match response_type {
                 0 => snap::raw::Decoder::new().decompress_vec(&body).unwrap(),
                 _ => body,
             };
-            assert_eq!(plain(ours), plain(theirs), "{pattern} {range:?} as type {answer_type}");
+            assert_eq!(plain(ours), plain(theirs), "{pattern} {range:?} as type {response_type}");
         }
     }
     for bad in [&b"no snappy"[..], &compress(&[0x0a, 200]), &compress(&[0x10, 9])] {
@@ -112,17 +112,17 @@ fn prometheus_queries_a_node_through_remote_read() {
     assert_eq!(node.write(&[(&[("__name__", "there"), ("job", "a")], &samples)]).0, 204);
     let remote = format!("remote_read: [{{url: 'http://{}/api/v1/read', read_recent: true}}]\n", node.address);
     let peer = prometheus(folder.path(), &remote);
-    let ask = |expr: &str| -> Option<Value> {
+    let query = |expr: &str| -> Option<Value> {
         let (_, body) = peer.get(&format!("/api/v1/query?query={expr}&time={}", now as f64 / 1000.0))?;
-        let mut answer: Value = serde_json::from_str(&body).ok()?;
-        Some(answer["data"]["result"].take())
+        let mut response: Value = serde_json::from_str(&body).ok()?;
+        Some(response["data"]["result"].take())
     };
-    eventually("it answers", || ask("there").is_some_and(|result| result[0]["value"][1] == "199"));
+    eventually("it answers", || query("there").is_some_and(|result| result[0]["value"][1] == "199"));
     // The window bounds lie between samples, because their inclusiveness changed in Prometheus 3.
     for expr in ["count_over_time(there[60s500ms])", "sum_over_time(there[150s500ms])", "max_over_time(there[9s500ms])"]
     {
         let ours = node.query(expr, Some(now as f64 / 1000.0));
-        assert_eq!(ask(expr).unwrap(), ours, "{expr}");
+        assert_eq!(query(expr).unwrap(), ours, "{expr}");
     }
 }
 

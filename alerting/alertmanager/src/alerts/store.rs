@@ -291,8 +291,8 @@ impl Store {
 
     /// Removes resolved posted alerts that are past their retention, except those for which a resolved notification is
     /// still due. Runs every `--alerts.gc-interval`.
-    pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool, is_owed: impl Fn(&LabelSet) -> bool) {
-        let retention_ms = if is_node_away { RESOLVED_RETENTION_NODE_DOWN_MS } else { RESOLVED_RETENTION_MS };
+    pub fn forget_resolved(&mut self, as_of: AsOf, is_node_down: bool, is_owed: impl Fn(&LabelSet) -> bool) {
+        let retention_ms = if is_node_down { RESOLVED_RETENTION_NODE_DOWN_MS } else { RESOLVED_RETENTION_MS };
         let (changes, usage) = (&mut self.changes, &mut self.usage);
         self.alerts.retain(|_, named| {
             named.retain(|labels, sources| {

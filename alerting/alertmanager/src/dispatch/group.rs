@@ -110,7 +110,7 @@ impl Dispatcher {
     /// times.
     fn schedule_of_former(&self, id: &GroupId) -> Option<Schedule> {
         let first = GroupId { receiver: "".into(), ..id.clone() };
-        let beside = self.groups.range(first..).take_while(|(other, _)| other.is_beside(id));
+        let beside = self.groups.range(first..).take_while(|(other, _)| other.differs_only_in_receiver(id));
         let schedule = beside.filter(|(_, group)| group.routed_by.is_none()).find_map(|(_, group)| group.schedule)?;
         Some(Schedule { next: schedule.next.max(self.next_flush(id)), ..schedule })
     }

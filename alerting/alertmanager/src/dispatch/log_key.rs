@@ -46,7 +46,7 @@ impl GroupId {
     }
 
     /// Returns whether the two ids are equal except for their receivers.
-    pub fn is_beside(&self, other: &Self) -> bool {
+    pub fn differs_only_in_receiver(&self, other: &Self) -> bool {
         (&self.route, self.duplicates_before, &self.labels) == (&other.route, other.duplicates_before, &other.labels)
     }
 

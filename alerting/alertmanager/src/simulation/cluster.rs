@@ -210,7 +210,9 @@ impl Cluster {
                 self.spread_silences();
             }
             PlannedEvent::Dies { node, starts_at, disk } => self.stop(node, starts_at, disk),
-            PlannedEvent::DiesAfterNotifying { away, all_ends } => self.dies_after_notifying = Some((away, all_ends)),
+            PlannedEvent::DiesAfterNotifying { downtime, all_ends } => {
+                self.dies_after_notifying = Some((downtime, all_ends))
+            }
             PlannedEvent::Pauses { node, until } => {
                 self.causes.push((now, until));
                 self.nodes.get_mut(&node).into_iter().for_each(|it| it.paused_until = until);
@@ -400,11 +402,12 @@ impl Cluster {
     }
 
     fn received(&mut self, notification: ReceivedNotification) {
-        if let Some((away, all_ends)) = self.dies_after_notifying.take().filter(|_| self.now < self.plan.quiet_from) {
+        if let Some((downtime, all_ends)) = self.dies_after_notifying.take().filter(|_| self.now < self.plan.quiet_from)
+        {
             if all_ends {
                 notification.firing.keys().for_each(|alert| self.end(*alert));
             }
-            self.stop(notification.node, (self.now + away).min(self.plan.quiet_from), Disk::Intact);
+            self.stop(notification.node, (self.now + downtime).min(self.plan.quiet_from), Disk::Intact);
         }
         self.trace.record(self.now, || format!("{notification:?}"));
         self.notifications.push(notification);

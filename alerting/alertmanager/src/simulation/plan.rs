@@ -26,7 +26,7 @@ pub(super) enum PlannedEvent {
     /// The next node that sends a notification dies as soon as the receiver has it. With `all_ends`, the alerts that it
     /// sent are resolved at that moment.
     DiesAfterNotifying {
-        away: Ms,
+        downtime: Ms,
         all_ends: bool,
     },
     /// The node stalls until the given time, without being aware of it.
@@ -247,7 +247,7 @@ fn fault(rng: &mut Rng, nodes: &[NodeId], size: &Size) -> Vec<(Ms, PlannedEvent)
         7 => receiver(Receiver::OnlyFrom(node)),
         8 => receiver(Receiver::Accepts(25 * SECOND)),
         9 => receiver(Receiver::Hangs),
-        10 | 11 => vec![(at, PlannedEvent::DiesAfterNotifying { away: over - at, all_ends: rng.bool() })],
+        10 | 11 => vec![(at, PlannedEvent::DiesAfterNotifying { downtime: over - at, all_ends: rng.bool() })],
         12 => vec![(at, PlannedEvent::Pauses { node, until: over })],
         13 => {
             let by = rng.i64(-60 * SECOND..=60 * SECOND);

@@ -81,7 +81,7 @@ impl System {
         Ok(())
     }
 
-    pub(super) async fn ask(&self, request: &Request, turn: usize) -> Result<Bytes> {
+    pub(super) async fn run_query(&self, request: &Request, turn: usize) -> Result<Bytes> {
         self.node(turn).fetch(&request.path, &request.parameters).await
     }
 

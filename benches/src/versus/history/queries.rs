@@ -87,11 +87,11 @@ impl Figures {
         server.kill_and_restart().await?;
         tokio::time::sleep(SETTLE).await;
         let [cold_cpu, cold_time, requests, bytes, warm_cpu, warm_time] = &mut self.0;
-        let mut answer = Value::Null;
+        let mut result = Value::Null;
         for (cpu, time) in [(cold_cpu, cold_time), (warm_cpu, warm_time)] {
             let (before, began) = (store_use(server).await?, Instant::now());
             let seconds;
-            (seconds, answer) = server.cpu_of(server.query("/api/v1/query_range", parameters)).await?;
+            (seconds, result) = server.cpu_of(server.query("/api/v1/query_range", parameters)).await?;
             time.values.insert(server.kind, began.elapsed().as_secs_f64() * 1e3);
             cpu.values.insert(server.kind, seconds * 1e3);
             if server.kind != Kind::VictoriaMetrics {
@@ -100,7 +100,7 @@ impl Figures {
                 bytes.values.entry(server.kind).or_insert((after.1 - before.1) / 1e6);
             }
         }
-        let points = answer.as_array().into_iter().flatten().filter_map(|series| series["values"].as_array()).flatten();
+        let points = result.as_array().into_iter().flatten().filter_map(|series| series["values"].as_array()).flatten();
         let values: Vec<f64> = points.filter_map(|point| point[1].as_str()?.parse().ok()).collect();
         ensure!(!values.is_empty(), "{} returned no points for {parameters:?}", server.kind.name());
         Ok(values.iter().sum::<f64>() / values.len() as f64)

@@ -78,9 +78,9 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn members_hear_each_other_and_notice_who_is_gone() {
-    let mut street = TestCluster::of(3).await;
+    let mut cluster = TestCluster::of(3).await;
     let secret = secrets(&[SECRET]);
-    let mut all: Vec<Running> = (1..=3).map(|node| street.start(NodeId(node), secret.clone())).collect();
+    let mut all: Vec<Running> = (1..=3).map(|node| cluster.start(NodeId(node), secret.clone())).collect();
     all[2].gossip.publish_config("f00d".to_owned());
     let all_alive = |all: &[Running]| {
         all.iter()
@@ -102,13 +102,13 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
     until("its silence is noticed", || all.iter().all(|one| !one.gossip.is_alive(NodeId(3)))).await;
     assert!(all[0].gossip.is_alive(NodeId(2)) && all[1].gossip.is_alive(NodeId(1)));
     let silent_since = all[0].gossip.peer_state(NodeId(3)).unwrap().last_contact_at;
-    all.push(street.start(NodeId(3), secret.clone()));
+    all.push(cluster.start(NodeId(3), secret.clone()));
     until("it is heard again", || all_alive(&all)).await;
     assert!(all[0].gossip.peer_state(NodeId(3)).unwrap().last_contact_at > silent_since);
     // By now the node has contacted each peer that it knows several times.
     assert_eq!(all[2].metrics.rejected("own").get(), 0, "it does not call itself");
 
-    street.roster.send_modify(|roster| _ = roster.insert(NodeId(3), None));
+    cluster.roster.send_modify(|roster| _ = roster.insert(NodeId(3), None));
     until("who is removed is ignored", || all[..2].iter().all(|one| one.gossip.peer_state(NodeId(3)).is_none())).await;
     until("and refused", || all[0].metrics.rejected("removed").get() > 0).await;
     assert_eq!(all.iter().map(|one| one.metrics.restarts.get()).sum::<u64>(), 0);
@@ -116,9 +116,9 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
 
 #[tokio::test]
 async fn a_secret_mismatch_is_reported_on_both_sides_and_fixed_without_a_restart() {
-    let mut street = TestCluster::of(2).await;
-    let one = street.start(NodeId(1), secrets(&[SECRET]));
-    let two = street.start(NodeId(2), secrets(&[OTHER_SECRET]));
+    let mut cluster = TestCluster::of(2).await;
+    let one = cluster.start(NodeId(1), secrets(&[SECRET]));
+    let two = cluster.start(NodeId(2), secrets(&[OTHER_SECRET]));
     for (running, other) in [(&one, 2), (&two, 1)] {
         until("it is told", || running.gossip.rejected(NodeId(other)).is_some()).await;
         let reason = running.gossip.rejected(NodeId(other)).unwrap();
@@ -132,11 +132,11 @@ async fn a_secret_mismatch_is_reported_on_both_sides_and_fixed_without_a_restart
 
 #[tokio::test]
 async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
-    let mut street = TestCluster::of(2).await;
-    let one = street.start(NodeId(1), secrets(&[SECRET]));
+    let mut cluster = TestCluster::of(2).await;
+    let one = cluster.start(NodeId(1), secrets(&[SECRET]));
     let file = Arc::new(Mutex::new(Err("half written".to_owned())));
     let read = Arc::clone(&file);
-    let two = street.start_reading(NodeId(2), secrets(&[SECRET]), Arc::new(move || read.lock().clone()));
+    let two = cluster.start_reading(NodeId(2), secrets(&[SECRET]), Arc::new(move || read.lock().clone()));
     two.gossip.renew_secrets();
     until("the old one is in use", || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1))).await;
     *file.lock() = Ok(secrets(&[OTHER_SECRET]));
@@ -149,12 +149,12 @@ async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
 
 #[tokio::test]
 async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
-    let mut street = TestCluster::of(2).await;
+    let mut cluster = TestCluster::of(2).await;
     let secret = secrets(&[SECRET]);
-    let (one, two) = (street.start(NodeId(1), secret.clone()), street.start(NodeId(2), secret));
+    let (one, two) = (cluster.start(NodeId(1), secret.clone()), cluster.start(NodeId(2), secret));
     let both_alive = || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1));
     until("they hear each other", both_alive).await;
-    let to = street.sockets[0].local_addr().unwrap();
+    let to = cluster.sockets[0].local_addr().unwrap();
     let flood = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let pausing = || one.metrics.pauses.get() > 0;
     let pours = async {

@@ -15,7 +15,7 @@ use crate::peers::{CallError, Method};
 use crate::wire::{Frame, Kind};
 
 /// The result of a call.
-pub(super) type Answer = Result<Bytes, CallError>;
+pub(super) type CallResult = Result<Bytes, CallError>;
 
 #[derive(Debug)]
 pub(super) struct CallQueue {
@@ -42,7 +42,7 @@ struct QueuedCall {
 
 #[derive(Debug)]
 struct Pending {
-    answer: oneshot::Sender<Answer>,
+    response_sender: oneshot::Sender<CallResult>,
     sent: bool,
 }
 
@@ -71,19 +71,23 @@ impl CallQueue {
     }
 
     /// Queues a call.
-    pub(super) fn push(&mut self, method: Method, body: Bytes) -> Result<(u64, oneshot::Receiver<Answer>), QueueFull> {
+    pub(super) fn push(
+        &mut self,
+        method: Method,
+        body: Bytes,
+    ) -> Result<(u64, oneshot::Receiver<CallResult>), QueueFull> {
         if self.pending.len() >= self.calls_max || self.waiting_bytes + body.len() > self.bytes_max {
             return Err(QueueFull { calls: self.pending.len(), bytes: self.waiting_bytes });
         }
         let id = self.next_id;
         self.next_id += 1;
-        let (answer, receiver) = oneshot::channel();
+        let (response_sender, receiver) = oneshot::channel();
         self.waiting_bytes += body.len();
         self.metrics.queue_calls.inc();
         self.metrics.queue_bytes.add(body.len() as i64);
-        self.metrics.unanswered.inc();
+        self.metrics.pending_calls.inc();
         self.waiting.push_back(QueuedCall { id, method, body });
-        self.pending.insert(id, Pending { answer, sent: false });
+        self.pending.insert(id, Pending { response_sender, sent: false });
         Ok((id, receiver))
     }
 
@@ -110,13 +114,13 @@ impl CallQueue {
 
     /// Delivers a response to its caller, if one is still waiting. Responses to calls that have not been sent yet are
     /// ignored.
-    pub(super) fn complete(&mut self, id: u64, answer: Answer) {
+    pub(super) fn complete(&mut self, id: u64, response: CallResult) {
         if self.pending.get(&id).is_some_and(|pending| pending.sent)
             && let Some(pending) = self.pending.remove(&id)
         {
-            self.metrics.unanswered.dec();
+            self.metrics.pending_calls.dec();
             // The caller may have just been cancelled.
-            let _ = pending.answer.send(answer);
+            let _ = pending.response_sender.send(response);
         }
     }
 
@@ -124,7 +128,7 @@ impl CallQueue {
     /// `None` if the call has already completed.
     pub(super) fn cancel(&mut self, id: u64) -> Option<bool> {
         let pending = self.pending.remove(&id)?;
-        self.metrics.unanswered.dec();
+        self.metrics.pending_calls.dec();
         if pending.sent {
             self.cancels.push_back(id);
         } else if let Ok(at) = self.waiting.binary_search_by_key(&id, |waiting| waiting.id) {
@@ -143,14 +147,14 @@ impl CallQueue {
         self.cancels.clear();
         self.ping = false;
         for (_, pending) in std::mem::take(&mut self.pending) {
-            self.metrics.unanswered.dec();
+            self.metrics.pending_calls.dec();
             let (node, reason) = (self.node, reason.to_owned());
             let error = if pending.sent {
-                CallError::NoAnswer { node, reason }
+                CallError::NoResponse { node, reason }
             } else {
                 CallError::Unreachable { node, reason }
             };
-            let _ = pending.answer.send(Err(error));
+            let _ = pending.response_sender.send(Err(error));
         }
     }
 
@@ -173,7 +177,7 @@ mod tests {
         CallQueue::new(NodeId(7), calls_max, bytes_max, metrics.peer(NodeId(7)))
     }
 
-    fn push(calls: &mut CallQueue, body: &'static [u8]) -> (u64, oneshot::Receiver<Answer>) {
+    fn push(calls: &mut CallQueue, body: &'static [u8]) -> (u64, oneshot::Receiver<CallResult>) {
         calls.push(Method(1), Bytes::from_static(body)).expect("room")
     }
 
@@ -230,7 +234,7 @@ mod tests {
         let (_, mut unsent) = push(&mut calls, b"2");
         calls.fail_all("cut");
         let reason = "cut".to_owned();
-        assert_eq!(sent.try_recv(), Ok(Err(CallError::NoAnswer { node: NodeId(7), reason: reason.clone() })));
+        assert_eq!(sent.try_recv(), Ok(Err(CallError::NoResponse { node: NodeId(7), reason: reason.clone() })));
         assert_eq!(unsent.try_recv(), Ok(Err(CallError::Unreachable { node: NodeId(7), reason })));
         assert_eq!(calls.next_frame(), None);
     }
@@ -255,7 +259,7 @@ mod tests {
                 prop_assert!(calls.waiting.iter().all(|waiting| !calls.pending[&waiting.id].sent));
                 prop_assert_eq!(calls.metrics.queue_bytes.get(), bytes as i64);
                 prop_assert_eq!(calls.metrics.queue_calls.get(), calls.waiting.len() as i64);
-                prop_assert_eq!(calls.metrics.unanswered.get(), calls.pending.len() as i64);
+                prop_assert_eq!(calls.metrics.pending_calls.get(), calls.pending.len() as i64);
             }
         }
     }

@@ -41,19 +41,19 @@ impl PeerConnection {
             UploadPart { part: Some(upload_part::Part::Opening(Opening { method: method.0.into(), header })) };
         let parts = upload_parts(Arc::clone(&self.shared), pieces, Arc::clone(&failure));
         let parts = stream::once(async { opening }).chain(parts).take_until(given_up);
-        let answer = client.upload(self.request(parts)?).await;
+        let response = client.upload(self.request(parts)?).await;
         // A failure of the source stream is the root cause, so it takes precedence over the peer's error.
         if let Some(error) = failure.lock().take() {
             return Err(error);
         }
-        answer.map(|answer| answer.into_inner().body).map_err(|status| call_error(self.node, &status))
+        response.map(|response| response.into_inner().body).map_err(|status| call_error(self.node, &status))
     }
 
     async fn try_download(&self, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
         let slot = self.slot()?;
         let mut client = self.ready().await?;
-        let question = self.request(DownloadQuestion { method: method.0.into(), header })?;
-        let parts = client.download(question).await.map_err(|status| call_error(self.node, &status))?.into_inner();
+        let request = self.request(DownloadQuestion { method: method.0.into(), header })?;
+        let parts = client.download(request).await.map_err(|status| call_error(self.node, &status))?.into_inner();
         let node = self.node;
         Ok(unfold(Some((parts, slot)), move |open| async move {
             let (mut parts, slot): (Streaming<DownloadPart>, TransferSlot) = open?;

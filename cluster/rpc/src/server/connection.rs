@@ -106,7 +106,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
-                let Ok(_question) = state.questions.try_acquire() else {
+                let Ok(_permit) = state.join_requests.try_acquire() else {
                     return reject(
                         &state.shared,
                         "too_many_questions",
@@ -115,7 +115,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
                 };
                 return join_handler.call(request).await;
             }
-            answer(&connection_peer, &mut peer, request).await
+            respond(&connection_peer, &mut peer, request).await
         }
     });
     let connection = Builder::new(executor.clone())
@@ -143,7 +143,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
 }
 
 /// Authorizes a request and passes it to the peer service.
-async fn answer(
+async fn respond(
     connection_peer: &ConnectionPeer,
     peer: &mut PeerServer<PeerHandler>,
     mut request: Request<Incoming>,

@@ -30,7 +30,7 @@ type Work = CatchUnwind<AssertUnwindSafe<BoxFuture<'static, Result<Bytes, CallEr
 type Outcome = std::thread::Result<Result<Bytes, CallError>>;
 
 /// A response, with the permit that its call holds until the response is sent.
-type Answered = (Frame, CallPermit);
+type CompletedCall = (Frame, CallPermit);
 
 pub(super) struct Exchange {
     state: Arc<ServerState>,
@@ -40,14 +40,22 @@ pub(super) struct Exchange {
     ended: bool,
     running: BTreeMap<u64, AbortHandle>,
     /// Responses of completed tasks. The channel is bounded in effect by the limit on concurrent calls.
-    answers: mpsc::UnboundedReceiver<Answered>,
-    answer: mpsc::UnboundedSender<Answered>,
+    responses: mpsc::UnboundedReceiver<CompletedCall>,
+    response_sender: mpsc::UnboundedSender<CompletedCall>,
 }
 
 impl Exchange {
     pub(super) fn new(state: &Arc<ServerState>, from: AuthenticatedCaller, frames: Streaming<Frame>) -> Self {
-        let (answer, answers) = mpsc::unbounded_channel();
-        Self { state: Arc::clone(state), from, frames, ended: false, running: BTreeMap::new(), answers, answer }
+        let (response_sender, responses) = mpsc::unbounded_channel();
+        Self {
+            state: Arc::clone(state),
+            from,
+            frames,
+            ended: false,
+            running: BTreeMap::new(),
+            responses,
+            response_sender,
+        }
     }
 
     /// Handles a frame. Returns the response if one is ready immediately.
@@ -92,14 +100,14 @@ impl Exchange {
         let mut work: Work = AssertUnwindSafe(work).catch_unwind();
         // If the task had used up tokio's budget, the call would stop at its first await, and a later one could pass it.
         if let Poll::Ready(outcome) = unconstrained(&mut work).poll_unpin(cx) {
-            return Some(answer(id, outcome, options.body_bytes_max));
+            return Some(build_response(id, outcome, options.body_bytes_max));
         }
-        let (answers, bytes_max) = (self.answer.clone(), options.body_bytes_max);
+        let (responses, bytes_max) = (self.response_sender.clone(), options.body_bytes_max);
         let task = shared.tasks.spawn(async move {
-            let frame = answer(id, work.await, bytes_max);
+            let frame = build_response(id, work.await, bytes_max);
             serving.hold(frame.body.len());
             // The receiver is gone if the connection has closed.
-            let _ = answers.send((frame, serving));
+            let _ = responses.send((frame, serving));
         });
         self.running.insert(id, task.abort_handle());
         None
@@ -107,7 +115,7 @@ impl Exchange {
 }
 
 /// Builds the response frame for a call. A panic in the service becomes a rejection.
-fn answer(id: u64, outcome: Outcome, bytes_max: usize) -> Frame {
+fn build_response(id: u64, outcome: Outcome, bytes_max: usize) -> Frame {
     let outcome = outcome.unwrap_or_else(|_| {
         error!("a call of another node panicked");
         Err(CallError::Rejected { reason: "the call panicked, see the log of the node that was called".to_owned() })
@@ -127,7 +135,7 @@ impl Stream for Exchange {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
-        if let Poll::Ready(Some((frame, _serving))) = this.answers.poll_recv(cx) {
+        if let Poll::Ready(Some((frame, _serving))) = this.responses.poll_recv(cx) {
             this.running.remove(&frame.id);
             return Poll::Ready(Some(Ok(frame)));
         }
@@ -137,8 +145,8 @@ impl Stream for Exchange {
             }
             match Pin::new(&mut this.frames).poll_next(cx) {
                 Poll::Ready(Some(Ok(frame))) => {
-                    if let Some(answer) = this.take(frame, cx) {
-                        return Poll::Ready(Some(Ok(answer)));
+                    if let Some(response) = this.take(frame, cx) {
+                        return Poll::Ready(Some(Ok(response)));
                     }
                 }
                 Poll::Ready(Some(Err(_))) => return Poll::Ready(None),

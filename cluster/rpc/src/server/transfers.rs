@@ -62,8 +62,8 @@ impl Peer for PeerHandler {
             return Err(invalid_argument("an upload must start with an opening message"));
         };
         let pieces = received(from.node, parts).boxed();
-        let answer = self.state.service.upload(from.node, self::method(method)?, header, pieces).await;
-        answer.map(|body| Response::new(UploadAnswer { body })).map_err(|error| rejected(&error))
+        let response = self.state.service.upload(from.node, self::method(method)?, header, pieces).await;
+        response.map(|body| Response::new(UploadAnswer { body })).map_err(|error| rejected(&error))
     }
 
     async fn download(&self, request: Request<DownloadQuestion>) -> Result<Response<Self::DownloadStream>, Status> {
@@ -101,8 +101,8 @@ fn received(
                     CallError::Rejected { reason: "an upload must have only one opening message".to_owned() }
                 }
             },
-            Ok(_) => CallError::NoAnswer { node: from, reason: "the upload was cut off".to_owned() },
-            Err(status) => CallError::NoAnswer { node: from, reason: status_text(&status) },
+            Ok(_) => CallError::NoResponse { node: from, reason: "the upload was cut off".to_owned() },
+            Err(status) => CallError::NoResponse { node: from, reason: status_text(&status) },
         };
         Some((Err(error), None))
     })

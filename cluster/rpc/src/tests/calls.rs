@@ -28,8 +28,8 @@ async fn calls_are_begun_in_the_order_in_which_they_were_made() {
     one.reaches(NodeId(2)).await;
     // One task polls the calls in order. The responses may arrive in any order.
     let calls = (0..3000u64).map(|n| one.call(NodeId(2), NUMBERED, n.to_le_bytes().to_vec()));
-    let answers = futures::future::join_all(calls).await;
-    assert!(answers.iter().all(Result::is_ok));
+    let responses = futures::future::join_all(calls).await;
+    assert!(responses.iter().all(Result::is_ok));
     let numbers = two.script.numbers.lock();
     assert!(numbers.is_sorted() && numbers.len() == 3000, "{numbers:?}");
 }
@@ -65,7 +65,7 @@ async fn a_call_whose_time_is_over_is_dropped_by_its_service() {
     let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
     one.reaches(NodeId(2)).await;
     let late = one.network.call(NodeId(2), WAIT, Bytes::new(), Duration::from_millis(20)).await;
-    assert!(matches!(&late, Err(CallError::NoAnswer { reason, .. }) if reason.contains("20ms")), "{late:?}");
+    assert!(matches!(&late, Err(CallError::NoResponse { reason, .. }) if reason.contains("20ms")), "{late:?}");
     let dropped = || two.script.begun.load(Ordering::SeqCst) == 1 && two.script.held() == 0;
     until("the service's future is dropped", dropped).await;
     assert_eq!(one.metric("pharos_rpc_failures_total", &[("reason", "timed_out")]), 1.0);
@@ -99,8 +99,8 @@ async fn a_node_works_on_a_bounded_number_of_calls_of_another() {
     let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", |setup| setup.options.serving_calls_max = 3).await;
     let waiting: Vec<_> = (0..3).map(|_| one.spawn_call(NodeId(2), WAIT, Bytes::new())).collect();
     until("three wait", || two.script.held() == 3).await;
-    let turned_away = one.call(NodeId(2), ECHO, "").await.expect_err("one too many");
-    assert!(reason(turned_away).contains("3 calls"));
+    let rejected_call = one.call(NodeId(2), ECHO, "").await.expect_err("one too many");
+    assert!(reason(rejected_call).contains("3 calls"));
     assert_eq!(two.metric("pharos_rpc_refused_total", &[("reason", "busy")]), 1.0);
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
     until("they are dropped", || two.script.held() == 0).await;

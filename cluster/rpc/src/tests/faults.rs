@@ -18,7 +18,7 @@ async fn calls_in_flight_are_lost_when_the_other_side_dies_and_it_is_found_when_
     two.network.close().await;
     for call in waiting {
         let lost = call.await.expect("no panic");
-        assert!(matches!(lost, Err(CallError::NoAnswer { node: NodeId(2), .. })), "{lost:?}");
+        assert!(matches!(lost, Err(CallError::NoResponse { node: NodeId(2), .. })), "{lost:?}");
     }
     assert_eq!(one.metric("pharos_rpc_failures_total", &[("reason", "lost")]), 20.0);
 
@@ -90,12 +90,12 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
 
     // Send more than the socket buffers and flow-control windows hold, so that the queue fills up.
     let full = || one.metric("pharos_rpc_failures_total", &[("reason", "queue_full")]) > 0.0;
-    let unanswered = || one.metric("pharos_rpc_unanswered_calls", &[("node", "0000000000000002")]) as usize;
+    let pending = || one.metric("pharos_rpc_unanswered_calls", &[("node", "0000000000000002")]) as usize;
     let mut calls = Vec::new();
     while !full() {
         assert!(calls.len() < 400, "100 MiB went to a peer that does not read");
         calls.push(one.spawn_call(NodeId(2), ECHO, vec![calls.len() as u8; 256 << 10].into()));
-        until("the call is queued or refused", || unanswered() == calls.len() || full()).await;
+        until("the call is queued or refused", || pending() == calls.len() || full()).await;
         one.call(NodeId(3), ECHO, "hello").await.expect("others are reached");
     }
     let refused = calls.pop().expect("the last one").await.expect("no panic").expect_err("the queue is full");
@@ -112,8 +112,8 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
 
     proxy.stalled.store(false, Ordering::SeqCst);
     for (n, call) in kept {
-        let answer = call.await.expect("no panic").expect("an answer");
-        assert!(answer == vec![n as u8; 256 << 10], "call {n}");
+        let response = call.await.expect("no panic").expect("an answer");
+        assert!(response == vec![n as u8; 256 << 10], "call {n}");
     }
 }
 

@@ -67,22 +67,22 @@ async fn nobody_there_is_silence_and_not_a_refusal() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn probes_of_non_members_must_be_small_and_in_a_known_version() {
     let (outsider, two) = outsider(&AddressBook::default()).await;
-    let ask = async |question: wire::Introduction| {
+    let call = async |request: wire::Introduction| {
         let opened = open(&outsider.shared, &two.address, RunOn::OwnTask).await.expect("a connection");
         let mut join_handler = DoorClient::new(opened.channel);
         tokio::select! {
-            answer = join_handler.probe(question) => answer.map(drop),
+            response = join_handler.probe(request) => response.map(drop),
             reason = opened.driver => panic!("{reason}"),
         }
     };
     let newer =
         wire::Introduction { protocol_min: 999, protocol_max: 999, ..fresh(NodeId(1)).to_wire(Versions::default()) };
-    let refused = ask(newer).await.expect_err("another version");
+    let refused = call(newer).await.expect_err("another version");
     assert!(refused.message().contains("versions 999 to 999"), "{refused}");
     let large = wire::Introduction {
         initial_nodes: vec!["x".repeat(300 << 10)],
         ..fresh(NodeId(1)).to_wire(Versions::default())
     };
-    assert_eq!(ask(large).await.expect_err("too large").code(), tonic::Code::OutOfRange);
-    ask(fresh(NodeId(1)).to_wire(Versions::default())).await.expect("a good one");
+    assert_eq!(call(large).await.expect_err("too large").code(), tonic::Code::OutOfRange);
+    call(fresh(NodeId(1)).to_wire(Versions::default())).await.expect("a good one");
 }

@@ -37,7 +37,7 @@ async fn a_node_that_falls_silent_is_given_up_and_found_again() {
     memory.stall(&two.address);
     let began = Instant::now();
     let lost = waits.await.expect("no panic").expect_err("the connection is given up");
-    assert!(matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("no contact")), "{lost:?}");
+    assert!(matches!(&lost, CallError::NoResponse { reason, .. } if reason.contains("no contact")), "{lost:?}");
     assert!((5 * SECOND..7 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
     until("the service's future is dropped", || two.script.held() == 0).await;
 
@@ -67,7 +67,7 @@ async fn transfers_end_with_the_connection_that_is_given_up() {
     memory.stall(&two.address);
     let began = Instant::now();
     let lost = upload.await.expect("no panic").expect_err("the connection is given up");
-    assert!(matches!(&lost, CallError::NoAnswer { .. }), "{lost:?}");
+    assert!(matches!(&lost, CallError::NoResponse { .. }), "{lost:?}");
     assert!((5 * SECOND..7 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
 }
 
@@ -81,8 +81,8 @@ async fn the_first_calls_wait_for_the_connection_but_not_for_ever() {
     assert!(reason(short).contains("could not be sent within 1s"));
     assert_eq!(began.elapsed(), SECOND);
     let calls = (0..10).map(|_| one.call(NodeId(2), ECHO, ""));
-    for answer in futures::future::join_all(calls).await {
-        assert!(reason(answer.expect_err("stalled")).contains("no connection within 2s"));
+    for response in futures::future::join_all(calls).await {
+        assert!(reason(response.expect_err("stalled")).contains("no connection within 2s"));
     }
     assert_eq!(began.elapsed(), 2 * SECOND);
     let upload = one.network.upload(NodeId(2), SINK, Bytes::new(), stream::empty().boxed()).await;
@@ -115,7 +115,7 @@ async fn the_connection_to_a_node_that_is_no_longer_known_is_closed() {
     until("the call waits", || two.script.held() == 1).await;
     book.put(NodeId(2), PeerMembership::Removed);
     let lost = waits.await.expect("no panic").expect_err("closed");
-    assert!(matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("removed")), "{lost:?}");
+    assert!(matches!(&lost, CallError::NoResponse { reason, .. } if reason.contains("removed")), "{lost:?}");
     until("the connection is closed", || one.metric("pharos_rpc_connections", &[]) == 0.0).await;
     assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("removed")).contains("removed"));
     assert!(reason(one.call(NodeId(9), ECHO, "").await.expect_err("unknown")).contains("no such node"));
@@ -165,7 +165,7 @@ async fn closing_ends_calls_and_waits_for_all_tasks() {
     one.network.close().await;
     let lost = waits.await.expect("no panic").expect_err("closed");
     assert!(
-        matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("this node is shutting down")),
+        matches!(&lost, CallError::NoResponse { reason, .. } if reason.contains("this node is shutting down")),
         "{lost:?}"
     );
     assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("closed")).contains("this node is shutting down"));

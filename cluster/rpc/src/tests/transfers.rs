@@ -23,8 +23,8 @@ async fn a_large_upload_arrives_whole() {
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut digest = crc32fast::Hasher::new();
     (0..1024).for_each(|n| digest.update(&piece(n)));
-    let answer = one.network.upload(NodeId(2), SINK, "snapshot".into(), pieces(1024)).await;
-    assert_eq!(answer, Ok(format!("snapshot {} {:08x}", 64 * MIB, digest.finalize()).into()));
+    let response = one.network.upload(NodeId(2), SINK, "snapshot".into(), pieces(1024)).await;
+    assert_eq!(response, Ok(format!("snapshot {} {:08x}", 64 * MIB, digest.finalize()).into()));
     assert_eq!(one.metric("pharos_rpc_transfers", &[]) + two.metric("pharos_rpc_transfers", &[]), 0.0);
 }
 
@@ -139,7 +139,7 @@ async fn a_download_cut_off_by_the_other_sides_death_is_lost_not_short() {
     assert_eq!(download.next().await, Some(Ok(piece(0))));
     two.network.close().await;
     let rest: Vec<_> = download.collect().await;
-    assert!(matches!(rest.last(), Some(Err(CallError::NoAnswer { node: NodeId(2), .. }))), "{:?}", rest.last());
+    assert!(matches!(rest.last(), Some(Err(CallError::NoResponse { node: NodeId(2), .. }))), "{:?}", rest.last());
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,8 +151,8 @@ async fn uploads_keep_to_their_rate() {
     let _two = memory.node(NodeId(2), &book, |_| ()).await;
     let began = tokio::time::Instant::now();
     let uploads = (0..2).map(|_| one.network.upload(NodeId(2), SINK, Bytes::new(), pieces(160)));
-    let answers = futures::future::join_all(uploads).await;
-    assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+    let responses = futures::future::join_all(uploads).await;
+    assert!(responses.iter().all(Result::is_ok), "{responses:?}");
     let seconds = began.elapsed().as_secs_f64();
     assert!((19.0..21.0).contains(&seconds), "20 MiB at 1 MiB a second took {seconds} s");
     assert!(one.metric("pharos_rpc_upload_throttled_seconds_total", &[]) > 18.0);

@@ -80,7 +80,7 @@ async fn a_node_outside_any_cluster_neither_calls_nor_serves() {
 }
 
 /// Requests a download with the given caller metadata, bypassing the regular client, and returns the error status.
-async fn ask(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
+async fn send_request(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
     let opened = open(&from.network.shared, to, RunOn::OwnTask).await.expect("a connection");
     let mut request = Request::new(DownloadQuestion { method: SOURCE.0.into(), header: Bytes::from(vec![9; 8]) });
     if let Some(caller) = caller {
@@ -88,7 +88,7 @@ async fn ask(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
     }
     let mut client = PeerClient::new(opened.channel);
     tokio::select! {
-        answer = client.download(request) => answer.map(drop).expect_err("refused"),
+        response = client.download(request) => response.map(drop).expect_err("refused"),
         reason = opened.driver => panic!("{reason}"),
     }
 }
@@ -99,11 +99,11 @@ async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread(
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let caller = one.network.shared.identity.caller(NodeId(2)).expect("in a cluster");
     let newer = Caller { protocol_min: 8, protocol_max: 9, ..caller };
-    let refused = ask(&one, &two.address, Some(newer)).await;
+    let refused = send_request(&one, &two.address, Some(newer)).await;
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert!(refused.message().contains("versions 8 to 9"), "{refused}");
     assert!(refused.message().contains("upgrade the older one"), "{refused}");
-    let refused = ask(&one, &two.address, None).await;
+    let refused = send_request(&one, &two.address, None).await;
     assert!(refused.message().contains("does not identify the sending node"), "{refused}");
     assert_eq!(two.script.begun.load(Ordering::SeqCst), 0);
 }

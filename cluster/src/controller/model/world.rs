@@ -439,8 +439,8 @@ impl World {
     pub(super) fn check_copies(&self) {
         let partitions = self.groups.iter().filter(|(group, _)| **group != GroupKey::Meta);
         let copies: usize = partitions.map(|(_, group)| group.copies).sum();
-        let asked = self.copies_allowed + self.cancelled;
-        let allowed = asked + 1 + asked / 10;
+        let requested = self.copies_allowed + self.cancelled;
+        let allowed = requested + 1 + requested / 10;
         assert!(copies <= allowed, "{copies} copies, allowed are {allowed} with {} given up", self.cancelled);
     }
 

@@ -8,100 +8,100 @@ use crate::meta::Cluster;
 use crate::node::NodeDir;
 
 /// Flips a bit of a record in a WAL segment of a stopped node.
-fn flip(village: &TestCluster, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>) -> u32) {
+fn flip(cluster: &TestCluster, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>) -> u32) {
     let path = segment::path(Path::new("/node/log"), segment);
-    let mut bytes = village.sims[&port].content(&path).unwrap();
+    let mut bytes = cluster.sims[&port].content(&path).unwrap();
     let at = which(&segment::scan(&bytes, segment, SegmentPosition::Last)) as usize;
     bytes[at + 30] ^= 1;
-    village.sims[&port].put(&path, bytes);
+    cluster.sims[&port].put(&path, bytes);
 }
 
 /// Writes enough to fill the first WAL segment.
-async fn fill_a_segment(village: &TestCluster) -> Vec<String> {
+async fn fill_a_segment(cluster: &TestCluster) -> Vec<String> {
     let large: Vec<String> = (0..6).map(|at| at.to_string().repeat(15_000)).collect();
     for command in &large {
-        village.write(1, command).await;
+        cluster.write(1, command).await;
     }
     let expected: Vec<&str> = large.iter().map(String::as_str).collect();
-    village.has(&[1, 2, 3], &expected).await;
+    cluster.has(&[1, 2, 3], &expected).await;
     large
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_replica_of_a_partition_is_rebuilt_automatically() {
     let ports = [1, 2, 3];
-    let mut village = TestCluster::of(&ports).await;
-    let mut written = fill_a_segment(&village).await;
-    let id = village.id(3);
-    village.kill(3).await;
+    let mut cluster = TestCluster::of(&ports).await;
+    let mut written = fill_a_segment(&cluster).await;
+    let id = cluster.id(3);
+    cluster.kill(3).await;
     let of_partition = |scan: &Scan<'_>| {
         let of_it = scan.records.iter().filter(|(_, record)| record.group == GroupId(2));
         of_it.map(|(at, _)| *at).next_back().unwrap()
     };
-    flip(&village, 3, 1, of_partition);
-    village.start(vec![listed(3, &ports)]).await;
-    assert_eq!(village.id(3), id);
-    assert!(village.members[&3].node().recovery().damage.has(GroupId(2)));
-    let healed = async || village.members[&3].node().damaged_replicas().is_empty();
+    flip(&cluster, 3, 1, of_partition);
+    cluster.start(vec![listed(3, &ports)]).await;
+    assert_eq!(cluster.id(3), id);
+    assert!(cluster.members[&3].node().recovery().damage.has(GroupId(2)));
+    let healed = async || cluster.members[&3].node().damaged_replicas().is_empty();
     eventually("the replica is dropped", healed).await;
-    village.rests(&ports).await;
-    village.write(3, "y").await;
+    cluster.rests(&ports).await;
+    cluster.write(3, "y").await;
     written.push("y".to_owned());
-    village.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    let topology = Arc::clone(&village.members[&1].node().meta().topology().borrow());
+    cluster.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    let topology = Arc::clone(&cluster.members[&1].node().meta().topology().borrow());
     let least = topology.placement.iter().map(|placed| placed.epoch).min();
     assert!(topology.placement[1].epoch >= least.unwrap() + 2, "out and in again: {:?}", topology.placement);
-    village.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_unreadable_data_transfers_leadership_and_is_rebuilt() {
     let ports = [1, 2, 3];
-    let village = TestCluster::of(&ports).await;
-    village.write(1, "x").await;
-    village.has(&ports, &["x"]).await;
-    village.rests(&ports).await;
+    let cluster = TestCluster::of(&ports).await;
+    cluster.write(1, "x").await;
+    cluster.has(&ports, &["x"]).await;
+    cluster.rests(&ports).await;
     let partition = PartitionId(0);
-    let leader = || ports.into_iter().find(|port| village.members[port].node().led_partitions().contains(&partition));
+    let leader = || ports.into_iter().find(|port| cluster.members[port].node().led_partitions().contains(&partition));
     eventually("somebody leads", async || leader().is_some()).await;
-    let node = village.members[&leader().unwrap()].node();
+    let node = cluster.members[&leader().unwrap()].node();
     let before = node.meta().topology().borrow().placement[0].epoch;
     node.set_unreadable([partition].into());
     eventually("its replica is dropped", async || node.damaged_replicas().is_empty()).await;
-    village.rests(&ports).await;
+    cluster.rests(&ports).await;
     eventually("it is out and in again", async || node.meta().topology().borrow().placement[0].epoch >= before + 2)
         .await;
-    village.write(2, "y").await;
-    village.has(&ports, &["x", "y"]).await;
-    village.stop().await;
+    cluster.write(2, "y").await;
+    cluster.has(&ports, &["x", "y"]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_metadata_may_be_damaged_comes_back_as_another() {
     let ports = [1, 2, 3];
-    let mut village = TestCluster::of(&ports).await;
-    let mut written = fill_a_segment(&village).await;
-    let old = village.id(3);
-    village.kill(3).await;
+    let mut cluster = TestCluster::of(&ports).await;
+    let mut written = fill_a_segment(&cluster).await;
+    let old = cluster.id(3);
+    cluster.kill(3).await;
     let newest = (1..99)
-        .take_while(|number| village.sims[&3].content(&segment::path(Path::new("/node/log"), *number)).is_some());
+        .take_while(|number| cluster.sims[&3].content(&segment::path(Path::new("/node/log"), *number)).is_some());
     // No later record reveals which group the corrupt record belonged to.
     let newest = newest.last().unwrap();
-    flip(&village, 3, newest, |scan| scan.records[0].0);
-    village.start(vec![listed(3, &ports)]).await;
-    assert_ne!(village.id(3), old);
-    village.rests(&ports).await;
-    village.write(3, "y").await;
+    flip(&cluster, 3, newest, |scan| scan.records[0].0);
+    cluster.start(vec![listed(3, &ports)]).await;
+    assert_ne!(cluster.id(3), old);
+    cluster.rests(&ports).await;
+    cluster.write(3, "y").await;
     written.push("y".to_owned());
-    village.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    let topology = Arc::clone(&village.members[&1].node().meta().topology().borrow());
+    cluster.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    let topology = Arc::clone(&cluster.members[&1].node().meta().topology().borrow());
     assert_eq!(topology.state(old), Some(MemberState::Removed));
     // The node keeps its new id across a restart.
-    let now = village.id(3);
-    village.kill(3).await;
-    village.start(vec![listed(3, &ports)]).await;
-    assert_eq!(village.id(3), now);
-    village.stop().await;
+    let now = cluster.id(3);
+    cluster.kill(3).await;
+    cluster.start(vec![listed(3, &ports)]).await;
+    assert_eq!(cluster.id(3), now);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

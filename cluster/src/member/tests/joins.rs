@@ -5,63 +5,63 @@ use crate::group::GroupError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_fresh_nodes_with_the_same_list_become_one_cluster() {
-    let village = TestCluster::of(&[1, 2, 3]).await;
+    let test_cluster = TestCluster::of(&[1, 2, 3]).await;
     let clusters: BTreeSet<String> =
-        village.members.values().map(|member| member.node().cluster().id.clone()).collect();
+        test_cluster.members.values().map(|member| member.node().cluster().id.clone()).collect();
     assert_eq!(clusters.len(), 1, "{clusters:?}");
-    let status = village.members[&1].status().await;
+    let status = test_cluster.members[&1].status().await;
     assert_eq!(status.cluster.map(|cluster| cluster.name), Some("main".to_owned()));
     assert_eq!(status.nodes.iter().map(|node| node.replicas).collect::<Vec<_>>(), [4, 4, 4]);
-    village.write(3, "x").await;
-    village.has(&[1, 2, 3], &["x"]).await;
-    village.stop().await;
+    test_cluster.write(3, "x").await;
+    test_cluster.has(&[1, 2, 3], &["x"]).await;
+    test_cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fourth_node_gets_its_share_including_earlier_writes() {
-    let mut village = TestCluster::of(&[1, 2, 3]).await;
-    village.write(1, "x").await;
-    village.start(vec![coming(4, 2)]).await;
-    village.rests(&[1, 2, 3, 4]).await;
+    let mut cluster = TestCluster::of(&[1, 2, 3]).await;
+    cluster.write(1, "x").await;
+    cluster.start(vec![coming(4, 2)]).await;
+    cluster.rests(&[1, 2, 3, 4]).await;
     // Each node's own metadata eventually shows the even placement.
     let even = async |port: u16| {
-        let status = village.members[&port].status().await;
+        let status = cluster.members[&port].status().await;
         status.nodes.iter().map(|node| node.replicas).eq([3, 3, 3, 3])
     };
     for port in [1, 2, 3, 4] {
         eventually("every node has a quarter", async || even(port).await).await;
     }
-    village.write(4, "y").await;
-    village.has(&[1, 2, 3, 4], &["x", "y"]).await;
+    cluster.write(4, "y").await;
+    cluster.has(&[1, 2, 3, 4], &["x", "y"]).await;
     // The nodes that gave up a replica have dropped it.
-    let dropped = async || village.members.values().all(|member| member.node().replicas().len() == 3);
+    let dropped = async || cluster.members.values().all(|member| member.node().replicas().len() == 3);
     eventually("nobody keeps what it does not hold", dropped).await;
-    village.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_and_then_all_of_them_are_started_again() {
     let ports = [1, 2, 3];
-    let mut village = TestCluster::of(&ports).await;
-    let ids: Vec<NodeId> = ports.iter().map(|port| village.id(*port)).collect();
-    village.write(1, "x").await;
-    village.kill(2).await;
-    village.write(1, "y").await;
-    village.start(vec![listed(2, &ports)]).await;
-    village.has(&ports, &["x", "y"]).await;
+    let mut cluster = TestCluster::of(&ports).await;
+    let ids: Vec<NodeId> = ports.iter().map(|port| cluster.id(*port)).collect();
+    cluster.write(1, "x").await;
+    cluster.kill(2).await;
+    cluster.write(1, "y").await;
+    cluster.start(vec![listed(2, &ports)]).await;
+    cluster.has(&ports, &["x", "y"]).await;
     for port in ports {
-        village.kill(port).await;
+        cluster.kill(port).await;
     }
-    village.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
-    village.write(3, "z").await;
-    village.has(&ports, &["x", "y", "z"]).await;
-    assert_eq!(ports.iter().map(|port| village.id(*port)).collect::<Vec<_>>(), ids);
-    village.stop().await;
+    cluster.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
+    cluster.write(3, "z").await;
+    cluster.has(&ports, &["x", "y", "z"]).await;
+    assert_eq!(ports.iter().map(|port| cluster.id(*port)).collect::<Vec<_>>(), ids);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_one_is_joined_by_others_when_it_listens() {
-    let mut village = TestCluster::default();
+    let mut test_cluster = TestCluster::default();
     // Open the node as a binary without networking would.
     let sim = Sim::new();
     let dir = crate::node::NodeDir::lock(Arc::new(sim.clone()), Path::new("/node")).unwrap();
@@ -76,74 +76,74 @@ async fn a_node_of_one_is_joined_by_others_when_it_listens() {
     node.shutdown().await;
     drop(node);
 
-    village.sims.insert(1, sim);
+    test_cluster.sims.insert(1, sim);
     let listens = BootstrapFlags { name: "main".to_owned(), address: address(1), ..BootstrapFlags::default() };
-    village.start(vec![listens]).await;
-    village.start(vec![coming(2, 1), coming(3, 1)]).await;
-    village.rests(&[1, 2, 3]).await;
-    let status = village.members[&3].status().await.cluster.unwrap();
+    test_cluster.start(vec![listens]).await;
+    test_cluster.start(vec![coming(2, 1), coming(3, 1)]).await;
+    test_cluster.rests(&[1, 2, 3]).await;
+    let status = test_cluster.members[&3].status().await.cluster.unwrap();
     assert_eq!((status.id, status.name.as_str()), (cluster, "main"));
-    let has = async || village.stores[&3].lock().get(&PartitionId(1)).is_some_and(|at| at.commands() == ["alone"]);
+    let has = async || test_cluster.stores[&3].lock().get(&PartitionId(1)).is_some_and(|at| at.commands() == ["alone"]);
     eventually("what was there comes along", has).await;
-    village.stop().await;
+    test_cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_hear_each_other_before_they_need_to() {
-    let mut village = TestCluster::of(&[1, 2, 3]).await;
+    let mut cluster = TestCluster::of(&[1, 2, 3]).await;
     let is_alive = |one: u16, other: u16| {
-        let (network, id) = (village.members[&one].network(), village.id(other));
+        let (network, id) = (cluster.members[&one].network(), cluster.id(other));
         network.since_last_message(id).is_some_and(|silence| silence < Duration::from_secs(1))
     };
     // There are no reads or writes, so these two nodes have not called each other.
     eventually("they hear each other", async || is_alive(2, 3) && is_alive(3, 2)).await;
-    village.kill(1).await;
-    village.write(2, "x").await;
-    village.has(&[2, 3], &["x"]).await;
-    village.stop().await;
+    cluster.kill(1).await;
+    cluster.write(2, "x").await;
+    cluster.has(&[2, 3], &["x"]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
     let ports = [1, 2, 3];
-    let mut village = TestCluster::of(&ports).await;
-    village.write(2, "x").await;
-    let cluster = village.members[&2].node().cluster().id.clone();
+    let mut test_cluster = TestCluster::of(&ports).await;
+    test_cluster.write(2, "x").await;
+    let cluster = test_cluster.members[&2].node().cluster().id.clone();
     for port in ports {
-        village.kill(port).await;
+        test_cluster.kill(port).await;
     }
-    village.sims.insert(1, Sim::new());
+    test_cluster.sims.insert(1, Sim::new());
     // The first of the initial nodes has an empty directory, and the others respond to its probes before they are open.
-    village.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
-    assert_eq!(village.members[&1].node().cluster().id, cluster);
-    village.write(1, "y").await;
-    village.has(&ports, &["x", "y"]).await;
-    village.stop().await;
+    test_cluster.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
+    assert_eq!(test_cluster.members[&1].node().cluster().id, cluster);
+    test_cluster.write(1, "y").await;
+    test_cluster.has(&ports, &["x", "y"]).await;
+    test_cluster.stop().await;
 }
 
 /// Recreates the state of a node that was killed between its admission and the end of its first start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_was_killed_in_its_first_start_goes_on() {
-    let mut village = TestCluster::default();
-    village.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
-    village.rests(&[1, 2]).await;
-    village.kill(2).await;
+    let mut cluster = TestCluster::default();
+    cluster.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
+    cluster.rests(&[1, 2]).await;
+    cluster.kill(2).await;
     let path = Path::new("/node/node.json");
-    let complete = String::from_utf8(village.sims[&2].content(path).unwrap()).unwrap();
+    let complete = String::from_utf8(cluster.sims[&2].content(path).unwrap()).unwrap();
     let begun = complete.replace("\"initialized\":true", "\"initialized\":false");
     assert_ne!(begun, complete);
-    village.sims[&2].put(path, begun.into_bytes());
+    cluster.sims[&2].put(path, begun.into_bytes());
     // The metadata group has two voters, so it commits nothing until this node is back.
-    village.start(vec![listed(2, &[1, 2])]).await;
-    village.write(2, "x").await;
-    village.has(&[1, 2], &["x"]).await;
-    village.stop().await;
+    cluster.start(vec![listed(2, &[1, 2])]).await;
+    cluster.write(2, "x").await;
+    cluster.has(&[1, 2], &["x"]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_remembers_who_took_it_in_before_it_takes_part() {
-    let mut village = TestCluster::of(&[1]).await;
-    let mut options = village.options(coming(2, 1));
+    let mut test_cluster = TestCluster::of(&[1]).await;
+    let mut options = test_cluster.options(coming(2, 1));
     options.node.leader_wait_max = Duration::ZERO;
     let sim = Sim::new();
     let open: OpenPartition = Arc::new(|partition| panic!("partition {partition} is none of this node's"));
@@ -154,6 +154,6 @@ async fn a_node_remembers_who_took_it_in_before_it_takes_part() {
         panic!("{started:?}");
     };
     let left = crate::node::NodeDir::lock(Arc::new(sim.kill()), Path::new("/node")).unwrap();
-    assert_eq!(left.cluster().map(|cluster| &cluster.id), Some(&village.members[&1].node().cluster().id));
-    village.stop().await;
+    assert_eq!(left.cluster().map(|cluster| &cluster.id), Some(&test_cluster.members[&1].node().cluster().id));
+    test_cluster.stop().await;
 }

@@ -31,24 +31,24 @@ impl TestCluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_newer_protocol_comes_into_force_with_the_last_node_that_is_upgraded() {
-    let mut village = TestCluster { spoken: OLD, ..TestCluster::default() };
-    village.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
-    village.rests(&[1, 2]).await;
-    village.upgrade(1, Versions::default()).await.unwrap();
-    village.rests(&[1, 2]).await;
-    village.write(2, "one").await;
-    village.has(&[1, 2], &["one"]).await;
-    assert_eq!(village.members[&1].status().await.protocol, 1, "while node 2 speaks no other");
-    village.upgrade(2, Versions::default()).await.unwrap();
-    village.speaks(&[1, 2], PROTOCOL).await;
-    village.stop().await;
+    let mut cluster = TestCluster { spoken: OLD, ..TestCluster::default() };
+    cluster.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
+    cluster.rests(&[1, 2]).await;
+    cluster.upgrade(1, Versions::default()).await.unwrap();
+    cluster.rests(&[1, 2]).await;
+    cluster.write(2, "one").await;
+    cluster.has(&[1, 2], &["one"]).await;
+    assert_eq!(cluster.members[&1].status().await.protocol, 1, "while node 2 speaks no other");
+    cluster.upgrade(2, Versions::default()).await.unwrap();
+    cluster.speaks(&[1, 2], PROTOCOL).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_an_old_program_is_refused_once_a_newer_protocol_is_in_force() {
-    let mut village = TestCluster::of(&[1, 2]).await;
-    village.speaks(&[1, 2], PROTOCOL).await;
-    let refused = village.upgrade(2, OLD).await.unwrap_err().to_string();
+    let mut cluster = TestCluster::of(&[1, 2]).await;
+    cluster.speaks(&[1, 2], PROTOCOL).await;
+    let refused = cluster.upgrade(2, OLD).await.unwrap_err().to_string();
     assert!(refused.contains("speaks protocol versions") && refused.contains("upgrade the older one"), "{refused}");
-    village.stop().await;
+    cluster.stop().await;
 }

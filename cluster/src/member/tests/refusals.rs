@@ -24,10 +24,10 @@ async fn fresh_nodes_of_other_names_or_lists_found_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_does_not_come_to_a_cluster_of_another_name() {
-    let mut village = TestCluster::default();
-    village.start(vec![listed(1, &[1])]).await;
+    let mut cluster = TestCluster::default();
+    cluster.start(vec![listed(1, &[1])]).await;
     let other = BootstrapFlags { name: "test".to_owned(), ..coming(2, 1) };
-    let refused = village.try_start(vec![other]).await.remove(0).unwrap_err().to_string();
+    let refused = cluster.try_start(vec![other]).await.remove(0).unwrap_err().to_string();
     assert!(refused.contains("is in cluster `main`, this one is configured for `test`"), "{refused}");
-    village.stop().await;
+    cluster.stop().await;
 }

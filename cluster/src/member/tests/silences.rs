@@ -25,27 +25,27 @@ impl TestCluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silences_survive_a_lost_minority_and_a_full_restart() {
     let ports = [1, 2, 3];
-    let mut village = TestCluster::of(&ports).await;
-    eventually("silences can be written", async || village.silence(1, "a", 0, "one").await.is_ok()).await;
-    village.has_silences(&ports, &["one"]).await;
-    village.kill(1).await;
-    eventually("another leads", async || village.silence(2, "b", 0, "two").await.is_ok()).await;
+    let mut cluster = TestCluster::of(&ports).await;
+    eventually("silences can be written", async || cluster.silence(1, "a", 0, "one").await.is_ok()).await;
+    cluster.has_silences(&ports, &["one"]).await;
+    cluster.kill(1).await;
+    eventually("another leads", async || cluster.silence(2, "b", 0, "two").await.is_ok()).await;
     let conflict = SilenceError::Conflict { id: "b".to_owned(), current: 1 };
-    assert_eq!(village.silence(3, "b", 0, "three").await, Err(conflict));
-    village.kill(2).await;
-    village.has_silences(&[3], &["one", "two"]).await;
-    village.kill(3).await;
-    village.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
-    village.has_silences(&ports, &["one", "two"]).await;
-    village.stop().await;
+    assert_eq!(cluster.silence(3, "b", 0, "three").await, Err(conflict));
+    cluster.kill(2).await;
+    cluster.has_silences(&[3], &["one", "two"]).await;
+    cluster.kill(3).await;
+    cluster.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
+    cluster.has_silences(&ports, &["one", "two"]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silences_wait_until_every_node_knows_them() {
     let before = Versions { oldest: 1, newest: 3 };
-    let mut village = TestCluster { spoken: before, ..TestCluster::default() };
-    village.start(vec![listed(1, &[1])]).await;
-    let refused = village.silence(1, "a", 0, "one").await.unwrap_err();
+    let mut cluster = TestCluster { spoken: before, ..TestCluster::default() };
+    cluster.start(vec![listed(1, &[1])]).await;
+    let refused = cluster.silence(1, "a", 0, "one").await.unwrap_err();
     assert_eq!(refused, MetaError::Protocol { needed: 4, in_force: 3 }.into());
-    village.stop().await;
+    cluster.stop().await;
 }

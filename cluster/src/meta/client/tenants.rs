@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::{MetaClient, MetaError, SilenceError};
 use crate::leader_router::OnUnknownOutcome;
-use crate::meta::command::{Answer, Command};
+use crate::meta::command::{Command, CommandResult};
 use crate::meta::tenant_configs::{TenantChange, TenantConfigs};
 
 impl MetaClient {
@@ -29,9 +29,9 @@ impl MetaClient {
         let repeat = if is_conditional { OnUnknownOutcome::Retry } else { OnUnknownOutcome::Report };
         self.require(Feature::TenantConfigs)?;
         match self.propose(Command::ChangeTenant { tenant: tenant.to_owned(), change, at_ms }, repeat).await? {
-            Answer::Done => Ok(()),
-            Answer::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
-            _ => Err(MetaError::UnexpectedAnswer.into()),
+            CommandResult::Done => Ok(()),
+            CommandResult::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
+            _ => Err(MetaError::UnexpectedResponse.into()),
         }
     }
 

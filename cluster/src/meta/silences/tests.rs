@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::super::command::{Answer, Command};
+use super::super::command::{Command, CommandResult};
 use super::super::state::State;
 use super::*;
 
@@ -13,8 +13,8 @@ fn command<const N: usize>(writes: [(&str, SilenceWrite); N], forget_before_ms: 
     Command::WriteSilences { writes, forget_before_ms }
 }
 
-fn conflict(id: &str, current: u64) -> Answer {
-    Answer::SilenceWrittenMeanwhile { id: id.to_owned(), current }
+fn conflict(id: &str, current: u64) -> CommandResult {
+    CommandResult::SilenceWrittenMeanwhile { id: id.to_owned(), current }
 }
 
 fn shown(state: &State) -> String {
@@ -25,7 +25,7 @@ fn shown(state: &State) -> String {
 #[track_caller]
 fn refused(state: &mut State, command: Command, reason: &str) {
     match state.apply_command(command) {
-        Answer::Refused(why) => assert!(why.contains(reason), "{why}"),
+        CommandResult::Refused(why) => assert!(why.contains(reason), "{why}"),
         other => panic!("expected a refusal, not {other:?}"),
     }
 }
@@ -33,11 +33,17 @@ fn refused(state: &mut State, command: Command, reason: &str) {
 #[test]
 fn several_are_written_at_once_or_none() {
     let mut state = State::default();
-    assert_eq!(state.apply_command(command([("a", write(0, 10, "x")), ("b", write(0, 10, "y"))], 0)), Answer::Done);
+    assert_eq!(
+        state.apply_command(command([("a", write(0, 10, "x")), ("b", write(0, 10, "y"))], 0)),
+        CommandResult::Done
+    );
     assert_eq!(state.apply_command(command([("a", write(1, 10, "z")), ("b", write(2, 10, "z"))], 0)), conflict("b", 1));
     assert_eq!(state.apply_command(command([("c", write(1, 10, "z"))], 0)), conflict("c", 0));
     assert_eq!(shown(&state), "a1=x b1=y");
-    assert_eq!(state.apply_command(command([("a", write(1, 10, "z")), ("c", write(0, 10, "w"))], 0)), Answer::Done);
+    assert_eq!(
+        state.apply_command(command([("a", write(1, 10, "z")), ("c", write(0, 10, "w"))], 0)),
+        CommandResult::Done
+    );
     assert_eq!(shown(&state), "a2=z b1=y c1=w");
 }
 
@@ -62,17 +68,20 @@ fn silences_are_bounded_in_number_and_size() {
     let many = (0..=SILENCE_WRITES_MAX).map(|at| (at.to_string(), write(0, 1, ""))).collect();
     refused(&mut state, Command::WriteSilences { writes: many, forget_before_ms: 0 }, "written at once");
     for at in 0..SILENCES_BYTES_MAX / SILENCE_BYTES_MAX - 1 {
-        assert_eq!(state.apply_command(command([(&format!("big{at}"), write(0, 1, &big))], 0)), Answer::Done);
+        assert_eq!(state.apply_command(command([(&format!("big{at}"), write(0, 1, &big))], 0)), CommandResult::Done);
     }
     refused(&mut state, command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 0), "the limit is 16777216");
-    assert_eq!(state.apply_command(command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 2)), Answer::Done);
+    assert_eq!(
+        state.apply_command(command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 2)),
+        CommandResult::Done
+    );
 
     let small = |at: usize| (at.to_string(), write(0, 2, "").written());
     std::sync::Arc::make_mut(&mut state.silences).by_id.extend((2..SILENCES_MAX).map(small));
     refused(&mut state, command([("one.more", write(0, 2, ""))], 0), "there are 10000 silences");
     assert_eq!(
         state.apply_command(command([("a", write(1, 2, ""))], 0)),
-        Answer::Done,
+        CommandResult::Done,
         "one that is there can be changed"
     );
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::meta::command::Answer;
+use crate::meta::command::CommandResult;
 use crate::meta::state::State;
 
 fn put(configs: &mut TenantConfigs, tenant: usize, name: &str, bytes: usize, groups_max: Option<usize>) -> bool {
@@ -31,7 +31,7 @@ fn the_commands_of_protocol_version_7_lead_to_its_checkpoint() {
     assert!(!String::from_utf8_lossy(&state.to_json()).contains("tenant_configs"));
     let (commands, checkpoint) = include_str!("protocol-7.jsonl").trim_end().rsplit_once('\n').unwrap();
     for command in commands.lines() {
-        assert_eq!(state.apply_command(serde_json::from_str(command).unwrap()), Answer::Done, "{command}");
+        assert_eq!(state.apply_command(serde_json::from_str(command).unwrap()), CommandResult::Done, "{command}");
     }
     assert_eq!(State::from_json(checkpoint.as_bytes()).unwrap(), state);
     assert_eq!(State::from_json(&state.to_json()).unwrap(), state);

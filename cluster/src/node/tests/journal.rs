@@ -88,18 +88,18 @@ impl StateMachine for Journal {
         let mut kept = self.commands.lock();
         let mut most = self.most_at_once.lock();
         *most = commands.len().max(*most);
-        let answer = |command: &Bytes| {
+        let respond = |command: &Bytes| {
             kept.push(command.clone());
             Bytes::from(kept.len().to_string())
         };
-        commands.iter().map(answer).collect()
+        commands.iter().map(respond).collect()
     }
 
     fn applies_at_once(&self, commands: &[Bytes]) -> bool {
         !commands.contains(&Bytes::from(SLOW))
     }
 
-    fn does_without_lost_commands(&self) -> bool {
+    fn tolerates_lost_commands(&self) -> bool {
         true
     }
 

@@ -50,8 +50,8 @@ async fn commands_that_would_keep_others_out_do_not_linger() {
     let proposer = running.node.proposer(PartitionId(0));
     let for_ever = ProposerOptions::default().timeout * 10;
     let lingering = numbered(5).into_iter().map(|command| proposer.propose_lingering(command, for_ever));
-    for answer in join_all(lingering).await {
-        answer.unwrap();
+    for response in join_all(lingering).await {
+        response.unwrap();
     }
     stop(running).await;
 }

@@ -33,7 +33,7 @@ struct TestNode {
 
 #[derive(Default)]
 struct TestCluster {
-    web: MemoryNetwork,
+    network: MemoryNetwork,
     sims: BTreeMap<NodeId, Sim>,
     hosts: BTreeMap<NodeId, TestNode>,
     partitions: u16,
@@ -47,24 +47,24 @@ impl TestCluster {
     }
 
     async fn with_times(nodes: &[NodeId], partitions: u16, times: RaftTimes) -> Self {
-        let mut town = Self { partitions, times, ..Self::default() };
-        town.start(nodes[0], StartMode::Bootstrap).await;
+        let mut cluster = Self { partitions, times, ..Self::default() };
+        cluster.start(nodes[0], StartMode::Bootstrap).await;
         for &node in &nodes[1..] {
-            town.join(node).await;
+            cluster.join(node).await;
             for partition in 0..partitions {
-                town.take_in(node, partition).await;
+                cluster.take_in(node, partition).await;
             }
         }
         let voters: BTreeSet<NodeId> = nodes.iter().copied().collect();
-        town.node(nodes[0]).meta_group().change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
+        cluster.node(nodes[0]).meta_group().change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
         for partition in 0..partitions {
-            town.group(nodes[0], partition).change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
+            cluster.group(nodes[0], partition).change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
         }
         // A quorum knows the new voters by now. Wait for all nodes, because any of them may be cut off next.
-        for group in nodes.iter().flat_map(|&node| town.node(node).groups()) {
+        for group in nodes.iter().flat_map(|&node| cluster.node(node).groups()) {
             eventually(async || group.status().voters == [voters.clone()]).await;
         }
-        town
+        cluster
     }
 
     /// Starts a node, and adds it as a learner through the first node.
@@ -102,7 +102,7 @@ impl TestCluster {
     /// Kills a node without a graceful shutdown. With `power_seed`, its disk also suffers a power loss.
     async fn kill(&mut self, node: NodeId, power_seed: Option<u64>) {
         let host = self.hosts.remove(&node).unwrap();
-        self.web.leave(node);
+        self.network.leave(node);
         let sim = &self.sims[&node];
         let left = power_seed.map_or_else(|| sim.kill(), |seed| sim.reboot(seed));
         self.sims.insert(node, left);
@@ -172,7 +172,7 @@ async fn start_in(cluster: &TestCluster, sim: &Sim, id: NodeId, start: StartMode
     options.leader_wait_max = SOON;
     options.drain_max = Duration::from_millis(50);
     options.cluster = ClusterOptions {
-        peers: cluster.web.join(id, &reachable),
+        peers: cluster.network.join(id, &reachable),
         service,
         start,
         replicas: Arc::new(|_| (1..=5).map(NodeId).collect()),
@@ -215,44 +215,44 @@ async fn drop_log_of(group: &Group) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_is_acknowledged_by_a_quorum_and_reaches_all_replicas() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     for (at, command) in numbered(20).into_iter().enumerate() {
-        assert_eq!(town.propose(NodeId(1), 1, command).await.unwrap(), (at + 1).to_string());
+        assert_eq!(cluster.propose(NodeId(1), 1, command).await.unwrap(), (at + 1).to_string());
     }
     for node in [1, 2, 3] {
-        town.wait_for_commands(NodeId(node), 1, &numbered(20)).await;
-        assert!(town.commands(NodeId(node), 0).is_empty());
+        cluster.wait_for_commands(NodeId(node), 1, &numbered(20)).await;
+        assert!(cluster.commands(NodeId(node), 0).is_empty());
     }
     // Writes succeed with one node down.
-    town.web.isolate(NodeId(3));
-    town.propose(NodeId(1), 1, "with two").await.unwrap();
+    cluster.network.isolate(NodeId(3));
+    cluster.propose(NodeId(1), 1, "with two").await.unwrap();
     // Writes fail with two nodes down.
-    town.web.isolate(NodeId(2));
+    cluster.network.isolate(NodeId(2));
     let alone =
-        town.node(NodeId(1)).propose(PartitionId(1), Bytes::from("alone"), patient(Duration::from_secs(1))).await;
+        cluster.node(NodeId(1)).propose(PartitionId(1), Bytes::from("alone"), patient(Duration::from_secs(1))).await;
     assert_eq!(alone.unwrap_err().retry(), RetryAdvice::IfIdempotent);
-    town.web.heal();
-    town.propose(NodeId(1), 1, "again").await.unwrap();
-    let all = town.commands(town.leader(1).await, 1);
+    cluster.network.heal();
+    cluster.propose(NodeId(1), 1, "again").await.unwrap();
+    let all = cluster.commands(cluster.leader(1).await, 1);
     assert_eq!(all[..20], numbered(20));
     assert_eq!(all[20], "with two");
     assert_eq!(all.last().unwrap(), "again");
-    town.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_five_nodes_two_may_be_gone() {
-    let mut town = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
-    town.propose(NodeId(4), 0, "before").await.unwrap();
-    town.kill(NodeId(1), None).await;
-    town.kill(NodeId(2), Some(7)).await;
-    town.propose(NodeId(3), 0, "after").await.unwrap();
+    let mut cluster = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
+    cluster.propose(NodeId(4), 0, "before").await.unwrap();
+    cluster.kill(NodeId(1), None).await;
+    cluster.kill(NodeId(2), Some(7)).await;
+    cluster.propose(NodeId(3), 0, "after").await.unwrap();
     for node in [3, 4, 5] {
-        town.wait_for_commands(NodeId(node), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
+        cluster.wait_for_commands(NodeId(node), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
     }
-    town.start_all(&[1, 2].map(NodeId)).await;
+    cluster.start_all(&[1, 2].map(NodeId)).await;
     for node in [1, 2] {
-        town.wait_for_commands(NodeId(node), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
+        cluster.wait_for_commands(NodeId(node), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
     }
-    town.stop().await;
+    cluster.stop().await;
 }

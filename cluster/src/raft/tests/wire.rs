@@ -67,16 +67,16 @@ proptest! {
         let group = GroupId(group);
         let request = VoteRequest { vote: Vote::new(term, NodeId(node)), last_log_id: id };
         prop_assert_eq!(decode_vote(&encode_vote(group, &request)), Ok((group, request)));
-        let answer = VoteResponse { vote, vote_granted, last_log_id: id };
-        prop_assert_eq!(decode_vote_answer(&encode_vote_answer(&answer)), Ok(answer));
+        let response = VoteResponse { vote, vote_granted, last_log_id: id };
+        prop_assert_eq!(decode_vote_response(&encode_vote_response(&response)), Ok(response));
         prop_assert_eq!(decode_vote_alone(&encode_snapshot_response(&vote)), Ok(vote));
-        for answer in [
+        for response in [
             AppendEntriesResponse::Success,
             AppendEntriesResponse::PartialSuccess(id),
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(vote),
         ] {
-            prop_assert_eq!(decode_append_answer(&encode_append_answer(&answer)), Ok(answer));
+            prop_assert_eq!(decode_append_response(&encode_append_response(&response)), Ok(response));
         }
         let state = AppliedState { applied: id, membership: StoredMembership::new(id, membership) };
         let header = SnapshotHeader { group, vote: elected, state, bytes, crc };
@@ -89,8 +89,8 @@ proptest! {
             *first = version;
         }
         let bytes = Bytes::from(bytes);
-        let _ = (decode_append(&bytes).is_ok(), decode_append_answer(&bytes), decode_vote(&bytes));
-        let _ = (decode_vote_answer(&bytes), decode_vote_alone(&bytes), SnapshotHeader::decode(&bytes));
+        let _ = (decode_append(&bytes).is_ok(), decode_append_response(&bytes), decode_vote(&bytes));
+        let _ = (decode_vote_response(&bytes), decode_vote_alone(&bytes), SnapshotHeader::decode(&bytes));
     }
 
     #[test]

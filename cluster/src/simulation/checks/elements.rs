@@ -14,7 +14,7 @@ pub(in super::super) fn check(partition: u16, elements: &Elements, replicas: &[(
     let proposed: BTreeSet<Element> = elements.proposed.iter().copied().collect();
     for (node, kept) in replicas {
         let set: BTreeSet<Element> = kept.iter().copied().collect();
-        let lost: Vec<Element> = elements.answered.iter().copied().filter(|element| !set.contains(element)).collect();
+        let lost: Vec<Element> = elements.completed.iter().copied().filter(|element| !set.contains(element)).collect();
         if !lost.is_empty() {
             wrong.push(format!("partition {partition} on node {node} lost {lost:?}"));
         }
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     fn checked(replicas: &[&[Element]]) -> Vec<String> {
-        let elements = Elements { proposed: vec![1, 2, 3], answered: vec![2, 1] };
+        let elements = Elements { proposed: vec![1, 2, 3], completed: vec![2, 1] };
         let replicas: Vec<(NodeId, Vec<Element>)> =
             (10..).map(NodeId).zip(replicas.iter().map(|kept| kept.to_vec())).collect();
         check(0, &elements, &replicas)

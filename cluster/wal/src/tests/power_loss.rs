@@ -96,7 +96,7 @@ impl Model {
 }
 
 /// Submits one operation to the WAL and updates the model. Returns a handle to the outcome, if the operation has one.
-fn ask(log: &Log, model: &mut Model, work: &Work, serial: u64) -> Option<Pending> {
+fn submit(log: &Log, model: &mut Model, work: &Work, serial: u64) -> Option<Pending> {
     let handle = group(log, work.group());
     match work {
         Work::Append { count, bytes, .. } => {
@@ -143,26 +143,26 @@ fn live(sim: &Sim, life: &Incarnation, models: &mut [Model], serial: &mut u64) -
     let mut certain = vec![0; models.len()];
     if let Ok((log, report)) = try_open(sim, small()) {
         prop_assert_eq!(report.quarantined, vec![], "power loss is not damage");
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for work in &life.work {
             *serial += 1;
             let at = work.group() as usize;
             let before = histories[at].last().unwrap().clone();
             let mut model = before.clone();
-            let outcome = ask(&log, &mut model, work, *serial);
+            let outcome = submit(&log, &mut model, work, *serial);
             // A batch may be torn between two entries of one request.
             for count in before.entries.len() + 1..model.entries.len() {
                 histories[at].push(Model { entries: model.entries[..count].to_vec(), ..before.clone() });
             }
             histories[at].push(model);
-            asked.push((at, histories[at].len() - 1, outcome));
+            requests.push((at, histories[at].len() - 1, outcome));
         }
         // Without power the WAL retries forever, so it has to be stopped.
-        while !sim.is_dark() && asked.iter().any(|(_, _, outcome)| outcome.as_ref().is_some_and(Pending::is_open)) {
+        while !sim.is_dark() && requests.iter().any(|(_, _, outcome)| outcome.as_ref().is_some_and(Pending::is_open)) {
             std::thread::yield_now();
         }
         log.stop();
-        for (at, position, outcome) in asked {
+        for (at, position, outcome) in requests {
             if outcome.is_some_and(|outcome| outcome.wait().is_ok()) {
                 certain[at] = position;
             }

@@ -186,7 +186,7 @@ impl AzureTokens {
         let scope = format!("{}/.default", self.resource);
         let form = [("grant_type", "client_credentials"), ("client_id", client), ("scope", &scope)];
         let form = form.into_iter().chain(proof.iter().copied());
-        TokenResponse::ask(&self.client, "Azure", TokenRequest::form(&url, form)).await
+        TokenResponse::request_token(&self.client, "Azure", TokenRequest::form(&url, form)).await
     }
 
     async fn of_machine(&self, client: &str) -> Result<TokenResponse, CloudError> {
@@ -197,6 +197,6 @@ impl AzureTokens {
         }
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.insert(METADATA, HeaderValue::from_static("true"));
-        TokenResponse::ask(&self.near, "Azure metadata", request).await
+        TokenResponse::request_token(&self.near, "Azure metadata", request).await
     }
 }

@@ -115,7 +115,7 @@ impl GoogleTokens {
                 let signed = signed_statement(claims, "RS256", &private_key_id, &private_key, &self.context)?;
                 let url = url(token_uri)?;
                 let form = [("grant_type", JWT_BEARER), ("assertion", &signed)];
-                TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
+                TokenResponse::request_token(&self.client, "Google", TokenRequest::form(&url, form)).await
             }
             Credentials::AuthorizedUser { client_id, client_secret, refresh_token, token_uri } => {
                 let url = url(token_uri)?;
@@ -125,7 +125,7 @@ impl GoogleTokens {
                     ("client_secret", client_secret.expose()),
                     ("refresh_token", refresh_token.expose()),
                 ];
-                TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
+                TokenResponse::request_token(&self.client, "Google", TokenRequest::form(&url, form)).await
             }
             Credentials::ExternalAccount(account) => Box::pin(self.exchange(&account)).await,
             Credentials::Other => {
@@ -162,7 +162,7 @@ impl GoogleTokens {
         url.query_pairs_mut().append_pair("scopes", self.scope);
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.insert(FLAVOR, HeaderValue::from_static("Google"));
-        TokenResponse::ask(&self.near, "Google metadata", request).await.map_err(|error| {
+        TokenResponse::request_token(&self.near, "Google metadata", request).await.map_err(|error| {
             let text = "no Google credentials found in a file or on the metadata server";
             CloudError::Credentials(format!("{text}: {error}"))
         })

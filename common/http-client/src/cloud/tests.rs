@@ -217,10 +217,10 @@ async fn tokens_are_kept_until_shortly_before_their_end() {
     let case = Case::new().await;
     let tokens = GoogleTokens::new("", SCOPE, case.clouds(&[]), case.context.clone()).unwrap();
     let mut headers = HeaderMap::new();
-    for (after, asked) in [(0, 1), (3400, 1), (100, 2)] {
+    for (after, requested) in [(0, 1), (3400, 1), (100, 2)] {
         case.clock.advance(Duration::from_secs(after));
         tokens.authorize(&mut headers).await.unwrap();
-        assert_eq!(case.server.requests().len(), asked);
+        assert_eq!(case.server.requests().len(), requested);
     }
     tokens.forget().await;
     tokens.authorize(&mut headers).await.unwrap();

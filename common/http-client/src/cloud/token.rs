@@ -31,12 +31,12 @@ pub(super) struct TokenResponse {
 }
 
 impl TokenResponse {
-    pub(super) async fn ask(
+    pub(super) async fn request_token(
         client: &TokenClient,
         issuer: &'static str,
         request: TokenRequest<'_>,
     ) -> Result<Self, CloudError> {
-        let text = client.ask(issuer, request).await?;
+        let text = client.request_token(issuer, request).await?;
         // The parser's error is discarded because it could quote the token.
         serde_json::from_str(&text).map_err(|_| CloudError::Broken { issuer, problem: "no token found".into() })
     }

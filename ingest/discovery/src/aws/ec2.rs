@@ -44,7 +44,7 @@ impl Instances {
 
     pub(super) async fn targets(&mut self, wanted: &AwsTargets) -> Result<Vec<Target>, RefreshError> {
         if self.zones.is_none() {
-            match self.service.ask("DescribeAvailabilityZones", &json!({})).await {
+            match self.service.request("DescribeAvailabilityZones", &json!({})).await {
                 Ok(zones) => {
                     let zones = items(&zones, "/availabilityZoneInfo/item").iter();
                     self.zones = Some(zones.map(|zone| (text(zone, "/zoneName"), text(zone, "/zoneId"))).collect());

@@ -101,7 +101,7 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
         let arn = text(cache, "/ARN");
         let tags = match &*arn {
             "" => Value::Null,
-            arn => service.ask("ListTagsForResource", &json!({ "ResourceName": arn })).await?,
+            arn => service.request("ListTagsForResource", &json!({ "ResourceName": arn })).await?,
         };
         let tags = items(&tags, "/TagList/Tag");
         Ok(if is_serverless { serverless_target(cache, tags).into_iter().collect() } else { nodes(cache, tags) })

@@ -37,7 +37,7 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
         service.list("/api/v2/clusters", parameters, &pages).await?
     } else {
         let described = wanted.clusters.iter().map(async |arn| {
-            let found = service.ask(&format!("/api/v2/clusters/{}", escaped(arn)), &json!({})).await?;
+            let found = service.request(&format!("/api/v2/clusters/{}", escaped(arn)), &json!({})).await?;
             Ok(found.get("clusterInfo").cloned().unwrap_or_default())
         });
         let mut clusters = all(described.collect()).await?;

@@ -78,7 +78,7 @@ impl Service {
     }
 
     /// Calls an action (a path, for the REST protocol) with `parameters` and returns the result.
-    pub(super) async fn ask(&self, action: &str, parameters: &Value) -> Result<Value, RefreshError> {
+    pub(super) async fn request(&self, action: &str, parameters: &Value) -> Result<Value, RefreshError> {
         let mut url = if self.endpoint.is_empty() {
             self.clouds.url(&endpoint(self.name, &self.region().await?))?
         } else {
@@ -105,15 +105,15 @@ impl Service {
         let body = Bytes::from(body);
         let _permit = self.permits.acquire().await;
         self.signer.sign(&method, &url, &mut headers, &body).await?;
-        let answer = self.client.send(method, &url, &headers, body).await;
-        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &answer {
+        let response = self.client.send(method, &url, &headers, body).await;
+        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &response {
             self.signer.chain().forget_keys().await;
         }
-        let answer = answer?;
+        let response = response?;
         if !matches!(self.protocol, Protocol::Query(_)) {
-            return Ok(answer.json()?);
+            return Ok(response.json()?);
         }
-        let mut pointer = answer.xml(&format!("{action}Response"), "")?;
+        let mut pointer = response.xml(&format!("{action}Response"), "")?;
         // Every service except EC2 wraps the result in one more element.
         Ok(pointer.get_mut(format!("{action}Result")).map(Value::take).unwrap_or(pointer))
     }
@@ -127,7 +127,7 @@ impl Service {
     ) -> Result<Vec<Value>, RefreshError> {
         let mut all = Vec::new();
         for _ in 0..PAGES_MAX {
-            let page = self.ask(action, &parameters).await?;
+            let page = self.request(action, &parameters).await?;
             all.extend_from_slice(items(&page, pages.items));
             let next = text(&page, pages.next.1);
             if next.is_empty() {
@@ -148,8 +148,9 @@ impl Service {
         pointer: &str,
     ) -> Result<Vec<Value>, RefreshError> {
         let requests: Vec<Value> = ids.chunks(length).map(parameters).collect();
-        let answers: Vec<Value> = all(requests.iter().map(|parameters| self.ask(action, parameters)).collect()).await?;
-        Ok(answers.iter().flat_map(|answer| items(answer, pointer)).cloned().collect())
+        let responses: Vec<Value> =
+            all(requests.iter().map(|parameters| self.request(action, parameters)).collect()).await?;
+        Ok(responses.iter().flat_map(|response| items(response, pointer)).cloned().collect())
     }
 }
 

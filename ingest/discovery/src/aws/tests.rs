@@ -72,7 +72,7 @@ async fn a_page_that_is_missing_changes_nothing() {
 
 #[tokio::test]
 async fn failures_keep_the_targets() {
-    let service = Service::answering(serde_json::json!({"/": {
+    let service = Service::responding(serde_json::json!({"/": {
         "DescribeAvailabilityZones": ZONES,
         "DescribeInstances": PAGES[0],
         "DescribeInstances & NextToken=more": PAGES[1],

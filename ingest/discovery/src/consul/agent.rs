@@ -72,10 +72,10 @@ impl Agent {
 
     /// Returns the name of the agent's datacenter.
     pub(super) async fn datacenter(&self) -> Result<String, ApiError> {
-        let answer = self.client.get(&self.url(&["v1", "agent", "self"]), &self.headers).await;
-        let answer = answer.inspect_err(|_| self.metrics.failures.inc())?;
-        let name = answer.json::<AgentSelf>()?.config.datacenter;
-        if name.is_empty() { Err(answer.broken("it has no Config.Datacenter")) } else { Ok(name) }
+        let response = self.client.get(&self.url(&["v1", "agent", "self"]), &self.headers).await;
+        let response = response.inspect_err(|_| self.metrics.failures.inc())?;
+        let name = response.json::<AgentSelf>()?.config.datacenter;
+        if name.is_empty() { Err(response.broken("it has no Config.Datacenter")) } else { Ok(name) }
     }
 
     fn url(&self, path: &[&str]) -> Url {
@@ -136,7 +136,7 @@ impl<'a> Watch<'a> {
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, ()> {
         loop {
             self.ticks.tick().await;
-            match self.ask().await {
+            match self.request().await {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) => {}
                 Err(error) => {
@@ -149,21 +149,21 @@ impl<'a> Watch<'a> {
     }
 
     /// Sends one query. Returns `None` if nothing has changed.
-    async fn ask<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ApiError> {
+    async fn request<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ApiError> {
         let mut url = self.url.clone();
         if self.index > 0 && self.agent.watches.load(Ordering::Relaxed) <= WAITING_MAX {
             let (index, wait) = (self.index.to_string(), format!("{}ms", WAIT.as_millis()));
             url.query_pairs_mut().append_pair("index", &index).append_pair("wait", &wait);
         }
         let started = tokio::time::Instant::now();
-        let answer = self.agent.client.get(&url, &self.agent.headers).await;
+        let response = self.agent.client.get(&url, &self.agent.headers).await;
         self.agent.metrics.duration.observe(["catalog", self.call], started.elapsed().as_secs_f64());
-        let answer = answer?;
-        let index = answer.headers.get(INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let response = response?;
+        let index = response.headers.get(INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
         if index == self.index && index > 0 {
             return Ok(None);
         }
-        let found = answer.json()?;
+        let found = response.json()?;
         // The index goes backwards when the server is restored from a snapshot. Earlier indexes are then meaningless.
         self.index = if index < self.index { 0 } else { index };
         Ok(Some(found))

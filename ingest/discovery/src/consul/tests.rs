@@ -17,7 +17,7 @@ const INSTANCES: &str = include_str!("../../testdata/consul/health.json");
 struct State {
     index: u64,
     status: u16,
-    answers: Value,
+    responses: Value,
 }
 
 struct Agent {
@@ -26,10 +26,10 @@ struct Agent {
 }
 
 impl Agent {
-    async fn start(answers: Value) -> Self {
-        let state = Arc::new(watch::Sender::new(State { index: 7, status: 200, answers }));
+    async fn start(responses: Value) -> Self {
+        let state = Arc::new(watch::Sender::new(State { index: 7, status: 200, responses }));
         let known = state.clone();
-        let server = TestServer::start(move |request| answer(&known, request)).await;
+        let server = TestServer::start(move |request| handle_request(&known, request)).await;
         Self { state, server }
     }
 
@@ -45,24 +45,24 @@ impl Agent {
     }
 }
 
-fn answer(state: &Arc<watch::Sender<State>>, request: &http::request::Parts) -> http::Response<Body> {
+fn handle_request(state: &Arc<watch::Sender<State>>, request: &http::request::Parts) -> http::Response<Body> {
     let (now, path) = (state.borrow().clone(), request.uri.path().to_owned());
-    let asked = |name: &str| {
+    let requested = |name: &str| {
         let pairs = request.uri.query().unwrap_or_default().split('&');
         pairs.filter_map(|pair| pair.split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
     };
     if now.status != 200 {
         return respond(now.status, "text/plain", "rpc error: No cluster leader");
     }
-    let find = move |answers: &Value| answers.get(&path).cloned().unwrap_or_else(|| json!([])).to_string();
+    let find = move |responses: &Value| responses.get(&path).cloned().unwrap_or_else(|| json!([])).to_string();
     let mut response;
-    if asked("index") == Some(now.index.to_string()) {
+    if requested("index") == Some(now.index.to_string()) {
         let mut changes = state.subscribe();
-        let later = async move { changes.wait_for(|state| state.index > now.index).await.unwrap().answers.clone() };
+        let later = async move { changes.wait_for(|state| state.index > now.index).await.unwrap().responses.clone() };
         response = streamed("application/json", futures::stream::once(async move { find(&later.await).into() }));
         response.headers_mut().insert("x-consul-index", (now.index + 1).into());
     } else {
-        response = respond(200, "application/json", find(&now.answers));
+        response = respond(200, "application/json", find(&now.responses));
         response.headers_mut().insert("x-consul-index", now.index.into());
     }
     response
@@ -114,7 +114,7 @@ async fn changes_are_followed_and_failures_change_nothing() {
     let first = requests.iter().find(|request| request.uri.path().ends_with("/a")).unwrap();
     assert_eq!(first.uri.query(), Some("ns=team&stale=&node-meta=rack%3Ar1&filter=x+%3D%3D+1"));
 
-    agent.change(|state| state.answers["/v1/health/service/a"] = instance(3));
+    agent.change(|state| state.responses["/v1/health/service/a"] = instance(3));
     await_targets(&mut targets, "c", &format!("{}\n{}", shown("a", 3), shown("b", 2))).await;
 
     assert!(sample(&registry, "prometheus_sd_consul_rpc_failures_total 0"));
@@ -126,10 +126,10 @@ async fn changes_are_followed_and_failures_change_nothing() {
 
     // The agent comes back with an older index, as after a snapshot restore.
     agent.state.send_modify(|state| {
-        *state = State { index: 2, status: 200, answers: state.answers.clone() };
-        state.answers["/v1/catalog/services"] = json!({"b": []});
+        *state = State { index: 2, status: 200, responses: state.responses.clone() };
+        state.responses["/v1/catalog/services"] = json!({"b": []});
     });
     await_targets(&mut targets, "c", &shown("b", 2)).await;
-    agent.change(|state| state.answers["/v1/health/service/b"] = json!([]));
+    agent.change(|state| state.responses["/v1/health/service/b"] = json!([]));
     await_targets(&mut targets, "c", "").await;
 }

@@ -129,9 +129,9 @@ impl User<'_> {
         let (key_id, now) = (format!("{tenancy}/{user}/{fingerprint}"), self.api.context.clock.now_ms());
         let mut headers = HeaderMap::new();
         oracle::sign_get(url, &mut headers, &key_id, &self.key, now)?;
-        let answer = self.api.client.get(url, &headers).await?;
-        let next = answer.headers.get("opc-next-page").and_then(|value| value.to_str().ok());
-        Ok((answer.json()?, next.filter(|next| !next.is_empty()).map(str::to_owned)))
+        let response = self.api.client.get(url, &headers).await?;
+        let next = response.headers.get("opc-next-page").and_then(|value| value.to_str().ok());
+        Ok((response.json()?, next.filter(|next| !next.is_empty()).map(str::to_owned)))
     }
 }
 

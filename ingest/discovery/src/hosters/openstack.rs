@@ -132,10 +132,10 @@ impl<'a> Session<'a> {
         }
         let endpoint = if endpoint.ends_with("/v3") { endpoint.to_owned() } else { format!("{endpoint}/v3") };
         let url = api.clouds.url(&format!("{endpoint}/auth/tokens"))?;
-        let answer = api.client.post_json(&url, &credentials(&account)).await?;
-        let mut token = answer.headers.get(NEW_TOKEN).cloned().ok_or_else(|| answer.broken("it has no token"))?;
+        let response = api.client.post_json(&url, &credentials(&account)).await?;
+        let mut token = response.headers.get(NEW_TOKEN).cloned().ok_or_else(|| response.broken("it has no token"))?;
         token.set_sensitive(true);
-        let catalog = items(&answer.json()?, "/token/catalog").to_vec();
+        let catalog = items(&response.json()?, "/token/catalog").to_vec();
         Ok(Self { config, api, headers: HeaderMap::from_iter([(TOKEN, token)]), catalog })
     }
 

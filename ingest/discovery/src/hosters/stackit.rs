@@ -60,8 +60,8 @@ async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, Refres
     let body = Bytes::from(form(&[("grant_type", JWT_BEARER), ("assertion", &signed)])[1..].to_owned());
     let form = HeaderValue::from_static("application/x-www-form-urlencoded");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, form)]);
-    let answer: Value = api.client.send(Method::POST, &api.clouds.url(TOKENS)?, &headers, body).await?.json()?;
-    let header = secret_header(&format!("Bearer {}", text(&answer, "/access_token")))?;
+    let response: Value = api.client.send(Method::POST, &api.clouds.url(TOKENS)?, &headers, body).await?.json()?;
+    let header = secret_header(&format!("Bearer {}", text(&response, "/access_token")))?;
     Ok(HeaderMap::from_iter([(AUTHORIZATION, header)]))
 }
 

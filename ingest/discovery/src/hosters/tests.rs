@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_http_client::cloud::Clouds;
 use pharos_test_server::{TestServer, respond};
 
-use super::super::tests::mock_service::{Service, recorded_answers};
+use super::super::tests::mock_service::{Service, recorded_responses};
 use super::super::tests::promtool::{assert_labels, assert_recorded_labels};
 use super::super::tests::{await_failures, job, options};
 use super::super::{Discovery, TargetSets};
 
-const ANSWERS: &str = include_str!("../../testdata/hosters/answers.json");
+const RESPONSES: &str = include_str!("../../testdata/hosters/answers.json");
 
 #[tokio::test]
 async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
@@ -61,7 +61,7 @@ async fn some_providers_are_queried_at_a_configured_address() {
 
 #[tokio::test]
 async fn a_service_account_of_stackit_gets_a_token() {
-    let server = TestServer::start(recorded_answers(ANSWERS)).await;
+    let server = TestServer::start(recorded_responses(RESPONSES)).await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         std::fs::write(folder.path().join(name), text).unwrap();
@@ -92,12 +92,12 @@ async fn oracle_requests_are_signed_with_the_key_of_a_user() {
 #[tokio::test]
 async fn a_list_that_fails_keeps_its_machines_and_an_empty_one_has_none() {
     let status = Arc::new(AtomicU16::new(200));
-    let (state, answer) = (status.clone(), recorded_answers(ANSWERS));
+    let (state, reply) = (status.clone(), recorded_responses(RESPONSES));
     let server = TestServer::start(move |request| match (state.load(Ordering::SeqCst), request.uri.query()) {
-        (200, _) => answer(request),
+        (200, _) => reply(request),
         (204, _) => respond(200, "application/json", r#"{"instances": [], "meta": {"links": {"next": ""}}}"#),
         // Only the second page fails.
-        (_, Some(query)) if !query.contains("cursor") => answer(request),
+        (_, Some(query)) if !query.contains("cursor") => reply(request),
         (206, _) => respond(200, "application/json", r#"{"instances": [{"id": "#),
         (status, _) => {
             let mut response = respond(status, "application/json", r#"{"error": "no"}"#);

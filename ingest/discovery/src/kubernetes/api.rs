@@ -180,10 +180,10 @@ impl Api {
         if let Some(exec) = &self.exec {
             headers.insert(AUTHORIZATION, exec.header().await.map_err(ApiError::Credentials)?);
         }
-        let answer = self.client.get(url, &headers).await;
-        let status = answer.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
+        let reply = self.client.get(url, &headers).await;
+        let status = reply.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
         self.metrics.requests.with_label_values(&[&status]).inc();
-        let mut response = answer?;
+        let mut response = reply?;
         let status = response.status();
         if status == StatusCode::OK {
             return Ok(response);

@@ -90,11 +90,11 @@ impl Follower {
             {
                 return;
             }
-            let asked = match error {
+            let requested = match error {
                 ApiError::Rejected { retry_after, .. } => retry_after.unwrap_or_default(),
                 _ => Duration::ZERO,
             };
-            tokio::time::sleep(self.pace.retry(failures, number).max(asked)).await;
+            tokio::time::sleep(self.pace.retry(failures, number).max(requested)).await;
         }
     }
 

@@ -90,12 +90,12 @@ async fn a_changed_file_of_credentials_is_used() {
 async fn a_file_with_a_key_to_sign_is_read_at_each_refresh() {
     let account = r#"service_account_key: '{"credentials": {"iss": "me", "sub": "id", "aud": "a", "kid": "k"}}'"#;
     let stackit = format!("endpoint: 'SERVER/stackit', project: p1, {account}, private_key_path");
-    for (mechanism, answers, config) in [
+    for (mechanism, responses, config) in [
         ("oci", "hosters", "region: us-phoenix-1, tenancy: t, user: u, fingerprint: f, key_file"),
         ("outscale", "outscale", "endpoint: 'SERVER/outscale', access_key: a, secret_key_file"),
         ("stackit", "hosters", &stackit),
     ] {
-        let service = Service::start(answers).await;
+        let service = Service::start(responses).await;
         let key = tempfile::NamedTempFile::new().unwrap();
         write(key.path(), include_str!("../../../../common/http-client/src/testdata/rsa.pem"));
         let config = config.replace("SERVER", &format!("http://{}", service.server.address));

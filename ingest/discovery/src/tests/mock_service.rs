@@ -19,9 +19,9 @@ use super::super::{Discovery, DiscoveryOptions, TargetSets};
 use super::{await_failures, await_refreshes, job, options};
 
 /// Returns a handler that serves the fixture for a path, and 404 for unknown paths.
-pub(crate) fn recorded_answers(answers: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
-    let answers: Value = serde_json::from_str(answers).unwrap();
-    move |request| answer(&answers, State::Whole, request, &Bytes::new())
+pub(crate) fn recorded_responses(responses: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
+    let responses: Value = serde_json::from_str(responses).unwrap();
+    move |request| handle_request(&responses, State::Whole, request, &Bytes::new())
 }
 
 /// How the mock service behaves.
@@ -50,19 +50,19 @@ impl Service {
     /// Starts a service with the fixtures from the directory `name` in `testdata`.
     pub(crate) async fn start(name: &str) -> Self {
         let path = format!("{}/testdata/{name}/answers.json", env!("CARGO_MANIFEST_DIR"));
-        Self::answering(serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()).await
+        Self::responding(serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()).await
     }
 
-    pub(crate) async fn answering(answers: Value) -> Self {
+    pub(crate) async fn responding(responses: Value) -> Self {
         let (state, now) = watch::channel((State::Whole, None));
         let requests = watch::Sender::new(BTreeSet::new());
         let seen = requests.clone();
         let server = TestServer::start_reading(move |request, body| {
-            let asked = format!("{} {:?} {body:?}", request.uri, request.headers.get("x-amz-target"));
+            let requested = format!("{} {:?} {body:?}", request.uri, request.headers.get("x-amz-target"));
             let (state, only) = now.borrow().clone();
-            let state = if only.is_none_or(|only: String| only == asked) { state } else { State::Whole };
-            seen.send_modify(|seen| _ = seen.insert(asked));
-            answer(&answers, state, request, body)
+            let state = if only.is_none_or(|only: String| only == requested) { state } else { State::Whole };
+            seen.send_modify(|seen| _ = seen.insert(requested));
+            handle_request(&responses, state, request, body)
         });
         Self { server: server.await, state, requests }
     }
@@ -104,15 +104,15 @@ impl Service {
     }
 }
 
-fn answer(answers: &Value, state: State, request: &Parts, body: &Bytes) -> Response<Body> {
+fn handle_request(responses: &Value, state: State, request: &Parts, body: &Bytes) -> Response<Body> {
     let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let Some(pages) = answers.get(request.uri.path()) else { return respond(404, "application/json", "{}") };
+    let Some(pages) = responses.get(request.uri.path()) else { return respond(404, "application/json", "{}") };
     let body = String::from_utf8_lossy(body);
-    let asked = [request.uri.query().unwrap_or_default(), header("x-amz-target"), &body].join(" ");
+    let requested = [request.uri.query().unwrap_or_default(), header("x-amz-target"), &body].join(" ");
     let state = if pages.get("always").is_some() { State::Whole } else { state };
-    let whole = || page(pages, "", &asked).unwrap_or_else(|| panic!("no answer to {asked:?}"));
+    let whole = || page(pages, "", &requested).unwrap_or_else(|| panic!("no answer to {requested:?}"));
     let page = match state {
-        State::Empty => page(pages, "empty ", &asked).cloned().unwrap_or_else(|| emptied(whole())),
+        State::Empty => page(pages, "empty ", &requested).cloned().unwrap_or_else(|| emptied(whole())),
         _ => whole().clone(),
     };
     let text = page.as_str().map_or_else(|| page.to_string(), str::to_owned);
@@ -130,9 +130,9 @@ fn answer(answers: &Value, state: State, request: &Parts, body: &Bytes) -> Respo
 }
 
 /// Returns the response with the longest key that matches the request.
-fn page<'a>(pages: &'a Value, kind: &str, asked: &str) -> Option<&'a Value> {
+fn page<'a>(pages: &'a Value, kind: &str, requested: &str) -> Option<&'a Value> {
     let pages = pages.as_object()?.iter().filter_map(|(key, page)| Some((key.strip_prefix(kind)?, page)));
-    let pages = pages.filter(|(key, _)| key.split(" & ").all(|part| asked.contains(part)));
+    let pages = pages.filter(|(key, _)| key.split(" & ").all(|part| requested.contains(part)));
     pages.max_by_key(|(key, _)| key.len()).map(|(_, page)| page)
 }
 

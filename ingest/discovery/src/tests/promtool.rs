@@ -59,7 +59,7 @@ pub(crate) async fn expected(name: &str, config: &str) -> Option<Lines> {
     let Some(promtool) = std::env::var_os("PHAROS_PROMTOOL").map(PathBuf::from) else {
         return Some(recorded_labels(name));
     };
-    let found = ask(&promtool, config).await?;
+    let found = run_promtool(&promtool, config).await?;
     if std::env::var_os("PHAROS_PROMTOOL_RENEW").is_some() {
         std::fs::write(path(name), found.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
     }
@@ -67,18 +67,18 @@ pub(crate) async fn expected(name: &str, config: &str) -> Option<Lines> {
 }
 
 /// Runs promtool and returns the discovered labels, without the job's default labels.
-async fn ask(promtool: &Path, config: &str) -> Option<Lines> {
+async fn run_promtool(promtool: &Path, config: &str) -> Option<Lines> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("prometheus.yml");
     std::fs::write(&file, format!("scrape_configs: [{{job_name: k, {config}}}]\n")).unwrap();
     let promtool = promtool.to_owned();
-    let answer = tokio::task::spawn_blocking(move || {
+    let response = tokio::task::spawn_blocking(move || {
         let mut command = std::process::Command::new(promtool);
         command.args(["check", "service-discovery", "--timeout=5s"]).arg(file).arg("k").stderr(Stdio::inherit());
-        let answer = command.output().unwrap();
-        answer.status.success().then_some(answer.stdout)
+        let response = command.output().unwrap();
+        response.status.success().then_some(response.stdout)
     });
-    let targets: Vec<serde_json::Value> = serde_json::from_slice(&answer.await.unwrap()?).unwrap();
+    let targets: Vec<serde_json::Value> = serde_json::from_slice(&response.await.unwrap()?).unwrap();
     let shown = |target: &serde_json::Value| {
         let labels = target["discoveredLabels"].as_object().unwrap().iter();
         let labels = labels.map(|(name, value)| (name.as_str(), value.as_str().unwrap()));

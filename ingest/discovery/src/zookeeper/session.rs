@@ -83,9 +83,9 @@ impl Session {
         request.put_i64(0);
         put_bytes(&mut request, &[0; 16]);
         session.send(&request).await?;
-        let mut answer = session.receive(session_timeout).await?;
-        let _version = take_i32(&mut answer)?;
-        let granted_ms = take_i32(&mut answer)?;
+        let mut response = session.receive(session_timeout).await?;
+        let _version = take_i32(&mut response)?;
+        let granted_ms = take_i32(&mut response)?;
         // The server may grant a shorter or longer timeout than requested.
         session.timeout = match u64::try_from(granted_ms) {
             Ok(granted_ms @ 1..) => Duration::from_millis(granted_ms),
@@ -95,12 +95,12 @@ impl Session {
     }
 
     /// Sends the same request for several nodes. The result is `None` for each node that does not exist.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &mut self,
-        question: RequestKind,
+        peer_request: RequestKind,
         paths: &[String],
     ) -> Result<Vec<Option<Bytes>>, SessionError> {
-        let mut answers = Vec::with_capacity(paths.len());
+        let mut responses = Vec::with_capacity(paths.len());
         for paths in paths.chunks(PIPELINED_REQUESTS_MAX) {
             let first = self.next_xid;
             // Negative xids are reserved, so wrap around before they overflow.
@@ -109,7 +109,7 @@ impl Session {
             for (xid, path) in (first..).zip(paths) {
                 let mut request = BytesMut::new();
                 request.put_i32(xid);
-                request.put_i32(match question {
+                request.put_i32(match peer_request {
                     RequestKind::Exists => EXISTS,
                     RequestKind::Data => GET_DATA,
                     RequestKind::Children => GET_CHILDREN,
@@ -121,10 +121,10 @@ impl Session {
             self.last_sent = Instant::now();
             self.stream.write_all(&requests).await?;
             for xid in (first..).take(paths.len()) {
-                answers.push(self.answer(xid).await?);
+                responses.push(self.read_response(xid).await?);
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Waits until a watched node changes, and returns the paths of all changed nodes.
@@ -153,11 +153,11 @@ impl Session {
         Ok(self.changed.drain(..).collect())
     }
 
-    async fn answer(&mut self, xid: i32) -> Result<Option<Bytes>, SessionError> {
+    async fn read_response(&mut self, xid: i32) -> Result<Option<Bytes>, SessionError> {
         loop {
             let message = self.receive(self.timeout).await?;
             match self.take(message)? {
-                Some((found, answer)) if found == xid => return answer,
+                Some((found, response)) if found == xid => return response,
                 Some(_) => return Err(SessionError::Malformed),
                 None => {}
             }
@@ -178,12 +178,12 @@ impl Session {
                 Ok(None)
             }
             _ => {
-                let answer = match error {
+                let response = match error {
                     0 => Ok(Some(message)),
                     NO_NODE => Ok(None),
                     other => Err(SessionError::Rejected(other)),
                 };
-                Ok(Some((xid, answer)))
+                Ok(Some((xid, response)))
             }
         }
     }

@@ -57,17 +57,17 @@ impl Server {
         let parent = path.rsplit_once('/').unwrap().0;
         let has_come_or_gone = before.is_some() != data.is_some();
         state.watches.retain(|(client, of_children, watched)| {
-            let is_told = if *of_children {
+            let is_notified = if *of_children {
                 has_come_or_gone && (watched == parent || data.is_none() && watched == path)
             } else {
                 watched == path
             };
-            if is_told {
+            if is_notified {
                 // Clients reread the node regardless of the event type.
                 let event = [&numbers(&[-1, 0, 0, 0, 3, 3])[..], &text(watched)].concat();
                 let _ = client.send(event);
             }
-            !is_told
+            !is_notified
         });
     }
 
@@ -96,28 +96,28 @@ async fn message(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Result
 }
 
 async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> io::Result<()> {
-    let (mut requests, mut answers) = stream.into_split();
+    let (mut requests, mut responses) = stream.into_split();
     let (client, mut queue) = mpsc::unbounded_channel::<Vec<u8>>();
-    let asked = message(&mut requests).await?;
-    let timeout_ms = i32::from_be_bytes(asked[12..16].try_into().unwrap());
+    let requested = message(&mut requests).await?;
+    let timeout_ms = i32::from_be_bytes(requested[12..16].try_into().unwrap());
     let _ = client.send([&numbers(&[0, timeout_ms, 0, 1])[..], &numbers(&[16]), &[0; 17]].concat());
     let answering = async {
-        while let Some(answer) = queue.recv().await {
-            answers.write_i32(answer.len() as i32).await?;
-            answers.write_all(&answer).await?;
+        while let Some(response) = queue.recv().await {
+            responses.write_i32(response.len() as i32).await?;
+            responses.write_all(&response).await?;
         }
         Ok(())
     };
     let reading = async {
         loop {
             let request = message(&mut requests).await?;
-            let _ = client.send(answer(&request, &client, &mut state.lock()));
+            let _ = client.send(respond(&request, &client, &mut state.lock()));
         }
     };
     tokio::select! { ended = answering => ended, ended = reading => ended }
 }
 
-fn answer(request: &[u8], client: &mpsc::UnboundedSender<Vec<u8>>, state: &mut State) -> Vec<u8> {
+fn respond(request: &[u8], client: &mpsc::UnboundedSender<Vec<u8>>, state: &mut State) -> Vec<u8> {
     let number = |at: usize| i32::from_be_bytes(request[at..at + 4].try_into().unwrap());
     let (xid, kind) = (number(0), number(4));
     let head = |error: i32| numbers(&[xid, 0, 0, error]);

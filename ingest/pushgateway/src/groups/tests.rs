@@ -8,7 +8,7 @@ fn group(labels: &[(&str, &str)]) -> Labels {
     labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn push(groups: &Groups, at: i64, labels: &[(&str, &str)], body: &str, replace: bool) -> Answer {
+fn push(groups: &Groups, at: i64, labels: &[(&str, &str)], body: &str, replace: bool) -> PushResult {
     let change = Change::Push { group: group(labels), families: text::parse(body.as_bytes()).unwrap(), replace };
     groups.apply(&Command { at_ns: at * SECOND, change }.encode())
 }
@@ -26,14 +26,14 @@ fn times(groups: &Groups) -> Vec<String> {
 #[test]
 fn put_replaces_a_group_and_post_the_metrics_that_it_names() {
     let groups = Groups::default();
-    assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\ny 1\n", true), Answer::Done);
-    assert_eq!(push(&groups, 2, &[("job", "a")], "y{z=\"1\"} 2\n", false), Answer::Done);
-    assert_eq!(push(&groups, 2, &[("job", "a"), ("instance", "i")], "x 3\n", true), Answer::Done);
+    assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\ny 1\n", true), PushResult::Done);
+    assert_eq!(push(&groups, 2, &[("job", "a")], "y{z=\"1\"} 2\n", false), PushResult::Done);
+    assert_eq!(push(&groups, 2, &[("job", "a"), ("instance", "i")], "x 3\n", true), PushResult::Done);
     assert_eq!(
         shown(&groups),
         ["x{instance=\"\",job=\"a\"} 1", "x{instance=\"i\",job=\"a\"} 3", "y{instance=\"\",job=\"a\",z=\"1\"} 2"]
     );
-    assert_eq!(push(&groups, 3, &[("job", "a")], "", true), Answer::Done);
+    assert_eq!(push(&groups, 3, &[("job", "a")], "", true), PushResult::Done);
     assert_eq!(shown(&groups), ["x{instance=\"i\",job=\"a\"} 3"]);
     groups.apply(&Command { at_ns: 0, change: Change::Delete { group: group(&[("job", "a")]) } }.encode());
     assert_eq!(times(&groups).len(), 2);
@@ -45,7 +45,7 @@ fn put_replaces_a_group_and_post_the_metrics_that_it_names() {
 fn a_push_that_fails_leaves_its_time_and_nothing_else() {
     let groups = Groups::default();
     let refused = |at, labels: &[(&str, &str)], body, problem: &str| {
-        let Answer::Refused(reason) = push(&groups, at, labels, body, true) else { panic!("{body} is taken") };
+        let PushResult::Refused(reason) = push(&groups, at, labels, body, true) else { panic!("{body} is taken") };
         assert!(reason.contains(problem), "{reason}");
     };
     refused(1, &[("job", "a")], "x 1 5\n", "pushed metrics must not have timestamps");
@@ -68,10 +68,10 @@ fn no_metric_has_the_name_of_a_part_of_another() {
     let (part, whole) = ("h_bucket 1\n", "# TYPE h histogram\nh_count 1\n");
     for (first, second) in [(part, whole.to_owned()), (whole, part.to_owned()), (part, [part, whole].concat())] {
         let groups = Groups::default();
-        assert_eq!(push(&groups, 1, &[("job", "a")], first, true), Answer::Done);
-        let Answer::Refused(reason) = push(&groups, 2, &[("job", "b")], &second, true) else { panic!("{second}") };
+        assert_eq!(push(&groups, 1, &[("job", "a")], first, true), PushResult::Done);
+        let PushResult::Refused(reason) = push(&groups, 2, &[("job", "b")], &second, true) else { panic!("{second}") };
         assert!(reason.contains("collides with previously collected") && !reason.contains("occurred"), "{reason}");
-        assert_eq!(push(&groups, 3, &[("job", "a")], &second, true) == Answer::Done, second.lines().count() < 3);
+        assert_eq!(push(&groups, 3, &[("job", "a")], &second, true) == PushResult::Done, second.lines().count() < 3);
     }
 }
 
@@ -81,15 +81,15 @@ fn pushes_beyond_the_size_limits_are_rejected() {
     let body = |size: usize| format!("x{{a=\"{}\"}} 1\n", "a".repeat(size));
     // The parser accepts this size, but the push times of the group do not fit beside it.
     let nearly = body(GROUP_BYTES_MAX - 100);
-    let Answer::Refused(reason) = push(&groups, 1, &[("job", "a")], &nearly, true) else { panic!() };
+    let PushResult::Refused(reason) = push(&groups, 1, &[("job", "a")], &nearly, true) else { panic!() };
     assert!(reason.starts_with("the group would take more than 1048576 bytes"), "{reason}");
     let most = GROUP_BYTES_MAX - 1000;
     let taken = (0..20).map(|i| push(&groups, 1, &[("job", &i.to_string())], &body(most), true));
-    let taken: Vec<_> = taken.map(|answer| answer == Answer::Done).collect();
+    let taken: Vec<_> = taken.map(|result| result == PushResult::Done).collect();
     assert_eq!(taken.iter().filter(|taken| **taken).count(), 16);
     assert_eq!(
         push(&groups, 1, &[("job", "0")], &body(most), true),
-        Answer::Done,
+        PushResult::Done,
         "it takes the place of what was there"
     );
 }
@@ -102,8 +102,8 @@ fn a_copy_goes_on_as_the_original() {
     copy.replace(Groups::decode(&groups.encode()).unwrap());
     assert_eq!(as_text(&copy), as_text(&groups));
     for groups in [&groups, &copy] {
-        assert_ne!(push(groups, 3, &[("job", "c")], "x 1\n", true), Answer::Done);
-        assert_eq!(push(groups, 3, &[("job", "a")], "z 1\n", false), Answer::Done);
+        assert_ne!(push(groups, 3, &[("job", "c")], "x 1\n", true), PushResult::Done);
+        assert_eq!(push(groups, 3, &[("job", "a")], "z 1\n", false), PushResult::Done);
     }
     assert_eq!(copy.encode(), groups.encode());
     assert!(Groups::decode(b"\x0a\x09").is_err());
@@ -117,17 +117,17 @@ fn bodies_are_taken_and_refused_as_by_the_pushgateway() {
         let groups = Groups::default();
         let text = |of: &serde_json::Value| of.as_str().unwrap().to_owned();
         let body: Vec<u8> = text(&case["body"]).chars().map(|c| c as u8).collect();
-        let answer = text::parse(&body).map_err(|error| error.to_string()).and_then(|families| {
+        let result = text::parse(&body).map_err(|error| error.to_string()).and_then(|families| {
             let change = Change::Push { group: group(&[("job", "j")]), families, replace: true };
             match groups.apply(&Command { at_ns: 1, change }.encode()) {
-                Answer::Done => Ok(()),
-                Answer::Refused(reason) => {
+                PushResult::Done => Ok(()),
+                PushResult::Refused(reason) => {
                     Err(format!("pushed metrics are invalid or inconsistent with existing metrics: {reason}"))
                 }
             }
         });
-        let (status, told) = answer.map_or_else(|error| (400, error + "\n"), |()| (200, String::new()));
-        assert_eq!((status, told), (case["status"].as_u64().unwrap(), text(&case["text"])), "{case}");
+        let (status, reported) = result.map_or_else(|error| (400, error + "\n"), |()| (200, String::new()));
+        assert_eq!((status, reported), (case["status"].as_u64().unwrap(), text(&case["text"])), "{case}");
         let series: Vec<_> = case["series"].as_array().unwrap().iter().map(text).collect();
         assert_eq!(shown(&groups), series, "{case}");
     }
@@ -151,12 +151,12 @@ fn a_refusal_shows_the_metric_as_the_pushgateway_does() {
     ] {
         let labels = r#"label:{name:"instance" value:""} label:{name:"job" value:"b"}"#;
         let expected = format!("collected metric \"{name}\" {{ {labels} {value}}} is not a UNTYPED");
-        assert_eq!(push(&groups, 2, &[("job", "b")], body, true), Answer::Refused(expected));
+        assert_eq!(push(&groups, 2, &[("job", "b")], body, true), PushResult::Refused(expected));
     }
 }
 
 /// Pushes a family after `change` has modified it in a way that only protobuf can express.
-fn push_changed(groups: &Groups, job: &str, body: &str, change: impl Fn(&mut MetricFamily)) -> Answer {
+fn push_changed(groups: &Groups, job: &str, body: &str, change: impl Fn(&mut MetricFamily)) -> PushResult {
     let mut family = text::parse(body.as_bytes()).unwrap().into_values().next().unwrap();
     change(&mut family);
     let families = BTreeMap::from([(family.name().to_owned(), family)]);
@@ -187,7 +187,7 @@ fn the_api_shows_the_buckets_of_a_native_histogram() {
 #[test]
 fn a_failed_push_changes_only_the_failure_time() {
     let groups = Groups::default();
-    assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\n", true), Answer::Done);
+    assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\n", true), PushResult::Done);
     groups.apply(&Command { at_ns: 2 * SECOND, change: Change::failure(group(&[("job", "a")])) }.encode());
     assert_eq!(shown(&groups), ["x{instance=\"\",job=\"a\"} 1"]);
     let labels = "{instance=\"\",job=\"a\"}";
@@ -200,10 +200,10 @@ fn a_failed_push_changes_only_the_failure_time() {
 #[test]
 fn a_family_without_metrics_gives_its_type_to_no_other() {
     let groups = Groups::default();
-    assert_eq!(push(&groups, 1, &[("job", "b")], "# TYPE x counter\nx 7\n", true), Answer::Done);
+    assert_eq!(push(&groups, 1, &[("job", "b")], "# TYPE x counter\nx 7\n", true), PushResult::Done);
     let empty = MetricFamily { metric: Vec::new(), ..MetricFamily::gauge("x", "", 0.0) };
     let change = Change::Push { group: group(&[("job", "a")]), families: [("x".into(), empty)].into(), replace: true };
-    assert_eq!(groups.apply(&Command { at_ns: 0, change }.encode()), Answer::Done);
+    assert_eq!(groups.apply(&Command { at_ns: 0, change }.encode()), PushResult::Done);
     assert_eq!(shown(&groups), ["x{instance=\"\",job=\"b\"} 7"]);
 }
 
@@ -215,7 +215,7 @@ fn failed_pushes_do_not_grow_the_groups_beyond_their_limit() {
     };
     let groups = Groups::default();
     for job in 0..25 {
-        assert!(matches!(groups.apply(&failure(job).encode_bounded()), Answer::Refused(_)));
+        assert!(matches!(groups.apply(&failure(job).encode_bounded()), PushResult::Refused(_)));
     }
     assert_eq!(groups.size().0, 20);
     assert!(groups.size().1 <= GROUPS_BYTES_MAX);

@@ -6,8 +6,8 @@ const GATHERED: HistogramConversion =
     HistogramConversion { native: false, classic_as_native: true, always_classic: false };
 
 fn gathered(body: &str, forms: HistogramConversion) -> Vec<String> {
-    let told = entries_with(body.as_bytes(), Format::OpenMetrics, forms).into_iter();
-    told.filter(|line| !line.starts_with("TYPE")).collect()
+    let parsed = entries_with(body.as_bytes(), Format::OpenMetrics, forms).into_iter();
+    parsed.filter(|line| !line.starts_with("TYPE")).collect()
 }
 
 const TWO: &str = "# TYPE h histogram\n\
@@ -22,9 +22,9 @@ const TWO: &str = "# TYPE h histogram\n\
 
 #[test]
 fn series_of_one_histogram_become_one() {
-    let told: Vec<_> = gathered(TWO, GATHERED).into_iter().filter(|line| line != "PART").collect();
+    let parsed: Vec<_> = gathered(TWO, GATHERED).into_iter().filter(|line| line != "PART").collect();
     assert_eq!(
-        told,
+        parsed,
         [
             r##"{__name__="h", a="x"} Unknown {count:6, sum:12.5, [-Inf,1]:2, (1,2.5]:3, (2.5,+Inf]:1} # {id="e"} 0.5"##,
             r#"{__name__="h", a="y"} Unknown {count:3, sum:1, [-Inf,+Inf]:3}"#,

@@ -95,12 +95,12 @@ fn a_native_histogram_comes_in_the_form_that_is_wanted() {
 #[test]
 fn a_classic_histogram_can_be_converted_to_a_native_one() {
     let lines = "# TYPE h histogram\nh {count:3,sum:6,bucket:[1:2,+Inf:3]} 5\n# TYPE h gaugehistogram\nh {gcount:3,gsum:6,bucket:[1:2,+Inf:3]}";
-    let told = read(CUSTOM, lines);
+    let parsed = read(CUSTOM, lines);
     let classic =
         "# TYPE h histogram\nh_bucket{le=\"1\"} 2 5\nh_bucket{le=\"+Inf\"} 3 5\nh_count 3 5\nh_sum 6 5\n# EOF\n";
     let gathered = entries_with(classic.as_bytes(), Format::OpenMetrics, CUSTOM);
-    assert_eq!(Some(&told[1]), gathered.last());
-    assert_eq!(told[3], told[1].replace("Unknown", "Gauge").replace(" @5000", ""));
+    assert_eq!(Some(&parsed[1]), gathered.last());
+    assert_eq!(parsed[3], parsed[1].replace("Unknown", "Gauge").replace(" @5000", ""));
 }
 
 /// A bucket gets the exemplars above the previous bucket's bound.

@@ -394,8 +394,8 @@ fn bad_families_are_refused_by_name() {
 fn a_unit_need_not_end_the_name() {
     for (name, kind, unit) in [("m", 1, "s"), ("m_total", 0, "s"), ("m_s", 1, "s")] {
         let family = MetricFamily { unit: unit.into(), ..family(name, kind, vec![gauge(1.0, vec![])]) };
-        let told = entries(&body(&[family]), Format::Protobuf);
-        assert!(told.iter().any(|entry| entry.ends_with(unit)), "{told:?}");
+        let parsed = entries(&body(&[family]), Format::Protobuf);
+        assert!(parsed.iter().any(|entry| entry.ends_with(unit)), "{parsed:?}");
     }
 }
 

@@ -150,15 +150,15 @@ async fn exemplars_and_metadata_name_symbols() {
     let series = Series2 { exemplars: vec![exemplar], metadata, ..named(&[1, 2], vec![sample(10, 1.0, 0)]) };
     assert_eq!(bench.send2(vec![series]).await.unwrap().exemplars, 1);
     assert_eq!(bench.store.0.lock().exemplars, [r#"{__name__="a_seconds_total"} {x="1"} 0.5 @9"#]);
-    let told = bench.receiver.metadata().get(&TenantId::new("t").unwrap(), "a_seconds_total").unwrap();
-    assert_eq!((told.metric_type, &*told.help, &*told.unit), (MetricType::Counter, "some help", "seconds"));
+    let reported = bench.receiver.metadata().get(&TenantId::new("t").unwrap(), "a_seconds_total").unwrap();
+    assert_eq!((reported.metric_type, &*reported.help, &*reported.unit), (MetricType::Counter, "some help", "seconds"));
 }
 
 #[tokio::test]
 async fn a_series_that_cannot_be_read_is_refused_in_prometheus_words_and_the_others_are_stored() {
     let bench = Bench::new();
     let one = |labels: &[u32]| named(labels, vec![sample(10, 1.0, 0)]);
-    let told = |help_ref, unit_ref| Some(Metadata2 { help_ref, unit_ref, ..Metadata2::default() });
+    let reported = |help_ref, unit_ref| Some(Metadata2 { help_ref, unit_ref, ..Metadata2::default() });
     let cases = [
         (
             one(&[1, 99]),
@@ -167,12 +167,12 @@ async fn a_series_that_cannot_be_read_is_refused_in_prometheus_words_and_the_oth
         ),
         (one(&[1, 2, 3]), 1, "parsing labels for series [1 2 3]: invalid labelRefs length 3"),
         (
-            Series2 { metadata: told(0, 99), ..one(&[1, 2]) },
+            Series2 { metadata: reported(0, 99), ..one(&[1, 2]) },
             1,
             "parsing metadata for series [1 2]: unitRef 99 outside of symbols table (size 9)",
         ),
         (
-            Series2 { metadata: told(9, 0), ..one(&[1, 2]) },
+            Series2 { metadata: reported(9, 0), ..one(&[1, 2]) },
             1,
             "parsing metadata for series [1 2]: helpRef 9 outside of symbols table (size 9)",
         ),

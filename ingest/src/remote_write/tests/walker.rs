@@ -117,8 +117,8 @@ prop_compose! {
     }
 }
 
-fn has_unread_parts(said: &DecodedEvent) -> bool {
-    matches!(said, DecodedEvent::Series { exemplars, histograms, .. } if *histograms > 0 || !exemplars.is_empty())
+fn has_unread_parts(decoded: &DecodedEvent) -> bool {
+    matches!(decoded, DecodedEvent::Series { exemplars, histograms, .. } if *histograms > 0 || !exemplars.is_empty())
 }
 
 proptest! {
@@ -142,11 +142,11 @@ proptest! {
                 body[at] = byte;
             }
         }
-        if let Ok(said) = walk(&body) {
+        if let Ok(decoded) = walk(&body) {
             match WriteRequest::decode(&body[..]) {
-                Ok(request) => prop_assert_eq!(said, expected(&request)),
+                Ok(request) => prop_assert_eq!(decoded, expected(&request)),
                 // The contents of histograms and exemplar labels are not read here.
-                Err(_) => prop_assert!(said.iter().any(has_unread_parts)),
+                Err(_) => prop_assert!(decoded.iter().any(has_unread_parts)),
             }
         }
     }
@@ -161,7 +161,7 @@ fn a_cut_request_is_refused_or_shorter_at_every_byte() {
     let whole = request.encode_to_vec();
     for end in 0..whole.len() {
         match walk(&whole[..end]) {
-            Ok(said) => assert!(end == 0 || end == whole.len() / 2, "{end}: {said:?}"),
+            Ok(decoded) => assert!(end == 0 || end == whole.len() / 2, "{end}: {decoded:?}"),
             Err(error) => assert!(error.to_string().starts_with("protobuf: ")),
         }
     }
@@ -172,8 +172,8 @@ fn damage_behind_a_label_that_is_refused_is_damage() {
     let label = |bytes: &[u8]| [&[0x0a, bytes.len() as u8], bytes].concat();
     let (refused, damaged) = (label(&[0x0a, 1, b'a', 0x12, 1, 0xff]), label(&[0x0a, 1, b'b', 0x12, 9, b'c']));
     let request = |labels: &[u8]| [&[0x0a, labels.len() as u8], labels].concat();
-    let said = walk(&request(&refused)).unwrap();
-    assert!(matches!(said[..], [DecodedEvent::Series { labels: None, .. }]), "{said:?}");
+    let decoded = walk(&request(&refused)).unwrap();
+    assert!(matches!(decoded[..], [DecodedEvent::Series { labels: None, .. }]), "{decoded:?}");
     assert!(walk(&request(&[refused, damaged].concat())).is_err());
 }
 

@@ -68,7 +68,7 @@ fn a_job_that_only_one_node_has_is_shown() {
     assert_eq!(merged.keys().collect::<Vec<_>>(), ["j", "k"]);
 }
 
-fn said(url: &str, scraped_at: Option<TimestampMs>, names: &str) -> TargetMetadata {
+fn target_metadata(url: &str, scraped_at: Option<TimestampMs>, names: &str) -> TargetMetadata {
     let metadata = Metadata { metric_type: MetricType::Counter, help: "Help.".into(), unit: String::new() };
     let families = names.chars().map(|name| Family { name: name.into(), metadata: metadata.clone() }).collect();
     TargetMetadata { pool: "j".into(), labels: labels("job=j"), url: url.into(), scraped_at, families }
@@ -76,16 +76,21 @@ fn said(url: &str, scraped_at: Option<TimestampMs>, names: &str) -> TargetMetada
 
 #[test]
 fn metadata_is_that_of_the_newest_scrape_up_to_the_limit() {
-    let nodes = || [vec![said("a", Some(2), "pq"), said("b", Some(2), "r")], vec![said("a", Some(1), "x")]];
-    assert_eq!(merge_metadata(nodes(), 9), [said("a", Some(2), "pq"), said("b", Some(2), "r")]);
-    assert_eq!(merge_metadata(nodes(), 2), [said("a", Some(2), "pq")]);
-    assert_eq!(merge_metadata(nodes(), 1), [said("a", Some(2), "p")]);
+    let nodes = || {
+        [
+            vec![target_metadata("a", Some(2), "pq"), target_metadata("b", Some(2), "r")],
+            vec![target_metadata("a", Some(1), "x")],
+        ]
+    };
+    assert_eq!(merge_metadata(nodes(), 9), [target_metadata("a", Some(2), "pq"), target_metadata("b", Some(2), "r")]);
+    assert_eq!(merge_metadata(nodes(), 2), [target_metadata("a", Some(2), "pq")]);
+    assert_eq!(merge_metadata(nodes(), 1), [target_metadata("a", Some(2), "p")]);
     assert_eq!(merge_metadata(nodes(), 0), []);
 }
 
 #[test]
 fn the_wire_form_is_plain_json_and_invalid_values_are_rejected() {
-    let metadata = said("a", Some(7), "p");
+    let metadata = target_metadata("a", Some(7), "p");
     let json = serde_json::to_string(&metadata).unwrap();
     let family = r#"{"name":"p","metadata":{"type":"counter","help":"Help.","unit":""}}"#;
     assert_eq!(

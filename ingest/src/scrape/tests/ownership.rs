@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::Instant;
 
 use super::log::Log;
-use super::virtual_time::{INTERVAL_MS, VirtualClock, addresses, unasked, up_of};
+use super::virtual_time::{INTERVAL_MS, VirtualClock, addresses, job_without_requests, up_of};
 use super::*;
 
 /// An `Ownership` that the test controls.
@@ -13,12 +13,12 @@ use super::*;
 struct Share {
     owns: Mutex<fn(&LabelSet) -> bool>,
     changes: watch::Sender<u64>,
-    asked: AtomicUsize,
+    lookups: AtomicUsize,
 }
 
 impl Ownership for Share {
     fn owns(&self, _: &TenantId, labels: &LabelSet) -> bool {
-        self.asked.fetch_add(1, Ordering::SeqCst);
+        self.lookups.fetch_add(1, Ordering::SeqCst);
         (*self.owns.lock())(labels)
     }
 
@@ -49,7 +49,7 @@ impl Node {
     /// the next configuration.
     async fn start(sink: &Arc<Recorder>, clock: &Arc<dyn Clock>, targets: usize, owns: fn(&LabelSet) -> bool) -> Self {
         let share =
-            Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, asked: AtomicUsize::new(0) });
+            Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, lookups: AtomicUsize::new(0) });
         let sync_pause = Duration::from_secs(3600);
         let (sink, clock, ownership) = (sink.clone(), clock.clone(), share.clone());
         let setting = Setting { sink, clock, ownership, sync_pause, ..Setting::default() };
@@ -60,7 +60,7 @@ impl Node {
 
     async fn find(&self, targets: usize) {
         self.world.targets.send_replace(addresses(targets));
-        self.world.apply(&[unasked("j", "")]).await;
+        self.world.apply(&[job_without_requests("j", "")]).await;
     }
 
     /// Changes the ownership and waits until the node scrapes `scraped` targets, which must take no virtual time.
@@ -174,7 +174,7 @@ async fn a_target_whose_address_and_owner_change_at_once_ends_no_series() {
     let node = Node::start(&sink, &clock, 2, all).await;
     sink.wait_for_scrapes(0, 1).await;
     *node.share.owns.lock() = none;
-    node.world.apply(&[unasked("j", "metrics_path: /other")]).await;
+    node.world.apply(&[job_without_requests("j", "metrics_path: /other")]).await;
     tokio::time::sleep(Duration::from_millis(10 * INTERVAL_MS as u64)).await;
     assert!(!sink.has_markers());
     assert_eq!(node.world.manager.status().pools()["j"].elsewhere, 2);
@@ -257,16 +257,16 @@ async fn an_ownership_change_checks_each_target_once_and_touches_only_moved_ones
     let before = status.pools();
 
     // This ownership change does not affect this node.
-    node.share.asked.store(0, Ordering::SeqCst);
+    node.share.lookups.store(0, Ordering::SeqCst);
     node.deal(tenth, TARGETS / 10).await;
-    while node.share.asked.load(Ordering::SeqCst) < TARGETS {
+    while node.share.lookups.load(Ordering::SeqCst) < TARGETS {
         tokio::task::yield_now().await;
     }
     assert!(Arc::ptr_eq(&before, &status.pools()));
-    assert_eq!(node.share.asked.load(Ordering::SeqCst), TARGETS);
+    assert_eq!(node.share.lookups.load(Ordering::SeqCst), TARGETS);
 
     node.deal(the_first, 1).await;
-    assert!(node.share.asked.load(Ordering::SeqCst) <= 3 * TARGETS);
+    assert!(node.share.lookups.load(Ordering::SeqCst) <= 3 * TARGETS);
     assert_eq!(node.handed_over(), (TARGETS / 10) as f64);
     node.deal(all, TARGETS).await;
     assert_eq!(status.pools()["j"].elsewhere, 0);
@@ -285,8 +285,8 @@ async fn samples_that_the_other_owner_stored_first_are_no_mistake_of_the_target(
     while world.metric("pharos_target_scrapes_sample_other_owner_total") == 0.0 {
         tokio::task::yield_now().await;
     }
-    let told = log.line("another node scraped the target").unwrap();
-    assert!(told.ends_with("num_dropped=1"), "{told}");
+    let reported = log.line("another node scraped the target").unwrap();
+    assert!(reported.ends_with("num_dropped=1"), "{reported}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,7 +298,7 @@ async fn targets_that_no_other_node_knows_are_scraped_by_who_found_them() {
     };
     let found = vec![group("own:1", true), group("common:1", false)];
     node.world.targets.send_replace(Arc::new(BTreeMap::from([("j".to_owned(), found)])));
-    node.world.apply(&[unasked("j", "")]).await;
+    node.world.apply(&[job_without_requests("j", "")]).await;
     node.world.wait_for_status(|pools| pools["j"].active.len() == 1 && pools["j"].elsewhere == 1).await;
     assert_eq!(node.world.target().target.labels.get("instance"), Some("own:1"));
     node.deal(all, 2).await;

@@ -48,9 +48,9 @@ async fn a_scrape_request_matches_that_of_prometheus() {
         World::scraping(&server, "metrics_path: /x, params: {m: ['a b', c]}, scrape_timeout: 15ms, bearer_token: t")
             .await;
     world.sink.wait_for("scraped", |sink| sink.count(UP) >= 1).await;
-    let asked = server.requests().remove(0);
-    let header = |name: &str| asked.headers[name].to_str().unwrap();
-    assert_eq!(asked.uri, "/x?m=a+b&m=c");
+    let request = server.requests().remove(0);
+    let header = |name: &str| request.headers[name].to_str().unwrap();
+    assert_eq!(request.uri, "/x?m=a+b&m=c");
     assert_eq!(header("user-agent"), "Pharos/test");
     assert_eq!(header("accept-encoding"), "gzip");
     assert_eq!(header("x-prometheus-scrape-timeout-seconds"), "0.015");

@@ -37,18 +37,18 @@ async fn a_snapshot_has_only_the_requested_data() {
     let without_dropped = &choose(None, true, false)["k"];
     assert_eq!((without_dropped.dropped.len(), without_dropped.dropped_count), (0, 0));
 
-    let said = |name: &str, metric_type, help: &str| {
+    let described = |name: &str, metric_type, help: &str| {
         let metadata = Metadata { metric_type, help: help.into(), unit: String::new() };
         Family { name: name.into(), metadata }
     };
-    let (a, b) = (said("a", MetricType::Counter, "Help."), said("b", MetricType::Gauge, ""));
-    let told = |family, families_max| {
-        let told = metadata_of(&pools, |labels| labels.get("job") == Some("j"), family, families_max);
-        told.into_iter().flat_map(|target| target.families).collect::<Vec<_>>()
+    let (a, b) = (described("a", MetricType::Counter, "Help."), described("b", MetricType::Gauge, ""));
+    let reported = |family, families_max| {
+        let reported = metadata_of(&pools, |labels| labels.get("job") == Some("j"), family, families_max);
+        reported.into_iter().flat_map(|target| target.families).collect::<Vec<_>>()
     };
-    assert_eq!(told(None, 10), [a.clone(), b.clone()]);
-    assert_eq!((told(None, 1), told(Some("b"), 10)), (vec![a.clone()], vec![b.clone()]));
-    assert_eq!((told(Some("c"), 10), told(None, 0)), (vec![], vec![]));
+    assert_eq!(reported(None, 10), [a.clone(), b.clone()]);
+    assert_eq!((reported(None, 1), reported(Some("b"), 10)), (vec![a.clone()], vec![b.clone()]));
+    assert_eq!((reported(Some("c"), 10), reported(None, 0)), (vec![], vec![]));
     assert!(metadata_of(&pools, |_| false, None, 10).is_empty());
     assert_eq!(families(&pools, None), [a.clone(), b].into());
     assert_eq!(families(&pools, Some("a")), [a].into());

@@ -29,11 +29,11 @@ impl Clock for VirtualClock {
     }
 }
 
-/// The scrape interval of [`unasked`] jobs.
+/// The scrape interval of [`job_without_requests`] jobs.
 pub(super) const INTERVAL_MS: i64 = 1000;
 
 /// Builds a job whose scrapes fail without a request, provided that it has more than one target.
-pub(super) fn unasked(name: &str, keys: &str) -> Arc<ScrapeConfig> {
+pub(super) fn job_without_requests(name: &str, keys: &str) -> Arc<ScrapeConfig> {
     job(name, &format!("scrape_interval: 1s, target_limit: 1, {keys}"))
 }
 
@@ -67,7 +67,7 @@ async fn a_reload_that_changes_nothing_about_a_target_keeps_its_phase() {
     let world = World::within(Setting { clock: VirtualClock::start(), ..Setting::default() });
     world.targets.send_replace(addresses(2));
     for keys in ["", "sample_limit: 10", "sample_limit: 20, bearer_token: t", "params: {x: [y]}"] {
-        world.apply(&[unasked("j", keys), job("other", "")]).await;
+        world.apply(&[job_without_requests("j", keys), job("other", "")]).await;
         world.sink.wait_for_scrapes(0, 2).await;
         // Move off the phase, to detect a loop that restarts its schedule from here.
         tokio::time::sleep(Duration::from_millis(321)).await;
@@ -81,7 +81,7 @@ async fn a_reload_that_changes_nothing_about_a_target_keeps_its_phase() {
 async fn a_target_that_goes_and_comes_back_at_once_is_scraped_once_in_its_time() {
     let world = World::within(Setting { clock: VirtualClock::start(), ..Setting::default() });
     world.targets.send_replace(addresses(2));
-    world.apply(&[unasked("j", "")]).await;
+    world.apply(&[job_without_requests("j", "")]).await;
     for _ in 0..3 {
         world.sink.wait_for_scrapes(0, 1).await;
         for count in [0, 2] {

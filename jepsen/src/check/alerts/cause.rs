@@ -19,7 +19,7 @@ const CONTACT_NS: u64 = 15_000_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     /// The receiver closed the connection or never responded.
-    NoAnswer,
+    NoResponse,
     /// The sender died before the other nodes learned what it had sent.
     SenderDied,
     /// The sender stalled and later resumed, and the other nodes did not hear from it in between.
@@ -68,11 +68,11 @@ pub(super) fn troubles(events: &[Event]) -> Vec<FaultSpan<'_>> {
 
 impl Cause {
     pub(super) const ALL: [Self; 5] =
-        [Self::NoAnswer, Self::SenderDied, Self::SenderStoodStill, Self::Split, Self::NoContact];
+        [Self::NoResponse, Self::SenderDied, Self::SenderStoodStill, Self::Split, Self::NoContact];
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::NoAnswer => "twice, as there was no answer",
+            Self::NoResponse => "twice, as there was no answer",
             Self::SenderDied => "twice, as the sender died",
             Self::SenderStoodStill => "twice, as the sender stood still",
             Self::Split => "twice, as nodes were split",
@@ -115,7 +115,7 @@ impl Cause {
     /// Returns the cause for which `event` repeats the notification `before`, if there is one.
     pub(super) fn find(before: &Event, event: &Event, troubles: &[FaultSpan<'_>]) -> Option<Self> {
         if before.kind == Kind::Info {
-            return Some(Self::NoAnswer);
+            return Some(Self::NoResponse);
         }
         let trouble = troubles.iter().find(|trouble| trouble.explains(before, event));
         trouble.map(|trouble| trouble.cause)

@@ -18,7 +18,7 @@ pub(super) struct Call {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum SearchResult {
     Linearizable,
     /// No linearization exists. `stuck` is the call whose return blocked the deepest attempt.
     Impossible {
@@ -39,7 +39,7 @@ pub(super) fn step(state: State, call: RegisterCall) -> Option<State> {
     }
 }
 
-pub(super) fn search(calls: &[Call], memo_max: usize) -> Answer {
+pub(super) fn search(calls: &[Call], memo_max: usize) -> SearchResult {
     let mut list = List::new(calls);
     let mut done = Bits::new(calls.len());
     let mut memo: HashSet<(Bits, State)> = HashSet::new();
@@ -53,7 +53,7 @@ pub(super) fn search(calls: &[Call], memo_max: usize) -> Answer {
             ListEvent::Call(id) => {
                 let next = step(state, calls[id].call).filter(|&next| memo.insert((done.with(id), next)));
                 if memo.len() > memo_max {
-                    return Answer::GivenUp;
+                    return SearchResult::GivenUp;
                 }
                 if let Some(next) = next {
                     taken.push((id, std::mem::replace(&mut state, next)));
@@ -66,7 +66,7 @@ pub(super) fn search(calls: &[Call], memo_max: usize) -> Answer {
             }
             ListEvent::Return(id) => {
                 furthest = furthest.max((taken.len() + 1, id));
-                let Some((undone, before)) = taken.pop() else { return Answer::Impossible { stuck: furthest.1 } };
+                let Some((undone, before)) = taken.pop() else { return SearchResult::Impossible { stuck: furthest.1 } };
                 state = before;
                 done.flip(undone);
                 list.unlift(undone);
@@ -74,7 +74,7 @@ pub(super) fn search(calls: &[Call], memo_max: usize) -> Answer {
             }
         }
     }
-    Answer::Linearizable
+    SearchResult::Linearizable
 }
 
 #[derive(Clone, Copy, Debug)]

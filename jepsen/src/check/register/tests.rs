@@ -6,7 +6,7 @@ use todc_utils::linearizability::history::{Action as TheirAction, History};
 use todc_utils::specifications::Specification;
 
 use super::super::testing::Script;
-use super::search::{Answer, Call, search, step};
+use super::search::{Call, SearchResult, search, step};
 use super::*;
 use crate::check::Outcome;
 use crate::history::Kind;
@@ -90,8 +90,8 @@ fn the_search_gives_up_at_its_bound() {
     let writes = (0..12).map(|value| (RegisterCall::Write(value), Some(100)));
     let calls = writes.chain([(saw(99), Some(100))]);
     let calls: Vec<Call> = calls.map(|(call, returned_ns)| Call { call, called_ns: 1, returned_ns }).collect();
-    assert_eq!(search(&calls, 50), Answer::GivenUp);
-    assert!(matches!(search(&calls, 1_000_000), Answer::Impossible { .. }));
+    assert_eq!(search(&calls, 50), SearchResult::GivenUp);
+    assert!(matches!(search(&calls, 1_000_000), SearchResult::Impossible { .. }));
 }
 
 /// Tries every order in which each call precedes those that began after its return.
@@ -143,7 +143,7 @@ fn agrees_with_trying_every_order() {
     for round in 0..4000 {
         let count = rng.usize(1..9);
         let calls = random_calls(&mut rng, count, true);
-        let ours = search(&calls, 1_000_000) == Answer::Linearizable;
+        let ours = search(&calls, 1_000_000) == SearchResult::Linearizable;
         assert_eq!(ours, any_order(&calls, 0, None), "round {round}: {calls:?}");
         found[usize::from(ours)] += 1;
     }
@@ -189,7 +189,7 @@ fn agrees_with_a_published_checker_on_longer_histories() {
     for round in 0..600 {
         let count = rng.usize(10..30);
         let calls = random_calls(&mut rng, count, false);
-        let ours = search(&calls, 1_000_000) == Answer::Linearizable;
+        let ours = search(&calls, 1_000_000) == SearchResult::Linearizable;
         assert_eq!(ours, their_verdict(&calls), "round {round}: {calls:?}");
         found[usize::from(ours)] += 1;
     }

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 
 use pharos_append::{FreshSample, SampleBatch, Sink};
-use pharos_cluster::agreed_clock::{AgreedClock, Answers, ClockMetrics, OtherClock};
+use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics, ClockResponses, OtherClock};
 use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNode};
@@ -148,7 +148,7 @@ impl Cluster {
                 OtherClock { start_ms: now_ms - started_ms, settled_start_ms: settled_ms.map(|ms| ms - started_ms) }
             };
             let clocks: Vec<OtherClock> = others.map(shown).collect();
-            clock.observe(&Answers { asked: clocks.len(), own_votes: true, clocks });
+            clock.observe(&ClockResponses { polled: clocks.len(), own_votes: true, clocks });
         }
     }
 

@@ -161,13 +161,13 @@ async fn drop_in(
     deletion: TenantDeletion,
 ) -> Result<(), StepError> {
     let request = &DropRequest { partition: id.0, tenant: tenant.to_string(), deletion };
-    let ask = |leader: NodeId| async move {
+    let call = |leader: NodeId| async move {
         if leader == local.cluster.node_id() {
             return respond(local, request).await;
         }
         client::call(&**local.locator.peers(), leader, request, RESPONSE_TIMEOUT).await.ok().flatten()
     };
-    let response = local.cluster.call_leader(id, LEADER_MAX, ask).await;
+    let response = local.cluster.call_leader(id, LEADER_MAX, call).await;
     response.unwrap_or_else(|| Err("it has no leader".to_owned())).map_err(|reason| StepError::Partition(id, reason))
 }
 

@@ -59,7 +59,7 @@ pub async fn upload<R: PeerRequest<Kind = Upload>>(
 ) -> Result<R::Response, CallError> {
     let response = peers.upload(node, R::METHOD.number(), request.to_bytes(), to_stream(body)).await?;
     // The node has handled the upload, so this is not a rejection.
-    Message::from_bytes(response).map_err(|error| CallError::NoAnswer { node, reason: error.to_string() })
+    Message::from_bytes(response).map_err(|error| CallError::NoResponse { node, reason: error.to_string() })
 }
 
 /// Returns the pieces of a response as they arrive.

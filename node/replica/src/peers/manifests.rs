@@ -46,8 +46,8 @@ impl ManifestPeers for PartitionLocator {
             return None;
         }
         let request = ManifestRequest { partition: partition.0, tenant: tenant.to_string(), pointer: pointer.clone() };
-        let ask = |node| Box::pin(download_up_to(&**self.peers(), node, &request, MANIFEST_BYTES_MAX));
-        let (Raw(bytes), _) = timeout(FETCH_TIMEOUT, select_ok(nodes.into_iter().map(ask))).await.ok()?.ok()?;
+        let call = |node| Box::pin(download_up_to(&**self.peers(), node, &request, MANIFEST_BYTES_MAX));
+        let (Raw(bytes), _) = timeout(FETCH_TIMEOUT, select_ok(nodes.into_iter().map(call))).await.ok()?.ok()?;
         Some(bytes)
     }
 }

@@ -45,8 +45,8 @@ fn commands_go_where_their_first_byte_says() {
     let (machine, _) = open(dir.path());
     let commands = [evaluated(None, 10), seal_floor(&TenantId::default(), 5), evaluated(None, 20)];
     assert!(machine.applies_at_once(&commands[1..2]) && !machine.applies_at_once(&commands));
-    let answers = machine.apply(&commands);
-    let verdicts: Vec<_> = answers.iter().map(|answer| ApplyResult::decode(answer)).collect();
+    let responses = machine.apply(&commands);
+    let verdicts: Vec<_> = responses.iter().map(|response| ApplyResult::decode(response)).collect();
     assert_eq!(verdicts, [Some(ApplyResult::Applied), None, Some(ApplyResult::Rejected)]);
     assert_eq!(newest(&machine), Some(RecordId { slot: 10, number: 10 }));
 }

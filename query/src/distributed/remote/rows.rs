@@ -152,8 +152,8 @@ mod tests {
             assert_eq!(came(pieces.clone()).unwrap(), sent);
             let whole = pieces.into_iter().map(Result::unwrap).collect::<Vec<_>>().concat();
             for cut in [1, 5, 4096, whole.len()].into_iter().filter(|cut| whole.len() / cut < 100_000) {
-                let anew = whole.chunks(cut.max(1)).map(|part| Ok(Bytes::copy_from_slice(part))).collect();
-                assert_eq!(came(anew).unwrap(), sent, "pieces of {cut}");
+                let rebuilt = whole.chunks(cut.max(1)).map(|part| Ok(Bytes::copy_from_slice(part))).collect();
+                assert_eq!(came(rebuilt).unwrap(), sent, "pieces of {cut}");
             }
         }
     }

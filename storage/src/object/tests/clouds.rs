@@ -20,19 +20,19 @@ async fn service(condition: (&'static str, &'static str), exists: u16) -> TestSe
         let mut object = object.lock();
         let is_conditional = request.headers.get(condition.0).is_some_and(|value| value == condition.1);
         match (&request.method, object.clone()) {
-            (&Method::PUT, Some(_)) if is_conditional => answer(exists, Bytes::new()),
+            (&Method::PUT, Some(_)) if is_conditional => build_response(exists, Bytes::new()),
             (&Method::PUT, _) => {
                 *object = Some(body.clone());
-                answer(200, Bytes::new())
+                build_response(200, Bytes::new())
             }
-            (_, Some(bytes)) => answer(200, bytes),
-            (_, None) => answer(404, Bytes::new()),
+            (_, Some(bytes)) => build_response(200, bytes),
+            (_, None) => build_response(404, Bytes::new()),
         }
     })
     .await
 }
 
-pub(super) fn answer(status: u16, bytes: Bytes) -> Response<Body> {
+pub(super) fn build_response(status: u16, bytes: Bytes) -> Response<Body> {
     let length = bytes.len();
     let mut response = respond(status, "application/octet-stream", bytes);
     let headers = response.headers_mut();
@@ -77,7 +77,7 @@ async fn azure_requests_are_signed_with_the_account_key() {
 
 #[tokio::test]
 async fn a_bucket_that_is_not_there_is_named_as_the_reason() {
-    let server = TestServer::start(|_| answer(404, Bytes::new())).await;
+    let server = TestServer::start(|_| build_response(404, Bytes::new())).await;
     let endpoint = format!("http://{}/team", server.address);
     let environment =
         [("AZURE_STORAGE_ACCOUNT", "team"), ("AZURE_STORAGE_KEY", "a2V5"), ("AZURE_STORAGE_ENDPOINT", &endpoint)];

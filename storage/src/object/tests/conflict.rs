@@ -37,8 +37,9 @@ async fn serve(listener: TcpListener, conflicts: usize) -> Vec<u8> {
                 true => "200 OK",
                 false => "404 Not Found",
             };
-            let answer = format!("HTTP/1.1 {status}\r\nETag: \"1\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-            stream.get_mut().write_all(answer.as_bytes()).await.unwrap();
+            let response =
+                format!("HTTP/1.1 {status}\r\nETag: \"1\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            stream.get_mut().write_all(response.as_bytes()).await.unwrap();
             if is_write && refused == conflicts {
                 return body;
             }

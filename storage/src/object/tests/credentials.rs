@@ -4,7 +4,7 @@ use pharos_test_server::TestServer;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::clouds::answer;
+use super::clouds::build_response;
 use super::*;
 
 const FAR_FUTURE: &str = "2200-01-01T00:00:00Z";
@@ -38,7 +38,7 @@ impl Cloud {
                 "/impersonate" if authorization == "Bearer federated" => json!({"accessToken": "account"}).to_string(),
                 _ => String::new(),
             };
-            answer(200, text.into())
+            build_response(200, text.into())
         });
         Self { server: server.await, folder: tempfile::tempdir().unwrap() }
     }

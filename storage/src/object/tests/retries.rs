@@ -6,7 +6,7 @@ use pharos_test_server::TestServer;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-use super::clouds::answer;
+use super::clouds::build_response;
 use super::conflict::request;
 use super::*;
 
@@ -14,7 +14,7 @@ use super::*;
 async fn service(is_down: &Arc<AtomicBool>) -> (TestServer, Bucket) {
     let is_down = Arc::clone(is_down);
     let status = move || if is_down.load(Ordering::SeqCst) { 503 } else { 200 };
-    let server = TestServer::start(move |_| answer(status(), Bytes::from_static(b"text"))).await;
+    let server = TestServer::start(move |_| build_response(status(), Bytes::from_static(b"text"))).await;
     let bucket = open_s3(server.url("/").as_str(), &[]).unwrap();
     (server, bucket)
 }
@@ -115,7 +115,7 @@ async fn a_deletion_that_is_throttled_inside_a_successful_response_is_retried() 
             0 => "<Error><Key>a</Key><Code>SlowDown</Code><Message>Slow down</Message></Error>",
             _ => "<Deleted><Key>a</Key></Deleted>",
         };
-        answer(200, format!("<DeleteResult>{result}</DeleteResult>").into())
+        build_response(200, format!("<DeleteResult>{result}</DeleteResult>").into())
     })
     .await;
     open_s3(server.url("/").as_str(), &[]).unwrap().delete("a").await.unwrap();
@@ -124,7 +124,7 @@ async fn a_deletion_that_is_throttled_inside_a_successful_response_is_retried() 
 
 #[tokio::test]
 async fn a_request_that_the_service_does_not_implement_is_not_retried() {
-    let server = TestServer::start(|_| answer(501, Bytes::new())).await;
+    let server = TestServer::start(|_| build_response(501, Bytes::new())).await;
     let error = with_causes(&open_s3(server.url("/").as_str(), &[]).unwrap().delete("a").await.unwrap_err());
     assert!(error.contains("501 Not Implemented"), "{error}");
     assert_eq!(server.requests().len(), 1);

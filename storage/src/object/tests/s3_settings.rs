@@ -4,7 +4,7 @@ use pharos_test_server::TestServer;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 
-use super::clouds::answer;
+use super::clouds::build_response;
 use super::*;
 
 /// Starts a service with a certificate like that of `openssl req -x509`, and returns it with the certificate in PEM.
@@ -17,7 +17,8 @@ pub(super) async fn self_signed_service() -> (TestServer, String) {
         .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()));
-    let server = TestServer::start_tls(tls.unwrap(), |_| answer(200, Bytes::from_static(b"<Page></Page>"))).await;
+    let server =
+        TestServer::start_tls(tls.unwrap(), |_| build_response(200, Bytes::from_static(b"<Page></Page>"))).await;
     (server, certificate.pem())
 }
 
@@ -46,7 +47,7 @@ async fn a_self_signed_certificate_is_trusted_through_the_variable_or_the_profil
 #[tokio::test]
 async fn virtual_hosted_style_puts_the_bucket_in_front_of_the_endpoint() {
     // The mock acts as a proxy, so that the host name is not resolved.
-    let proxy = TestServer::start(|_| answer(200, Bytes::new())).await;
+    let proxy = TestServer::start(|_| build_response(200, Bytes::new())).await;
     let url = proxy.url("/");
     let variables = [("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"), ("AWS_PROXY_URL", url.as_str())];
     open_s3("http://store.invalid", &variables).unwrap().get("a").await.unwrap();
@@ -55,7 +56,7 @@ async fn virtual_hosted_style_puts_the_bucket_in_front_of_the_endpoint() {
 
 #[tokio::test]
 async fn every_kind_of_write_requests_server_side_encryption() {
-    let server = TestServer::start(|_| answer(200, "<R><UploadId>1</UploadId><ETag>1</ETag></R>".into())).await;
+    let server = TestServer::start(|_| build_response(200, "<R><UploadId>1</UploadId><ETag>1</ETag></R>".into())).await;
     let variables = [("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"), ("AWS_SSE_KMS_KEY_ID", "alias/metrics")];
     let bucket = open_s3(server.url("/").as_str(), &variables).unwrap();
     bucket.put("a", Bytes::new()).await.unwrap();

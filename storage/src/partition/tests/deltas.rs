@@ -18,8 +18,8 @@ fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, V
         }
         builder.start_fresh(ts - 900);
     }
-    let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-    (answer.duplicates.into(), answer.rejected.into_iter().map(|rejected| rejected.reason).collect())
+    let response = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
+    (response.duplicates.into(), response.rejected.into_iter().map(|rejected| rejected.reason).collect())
 }
 
 fn floats(samples: &[(i64, f64)]) -> Vec<(i64, u64)> {

@@ -273,8 +273,8 @@ fn a_damaged_chunk_is_an_error_and_never_a_wrong_value() {
         let newest = *whole[0].1.last().unwrap();
         selection.read(0, TimeRange::new(newest.0, newest.0), &mut samples).unwrap();
         assert_eq!(samples.values[0].to_bits(), newest.1, "what is not damaged is still read");
-        let answer = append(&partition, 2 * HOUR_MS, &[(0, newest.0 + 15_000, 1.0), (0, newest.0 - HOUR_MS, 5.0)]);
-        assert!(answer.unknown_refs.is_empty(), "a committed record is applied all the same");
+        let response = append(&partition, 2 * HOUR_MS, &[(0, newest.0 + 15_000, 1.0), (0, newest.0 - HOUR_MS, 5.0)]);
+        assert!(response.unknown_refs.is_empty(), "a committed record is applied all the same");
     }
 }
 

@@ -14,8 +14,8 @@ fn append_at(partition: &Partition, now_ms: Option<i64>, samples: &[(usize, i64,
     AppendResponse::decode(&partition.apply(&builder.finish())).unwrap()
 }
 
-fn rejections(answer: &AppendResponse) -> Vec<RejectReason> {
-    answer.rejected.iter().map(|rejected| rejected.reason).collect()
+fn rejections(response: &AppendResponse) -> Vec<RejectReason> {
+    response.rejected.iter().map(|rejected| rejected.reason).collect()
 }
 
 #[test]

@@ -56,11 +56,11 @@ fn the_ceiling_stops_new_series_of_all_tenants_but_not_existing_ones() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     let ceiling = 100_000;
-    let answer = create(&partition, &tenant(), 0..1_000, Some(ceiling));
-    let created = answer.fresh.iter().flatten().count();
+    let response = create(&partition, &tenant(), 0..1_000, Some(ceiling));
+    let created = response.fresh.iter().flatten().count();
     assert!((ceiling..ceiling + 400).contains(&partition.charged_bytes()), "{}", partition.charged_bytes());
-    assert_eq!(answer.rejected.len(), 1_000 - created);
-    assert!(answer.rejected.iter().all(|rejected| rejected.reason == RejectReason::MemoryLimit));
+    assert_eq!(response.rejected.len(), 1_000 - created);
+    assert!(response.rejected.iter().all(|rejected| rejected.reason == RejectReason::MemoryLimit));
 
     let again = create(&partition, &tenant(), 0..created, Some(0));
     assert_eq!((again.rejected.len(), again.duplicates as usize), (0, created));
@@ -80,9 +80,9 @@ fn replicas_with_different_leftovers_create_the_same_series() {
     assert_ne!(allocated_bytes(&running), allocated_bytes(&restored));
 
     let ceiling = Some(running.charged_bytes() + 50_000);
-    let answer = create(&running, &tenant(), 0..2_000, ceiling);
-    assert!(!answer.rejected.is_empty());
-    assert_eq!(answer, create(&restored, &tenant(), 0..2_000, ceiling));
+    let response = create(&running, &tenant(), 0..2_000, ceiling);
+    assert!(!response.rejected.is_empty());
+    assert_eq!(response, create(&restored, &tenant(), 0..2_000, ceiling));
     assert_eq!(dump(&running), dump(&restored));
     running.checkpoint(b"").unwrap();
     drop(running);

@@ -133,11 +133,11 @@ enum Verdict {
 /// The newest time of the head before the record, the out-of-order window, and the record's time.
 type Bounds = (Option<i64>, i64, Option<i64>);
 
-fn note(verdict: Verdict, position: SamplePosition, answer: &mut AppendResponse) {
+fn note(verdict: Verdict, position: SamplePosition, response: &mut AppendResponse) {
     match verdict {
         Verdict::Stored => {}
-        Verdict::Duplicate => answer.duplicates += 1,
-        Verdict::Rejected(reason) => answer.rejected.push(RejectedSample { position, reason }),
+        Verdict::Duplicate => response.duplicates += 1,
+        Verdict::Rejected(reason) => response.rejected.push(RejectedSample { position, reason }),
     }
 }
 
@@ -253,9 +253,9 @@ impl Bench {
     }
 
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let answer = self.partition.apply(command);
-        self.log.push((command.to_vec(), answer.clone()));
-        answer
+        let response = self.partition.apply(command);
+        self.log.push((command.to_vec(), response.clone()));
+        response
     }
 
     fn run(&mut self, op: Op) {
@@ -318,10 +318,10 @@ impl Bench {
             }
             start(series, ts).into_iter().for_each(|start| builder.start_fresh(start));
         }
-        let answer = AppendResponse::decode(&self.apply(&builder.finish())).unwrap();
+        let response = AppendResponse::decode(&self.apply(&builder.finish())).unwrap();
         self.model.exists = true;
         let bounds = (self.model.max_ts, window_ms, time_ms);
-        let mut expected = AppendResponse { fresh: answer.fresh.clone(), ..AppendResponse::default() };
+        let mut expected = AppendResponse { fresh: response.fresh.clone(), ..AppendResponse::default() };
         for (at, &&(series, ts, bits)) in known.iter().enumerate() {
             let reference = self.references[&series];
             if self.model.series.get(&labels(series)).is_none_or(|found| found.reference != reference) {
@@ -331,20 +331,20 @@ impl Bench {
             let verdict = self.model.take(&labels(series), ts, bits, bounds);
             note(verdict, SamplePosition::Known(at), &mut expected);
         }
-        assert_eq!(answer.fresh.len(), fresh.len());
+        assert_eq!(response.fresh.len(), fresh.len());
         for (at, &&(series, ts, bits)) in fresh.iter().enumerate() {
             let labels = labels(series);
             self.create(
                 &labels,
                 matches!(self.model.judge(&labels, ts, bits, bounds), Verdict::Stored),
-                answer.fresh[at],
+                response.fresh[at],
             );
-            assert_eq!(answer.fresh[at], self.model.series.get(&labels).map(|series| series.reference));
-            self.references.extend(answer.fresh[at].map(|reference| (series, reference)));
+            assert_eq!(response.fresh[at], self.model.series.get(&labels).map(|series| series.reference));
+            self.references.extend(response.fresh[at].map(|reference| (series, reference)));
             let verdict = self.model.take(&labels, ts, bits, bounds);
             note(verdict, SamplePosition::Fresh(at), &mut expected);
         }
-        assert_eq!(answer, expected);
+        assert_eq!(response, expected);
         for at in &expected.unknown_refs {
             self.references.remove(&known[*at as usize].0);
         }
@@ -368,8 +368,8 @@ impl Bench {
         let expected = (self.checkpoint_at > 0).then(|| Bytes::copy_from_slice(&self.checkpoint_at.to_le_bytes()));
         assert_eq!(opened.raft_state.filter(|_| self.checkpoint_at > 0), expected);
         self.partition = opened.partition;
-        for (command, answer) in &self.log[self.checkpoint_at..] {
-            assert_eq!(&self.partition.apply(command), answer, "replay answers as the first time");
+        for (command, response) in &self.log[self.checkpoint_at..] {
+            assert_eq!(&self.partition.apply(command), response, "replay answers as the first time");
         }
     }
 

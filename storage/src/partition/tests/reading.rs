@@ -5,7 +5,7 @@ use pharos_model::{CounterResetHint, Exemplar, MatchOp};
 use tempfile::TempDir;
 
 use super::*;
-use crate::record::{decode_delete_answer, delete_series, drop_covered, seal_floor};
+use crate::record::{decode_delete_response, delete_series, drop_covered, seal_floor};
 
 #[test]
 fn every_bit_of_a_value_is_kept() {
@@ -85,8 +85,8 @@ fn a_reference_of_one_tenant_is_stale_for_another() {
     let reference = append(&partition, 0, &[(0, 1, 1.0)]).fresh[0].unwrap();
     let mut builder = AppendRecordBuilder::new(TenantId::new("other").unwrap(), limits(0));
     builder.push_known(reference, 2, 2.0);
-    let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-    assert_eq!(answer.unknown_refs, [0]);
+    let response = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
+    assert_eq!(response.unknown_refs, [0]);
     assert_eq!(dump(&partition)[0].1.len(), 1);
     assert_eq!(partition.tenants().len(), 2);
 }
@@ -100,10 +100,10 @@ fn the_series_limit_refuses_new_series_only() {
         builder.push_fresh(&labels(i), 10 + i as i64, 1.0);
     }
     builder.push_fresh(&labels(1), 20, 1.0);
-    let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-    let rejections: Vec<_> = answer.rejected.iter().map(|rejected| rejected.reason).collect();
+    let response = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
+    let rejections: Vec<_> = response.rejected.iter().map(|rejected| rejected.reason).collect();
     assert_eq!(rejections, [RejectReason::SeriesLimit]);
-    assert_eq!((answer.duplicates, answer.fresh[2]), (1, None));
+    assert_eq!((response.duplicates, response.fresh[2]), (1, None));
     assert_eq!(dump(&partition).len(), 2);
 }
 
@@ -119,15 +119,15 @@ fn exemplars_are_found_by_their_series_and_go_with_it() {
     }
     assert!(partition.apply(&builder.finish()).is_empty());
     let matchers = [vec![Matcher::equal("i", "1")], vec![Matcher::equal("i", "77")]];
-    let ask = |partition: &Partition, range| partition.exemplars(&tenant(), &matchers, range);
+    let query = |partition: &Partition, range| partition.exemplars(&tenant(), &matchers, range);
     let expected = [SeriesExemplars { labels: labels(1), exemplars: vec![exemplar] }];
-    assert_eq!(ask(&partition, TimeRange::ALL), expected);
-    assert_eq!(ask(&partition, TimeRange::new(0, 9)), []);
+    assert_eq!(query(&partition, TimeRange::ALL), expected);
+    assert_eq!(query(&partition, TimeRange::new(0, 9)), []);
     partition.checkpoint(b"").unwrap();
     let partition = open(dir.path()).partition;
-    assert_eq!(ask(&partition, TimeRange::ALL), expected);
+    assert_eq!(query(&partition, TimeRange::ALL), expected);
     partition.apply(&drop_covered(&tenant(), 11));
-    assert_eq!(ask(&partition, TimeRange::ALL), []);
+    assert_eq!(query(&partition, TimeRange::ALL), []);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn only_samples_make_a_head() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     let delete = delete_series(&tenant(), &[Matcher::equal("i", "2")], TimeRange::ALL).unwrap();
-    assert_eq!(decode_delete_answer(&partition.apply(&delete)), Ok(0));
+    assert_eq!(decode_delete_response(&partition.apply(&delete)), Ok(0));
     partition.apply(&seal_floor(&tenant(), 5));
     partition.apply(&drop_covered(&tenant(), 5));
     assert_eq!(partition.tenants(), []);
@@ -301,8 +301,8 @@ fn a_histogram_where_a_float_is_is_a_duplicate_timestamp() {
                 None => builder.push_fresh(&labels(1), ts, 0.0),
             }
         }
-        let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-        (answer.duplicates, answer.rejected.iter().map(|rejected| rejected.reason).collect::<Vec<_>>())
+        let response = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
+        (response.duplicates, response.rejected.iter().map(|rejected| rejected.reason).collect::<Vec<_>>())
     };
     assert_eq!(rejections(&[(10, None), (20, Some(1)), (30, None), (40, Some(2))]), (0, vec![]));
     let twice = [RejectReason::DuplicateTimestamp; 4];

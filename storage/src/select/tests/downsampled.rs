@@ -43,9 +43,9 @@ async fn compacted_node() -> TestNode {
 /// Reads at a resolution and aggregates the result into windows of the coarsest resolution.
 async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (Windows, i64) {
     let downsampling = Some(Downsampling { aggregate, resolution_ms });
-    let asked =
+    let requested =
         SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), TimeRange::new(1, i64::MAX)) };
-    let mut selection = node.reader().select(&asked).await.unwrap();
+    let mut selection = node.reader().select(&requested).await.unwrap();
     let (mut found, mut scratch) = (Windows::new(), SampleColumns::default());
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {

@@ -66,8 +66,8 @@ async fn past_raw_node() -> TestNode {
 
 async fn totals_in(node: &TestNode, aggregate: Aggregate, range: TimeRange) -> Totals {
     let downsampling = Some(Downsampling { aggregate, resolution_ms: 2 * BLOCK_MS });
-    let asked = SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), range) };
-    let mut selection = node.reader().select(&asked).await.unwrap();
+    let requested = SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), range) };
+    let mut selection = node.reader().select(&requested).await.unwrap();
     let (mut found, mut scratch) = (Totals::new(), SampleColumns::default());
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {

@@ -19,8 +19,8 @@ async fn read(node: &TestNode, range: TimeRange, totals_only: bool) -> Histogram
     read_as(node, SelectRequest { totals_only, ..request(Vec::new(), range) }).await
 }
 
-async fn read_as(node: &TestNode, asked: SelectRequest) -> Histograms {
-    let mut selection = node.reader().select(&asked).await.unwrap();
+async fn read_as(node: &TestNode, request: SelectRequest) -> Histograms {
+    let mut selection = node.reader().select(&request).await.unwrap();
     let mut scratch = SampleColumns::default();
     let mut found = Vec::new();
     while let Some(batch) = selection.next_batch().await.unwrap() {

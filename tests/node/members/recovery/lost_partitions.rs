@@ -13,9 +13,9 @@ fn cluster_command(node: &Node, arguments: &[&str]) -> (bool, String) {
 }
 
 /// Drains, undrains or removes a node.
-fn change(asked: &Node, change: &str, id: &str) {
+fn change(queried: &Node, change: &str, id: &str) {
     let (path, form) = (format!("/api/v1/admin/cluster/{change}"), [("node", id), ("force", "true")]);
-    eventually(change, || asked.post_form(&path, &form).0 == 200);
+    eventually(change, || queried.post_form(&path, &form).0 == 200);
 }
 
 fn drain_until_empty(node: &Node) {
@@ -26,10 +26,10 @@ fn drain_until_empty(node: &Node) {
 /// Adds a third node to the two that are left, and then forces elections by killing the first.
 fn grow_and_kill_first(cluster: &mut Cluster) {
     cluster.join_with(&FLAGS.map(str::to_owned));
-    let asked = &cluster.nodes[0];
-    wait_at_rest(asked, 3);
+    let queried = &cluster.nodes[0];
+    wait_at_rest(queried, 3);
     eventually("the metadata has three voters", || {
-        let voters = status(asked)["metadata"]["voters"].take();
+        let voters = status(queried)["metadata"]["voters"].take();
         voters.as_array().unwrap().len() == 3 && voters.as_array().unwrap().contains(&id(&cluster.nodes[3]).into())
     });
     cluster.nodes[0].kill();
@@ -46,24 +46,24 @@ fn lost_partitions_restart_from_their_last_replica() {
     assert!(!succeeded && printed.contains("is not lost"), "{printed}");
 
     cluster.nodes[2].kill();
-    let asked = &cluster.nodes[1];
-    change(asked, "remove", &ids[2]);
+    let queried = &cluster.nodes[1];
+    change(queried, "remove", &ids[2]);
     let advice = "Restart the lost partitions with `pharos cluster restart-partitions`";
-    eventually("the status names the command", || cluster_command(asked, &["status"]).1.contains(advice));
-    let (succeeded, printed) = cluster_command(asked, &["restart-partitions"]);
+    eventually("the status names the command", || cluster_command(queried, &["status"]).1.contains(advice));
+    let (succeeded, printed) = cluster_command(queried, &["restart-partitions"]);
     assert!(!succeeded && printed.contains("not confirmed"), "{printed}");
 
     // The node with the replicas is killed as soon as the restart is committed, whether or not it has begun.
-    assert_eq!(asked.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]).0, 200);
+    assert_eq!(queried.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]).0, 200);
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
-    let asked = &cluster.nodes[1];
-    eventually("the first partition has a leader", || status(asked)["partitions"][0]["leader"] == ids[0]);
-    let (succeeded, printed) = cluster_command(asked, &RESTART);
+    let queried = &cluster.nodes[1];
+    eventually("the first partition has a leader", || status(queried)["partitions"][0]["leader"] == ids[0]);
+    let (succeeded, printed) = cluster_command(queried, &RESTART);
     assert!(succeeded && printed.matches("continues from its replica").count() == PARTITIONS - 1, "{printed}");
-    write(asked, "before", ts + 1000);
+    write(queried, "before", ts + 1000);
 
-    change(asked, "undrain", &ids[1]);
+    change(queried, "undrain", &ids[1]);
     grow_and_kill_first(&mut cluster);
     write(&cluster.nodes[1], "after", ts);
     for (metric, ts) in [("before", ts), ("before", ts + 1000), ("after", ts)] {
@@ -83,16 +83,16 @@ fn lost_partitions_without_a_replica_restart_from_the_object_store() {
     wait_shipped(&cluster.nodes[0], now_ms());
 
     cluster.nodes[2].kill();
-    let asked = &cluster.nodes[0];
-    ids[..2].iter().for_each(|id| change(asked, "undrain", id));
-    change(asked, "remove", &ids[2]);
-    let (succeeded, printed) = cluster_command(asked, &RESTART);
+    let queried = &cluster.nodes[0];
+    ids[..2].iter().for_each(|id| change(queried, "undrain", id));
+    change(queried, "remove", &ids[2]);
+    let (succeeded, printed) = cluster_command(queried, &RESTART);
     assert!(succeeded && printed.matches("continues from the object store").count() == PARTITIONS, "{printed}");
-    assert_eq!((count(asked, "sealed", at(0)), count(asked, "cached", at(67))), (SERIES, SERIES));
+    assert_eq!((count(queried, "sealed", at(0)), count(queried, "cached", at(67))), (SERIES, SERIES));
 
     // The new heads give other series the references that the node has cached for `sealed` and `cached`.
     let metrics = ["new", "newer", "cached", "sealed"];
-    metrics.iter().for_each(|metric| write(asked, metric, at(67) + 1000));
+    metrics.iter().for_each(|metric| write(queried, metric, at(67) + 1000));
 
     // New leaders are not fenced by the manifests, and collect no file that is in use.
     grow_and_kill_first(&mut cluster);

@@ -38,9 +38,11 @@ fn replace(cluster: &mut Cluster, nodes: &[usize]) {
         cluster.nodes[node].relaunch();
     }
     nodes.iter().for_each(|&node| cluster.wait_ready(&cluster.nodes[node]));
-    let asked = &cluster.nodes[nodes[0]];
-    cluster.wait_at_rest(asked, 3);
-    eventually("the metadata has three voters", || status(asked)["metadata"]["voters"].as_array().unwrap().len() == 3);
+    let queried = &cluster.nodes[nodes[0]];
+    cluster.wait_at_rest(queried, 3);
+    eventually("the metadata has three voters", || {
+        status(queried)["metadata"]["voters"].as_array().unwrap().len() == 3
+    });
 }
 
 fn is_backed_up(cluster: &Cluster, document: &str) -> bool {

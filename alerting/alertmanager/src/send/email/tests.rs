@@ -3,7 +3,7 @@ use std::sync::Arc;
 use super::*;
 use crate::config::Integration;
 use crate::send::FailureReason;
-use crate::send::smtp::testing::{CLOSE, HANG, MailServer, Manners};
+use crate::send::smtp::testing::{CLOSE, HANG, MailServer, ServerBehavior};
 use crate::send::testing::{TestContext, integration, message, test_context};
 use crate::template::Templates;
 
@@ -30,7 +30,7 @@ fn mail(server: &MailServer, more: &str) -> (TestContext, Box<dyn Sender>) {
 }
 
 /// Sends an email. Returns the commands that the server received, without the email itself, and the result.
-async fn converse(manners: Manners, more: &str) -> (String, SendResult) {
+async fn converse(manners: ServerBehavior, more: &str) -> (String, SendResult) {
     let server = MailServer::start(manners).await;
     let send_result = mail(&server, more).1.send(&message(1)).await;
     let received = server.received();
@@ -42,7 +42,7 @@ const USER: &str = "to: a@example.org, auth_username: u, auth_password: p, auth_
 
 #[tokio::test]
 async fn the_configured_server_name_is_sent_in_the_tls_handshake() {
-    let manners = Manners { has_implicit_tls: false, extensions: vec!["STARTTLS"], responses: vec![] };
+    let manners = ServerBehavior { has_implicit_tls: false, extensions: vec!["STARTTLS"], responses: vec![] };
     let (server, test_context) = (MailServer::start(manners).await, test_context());
     let receiver = format!(
         "email_configs: [{{smarthost: '127.0.0.1:{}', from: a@example.org, to: b@example.org, \
@@ -71,7 +71,7 @@ async fn the_server_says_how_to_log_in() {
         ),
         (false, vec![], "require_tls: false", "EHLO localhost"),
     ] {
-        let manners = Manners { has_implicit_tls, extensions, responses: vec![] };
+        let manners = ServerBehavior { has_implicit_tls, extensions, responses: vec![] };
         let (commands, send_result) = converse(manners, &format!("{USER}, {more}")).await;
         assert_eq!(commands, format!("{received}|MAIL FROM:<am@example.org>|RCPT TO:<a@example.org>|DATA"));
         assert_eq!(send_result, SendResult::accepted());
@@ -80,19 +80,19 @@ async fn the_server_says_how_to_log_in() {
 
 #[tokio::test]
 async fn secrets_are_sent_only_to_a_verified_server_and_are_masked_in_errors() {
-    let (received, send_result) = converse(Manners::default(), USER).await;
+    let (received, send_result) = converse(ServerBehavior::default(), USER).await;
     assert_eq!(received, "EHLO localhost");
     assert!(send_result.failure().unwrap().message.contains("does not offer STARTTLS"), "{send_result:?}");
 
     let extensions = vec!["STARTTLS", "AUTH PLAIN"];
-    let server = MailServer::start(Manners { extensions, ..Manners::default() }).await;
-    let other = MailServer::start(Manners::default()).await;
+    let server = MailServer::start(ServerBehavior { extensions, ..ServerBehavior::default() }).await;
+    let other = MailServer::start(ServerBehavior::default()).await;
     let send_result = mail_with(server.port, &other.certificate, USER).1.send(&message(1)).await;
     assert_eq!(server.received(), ["EHLO localhost", "STARTTLS"]);
     assert!(send_result.failure().unwrap().message.contains("invalid peer certificate"), "{send_result:?}");
 
     let responses = vec![("AUTH", "535 what is AHUAcA==?")];
-    let manners = Manners { has_implicit_tls: true, extensions: vec!["AUTH PLAIN"], responses };
+    let manners = ServerBehavior { has_implicit_tls: true, extensions: vec!["AUTH PLAIN"], responses };
     let (_, send_result) = converse(manners, &format!("{USER}, force_implicit_tls: true")).await;
     let text = "mail server refused login: 535 what is <secret>?";
     assert_eq!(send_result, SendResult::later(FailureReason::AuthError, text));
@@ -102,14 +102,14 @@ async fn secrets_are_sent_only_to_a_verified_server_and_are_masked_in_errors() {
 async fn a_rejected_recipient_keeps_the_mail_from_nobody_else() {
     let more = "require_tls: false, to: 'a@example.org, b@example.org, C <c@example.org>'";
     let responses = vec![("RCPT TO:<b@", "550 no such user")];
-    let server = MailServer::start(Manners { responses, ..Manners::default() }).await;
+    let server = MailServer::start(ServerBehavior { responses, ..ServerBehavior::default() }).await;
     let (test_context, mail) = mail(&server, more);
     assert_eq!(mail.send(&message(1)).await, SendResult::accepted());
     assert!(server.received().contains(&"DATA".to_owned()));
     assert_eq!(test_context.options.metrics.recipients_rejected.get(), 1);
 
     let responses = vec![("RCPT", "451 greylisted")];
-    let (received, send_result) = converse(Manners { responses, ..Manners::default() }, more).await;
+    let (received, send_result) = converse(ServerBehavior { responses, ..ServerBehavior::default() }, more).await;
     assert!(!received.contains("DATA"), "{received}");
     assert_eq!(send_result, SendResult::later(FailureReason::Other, "mail server refused RCPT: 451 greylisted"));
 }
@@ -117,7 +117,9 @@ async fn a_rejected_recipient_keeps_the_mail_from_nobody_else() {
 /// Sends `message` to three recipients through a server that gives `reply` for the second. Returns the recipients that
 /// were tried, the result, and how many were given up.
 async fn with_reply(reply: &'static str, message: &Message) -> (String, SendResult, u64) {
-    let server = MailServer::start(Manners { responses: vec![("RCPT TO:<b@", reply)], ..Manners::default() }).await;
+    let server =
+        MailServer::start(ServerBehavior { responses: vec![("RCPT TO:<b@", reply)], ..ServerBehavior::default() })
+            .await;
     let (test_context, mail) = mail(&server, "require_tls: false, to: 'a@example.org, b@example.org, c@example.org'");
     let send_result = mail.send(message).await;
     let tried = server.received().iter().filter_map(|line| line.strip_prefix("RCPT TO:<")?.chars().next()).collect();
@@ -149,7 +151,7 @@ async fn a_deferred_recipient_is_retried_alone() {
 #[tokio::test]
 async fn a_mail_that_is_too_long_comes_short() {
     let responses = vec![(".", "552 5.3.4 message file too big")];
-    let server = MailServer::start(Manners { responses, ..Manners::default() }).await;
+    let server = MailServer::start(ServerBehavior { responses, ..ServerBehavior::default() }).await;
     let send_result = mail(&server, "require_tls: false, to: a@example.org").1.send(&message(1)).await;
     let received = server.received().join("\n");
     let letters: Vec<_> = received.split("DATA\n").skip(1).collect();
@@ -169,7 +171,8 @@ async fn a_mail_is_in_doubt_from_its_end_to_the_reply() {
         (vec![(".", CLOSE)], false),
         (vec![(".", "hello")], false),
     ] {
-        let (_, send_result) = converse(Manners { responses: responses.clone(), ..Manners::default() }, more).await;
+        let (_, send_result) =
+            converse(ServerBehavior { responses: responses.clone(), ..ServerBehavior::default() }, more).await;
         assert_eq!(matches!(send_result, SendResult::Later { .. }), is_known, "{responses:?}: {send_result:?}");
         assert_eq!(matches!(send_result, SendResult::Unknown(_)), !is_known, "{responses:?}: {send_result:?}");
     }
@@ -178,7 +181,8 @@ async fn a_mail_is_in_doubt_from_its_end_to_the_reply() {
 #[tokio::test]
 async fn a_silent_server_has_one_limit() {
     for (at, is_known) in [("EHLO", true), (".", false)] {
-        let server = MailServer::start(Manners { responses: vec![(at, HANG)], ..Manners::default() }).await;
+        let server =
+            MailServer::start(ServerBehavior { responses: vec![(at, HANG)], ..ServerBehavior::default() }).await;
         let (_, mail) = mail(&server, "require_tls: false, to: a@example.org");
         let attempt = tokio::spawn(async move { mail.send(&message(1)).await });
         server.hangs.notified().await;
@@ -192,7 +196,7 @@ async fn a_silent_server_has_one_limit() {
 
 #[tokio::test]
 async fn no_server_is_contacted_without_an_address() {
-    let server = MailServer::start(Manners::default()).await;
+    let server = MailServer::start(ServerBehavior::default()).await;
     for (from, to, text) in [
         ("a@example.org", "nobody", "parse 'to' addresses: \"nobody\" is not a valid email address"),
         ("a@example.org, b@example.org", "a@example.org", "must be exactly one 'from' address (got: 2)"),

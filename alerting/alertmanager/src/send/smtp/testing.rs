@@ -19,7 +19,7 @@ pub(in crate::send) const CLOSE: &str = "close";
 pub(in crate::send) const HANG: &str = "hang";
 
 #[derive(Clone, Debug, Default)]
-pub(in crate::send) struct Manners {
+pub(in crate::send) struct ServerBehavior {
     pub(in crate::send) has_implicit_tls: bool,
     pub(in crate::send) extensions: Vec<&'static str>,
     /// Pairs of a command prefix and the reply that overrides the default for it.
@@ -39,7 +39,7 @@ pub(in crate::send) struct MailServer {
 }
 
 impl MailServer {
-    pub(in crate::send) async fn start(manners: Manners) -> Self {
+    pub(in crate::send) async fn start(manners: ServerBehavior) -> Self {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
         let tls = ServerConfig::builder_with_provider(Arc::new(default_provider()));
@@ -74,7 +74,7 @@ impl MailServer {
 }
 
 struct Host {
-    manners: Manners,
+    manners: ServerBehavior,
     received: Arc<Mutex<Vec<String>>>,
     hangs: Arc<Notify>,
 }

@@ -5,115 +5,116 @@ use crate::method;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    town.propose(NodeId(2), 0, "before").await.unwrap();
-    town.web.isolate(NodeId(1));
-    let lone = town.node(NodeId(1)).proposer(PartitionId(0));
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    cluster.propose(NodeId(2), 0, "before").await.unwrap();
+    cluster.network.isolate(NodeId(1));
+    let lone = cluster.node(NodeId(1)).proposer(PartitionId(0));
     let lone = tokio::spawn(async move { lone.propose_within(Bytes::from("lone"), Duration::ZERO, SOON).await });
     let started = tokio::time::Instant::now();
-    let next = town.leader_among(&[2, 3].map(NodeId), 0).await;
+    let next = cluster.leader_among(&[2, 3].map(NodeId), 0).await;
     // Followers honor the leader's lease for the maximum election timeout, and then wait up to as long again. All of
     // this is rounded to ticks.
     assert!(started.elapsed() < Duration::from_secs(20), "{:?} without a leader", started.elapsed());
     assert_ne!(next, NodeId(1));
-    town.propose(NodeId(2), 0, "after").await.unwrap();
+    cluster.propose(NodeId(2), 0, "after").await.unwrap();
     assert!(!lone.is_finished());
-    let stale = town.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(300)).await;
+    let stale = cluster.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(300)).await;
     stale[&PartitionId(0)].clone().unwrap_err();
 
-    town.web.heal();
+    cluster.network.heal();
     let refused = lone.await.unwrap().unwrap_err();
     assert!(matches!(refused, ProposeError::NotLeader { .. }), "{refused}");
-    town.wait_for_commands(NodeId(1), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
-    eventually(async || town.group(NodeId(1), 0).status().leader == Some(next)).await;
-    assert!(!town.group(NodeId(1), 0).status().is_leader);
-    town.stop().await;
+    cluster.wait_for_commands(NodeId(1), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
+    eventually(async || cluster.group(NodeId(1), 0).status().leader == Some(next)).await;
+    assert!(!cluster.group(NodeId(1), 0).status().is_leader);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_cut_off_comes_back_and_deposes_nobody() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     // Wait until elections are allowed first. The test then shows that the isolation stops the node from campaigning,
     // rather than a lost election.
-    eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
-    let before: Vec<_> = (0..2).map(|partition| town.group(NodeId(1), partition).status()).collect();
-    town.web.isolate(NodeId(3));
-    eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 3).await;
-    let votes = town.web.sent(method::VOTE);
+    eventually(async || cluster.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
+    let before: Vec<_> = (0..2).map(|partition| cluster.group(NodeId(1), partition).status()).collect();
+    cluster.network.isolate(NodeId(3));
+    eventually(async || cluster.running(NodeId(3)).metrics.raft.elections_blocked.get() == 3).await;
+    let votes = cluster.network.sent(method::VOTE);
     // Wait long enough for several election attempts.
     tokio::time::sleep(TIMES.election_max * 6).await;
-    assert_eq!(town.web.sent(method::VOTE), votes, "nobody stands");
-    assert_eq!(town.group(NodeId(3), 0).status().term, before[0].term);
-    town.propose(NodeId(2), 0, "meanwhile").await.unwrap();
-    town.web.heal();
-    town.wait_for_commands(NodeId(3), 0, &[Bytes::from("meanwhile")]).await;
-    eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
+    assert_eq!(cluster.network.sent(method::VOTE), votes, "nobody stands");
+    assert_eq!(cluster.group(NodeId(3), 0).status().term, before[0].term);
+    cluster.propose(NodeId(2), 0, "meanwhile").await.unwrap();
+    cluster.network.heal();
+    cluster.wait_for_commands(NodeId(3), 0, &[Bytes::from("meanwhile")]).await;
+    eventually(async || cluster.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
     heartbeats(10).await;
-    let after: Vec<_> = (0..2).map(|partition| town.group(NodeId(1), partition).status()).collect();
+    let after: Vec<_> = (0..2).map(|partition| cluster.group(NodeId(1), partition).status()).collect();
     assert_eq!(after, before, "the leader is who it was, in its old term");
-    town.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_hears_but_is_not_heard_is_replaced() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    town.web.cut_one_way(NodeId(1), NodeId(2));
-    town.web.cut_one_way(NodeId(1), NodeId(3));
-    assert_ne!(town.leader_among(&[2, 3].map(NodeId), 0).await, NodeId(1));
-    town.propose(NodeId(2), 0, "on").await.unwrap();
-    town.web.heal();
-    town.wait_for_commands(NodeId(1), 0, &[Bytes::from("on")]).await;
-    town.stop().await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    cluster.network.cut_one_way(NodeId(1), NodeId(2));
+    cluster.network.cut_one_way(NodeId(1), NodeId(3));
+    assert_ne!(cluster.leader_among(&[2, 3].map(NodeId), 0).await, NodeId(1));
+    cluster.propose(NodeId(2), 0, "on").await.unwrap();
+    cluster.network.heal();
+    cluster.wait_for_commands(NodeId(1), 0, &[Bytes::from("on")]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_one_bridge_between_two_that_do_not_hear_each_other_writes_go_on() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    town.web.cut(NodeId(1), NodeId(2));
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    cluster.network.cut(NodeId(1), NodeId(2));
     for count in 1..=10 {
-        town.propose(NodeId(3), 0, format!("{count}")).await.unwrap();
+        cluster.propose(NodeId(3), 0, format!("{count}")).await.unwrap();
     }
-    town.web.heal();
+    cluster.network.heal();
     for node in [1, 2, 3] {
-        eventually(async || town.commands(NodeId(node), 0).len() == 10).await;
+        eventually(async || cluster.commands(NodeId(node), 0).len() == 10).await;
     }
-    town.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_embedder_is_notified_of_leader_changes() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let group = group_of(PartitionId(0));
-    let mut statuses = town.node(NodeId(2)).statuses();
+    let mut statuses = cluster.node(NodeId(2)).statuses();
     let first = statuses.wait_for(|all| all.get(&group).is_some_and(|s| s.leader == Some(NodeId(1)))).await.unwrap()
         [&group]
         .term;
-    town.web.isolate(NodeId(1));
+    cluster.network.isolate(NodeId(1));
     let changed = statuses
         .wait_for(|all| all[&group].leader.is_some_and(|leader| leader != NodeId(1)) && all[&group].term > first);
     let leader = tokio::time::timeout(SOON, changed).await.unwrap().unwrap()[&group].leader;
-    assert_eq!(leader, Some(town.leader_among(&[2, 3].map(NodeId), 0).await));
-    town.stop().await;
+    assert_eq!(leader, Some(cluster.leader_among(&[2, 3].map(NodeId), 0).await));
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn votes_and_entries_are_synced_before_they_are_acknowledged() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     // Entries: only the leader can sync, so nothing is acknowledged.
-    eventually(async || (2..=3).all(|node| town.group(NodeId(1), 0).caught_up(NodeId(node), 0).unwrap())).await;
+    eventually(async || (2..=3).all(|node| cluster.group(NodeId(1), 0).caught_up(NodeId(node), 0).unwrap())).await;
     for node in [2, 3] {
-        town.sims[&NodeId(node)].hold_syncs(true);
+        cluster.sims[&NodeId(node)].hold_syncs(true);
     }
-    let refused = town.node(NodeId(1)).propose(PartitionId(0), Bytes::from("held"), patient(TIMES.heartbeat * 4)).await;
+    let refused =
+        cluster.node(NodeId(1)).propose(PartitionId(0), Bytes::from("held"), patient(TIMES.heartbeat * 4)).await;
     assert!(matches!(refused, Err(ProposeError::OutcomeUnknown { .. })), "{refused:?}");
     // Votes: with the leader isolated, the other two have a quorum, but cannot elect a leader until their votes are
     // synced.
-    town.web.isolate(NodeId(1));
+    cluster.network.isolate(NodeId(1));
     tokio::time::sleep(TIMES.election_max * 4).await;
     for node in [2, 3] {
-        assert!(!town.group(NodeId(node), 0).status().is_leader, "node {node}");
-        town.sims[&NodeId(node)].hold_syncs(false);
+        assert!(!cluster.group(NodeId(node), 0).status().is_leader, "node {node}");
+        cluster.sims[&NodeId(node)].hold_syncs(false);
     }
-    town.leader_among(&[2, 3].map(NodeId), 0).await;
-    town.stop().await;
+    cluster.leader_among(&[2, 3].map(NodeId), 0).await;
+    cluster.stop().await;
 }

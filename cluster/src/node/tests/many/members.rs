@@ -10,28 +10,28 @@ fn set<const N: usize>(nodes: [NodeId; N]) -> BTreeSet<NodeId> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
-    let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
+    let mut cluster = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     for command in numbered(10) {
-        town.propose(NodeId(1), 0, command).await.unwrap();
+        cluster.propose(NodeId(1), 0, command).await.unwrap();
     }
-    town.join(NodeId(3)).await;
-    let leader = town.group(NodeId(1), 0);
+    cluster.join(NodeId(3)).await;
+    let leader = cluster.group(NodeId(1), 0);
     assert_eq!(leader.caught_up(NodeId(3), 0), Err(MembershipError::NotMember { node: NodeId(3) }));
     assert_eq!(
         leader.change_voters(set([1, 3].map(NodeId)), RemovedVoters::Entirely).await,
         Err(MembershipError::NotMember { node: NodeId(3) })
     );
     assert_eq!(leader.change_voters(set([]), RemovedVoters::Entirely).await, Err(MembershipError::NoVoters));
-    let follower = town.group(NodeId(2), 0).add_learner(NodeId(3)).await;
+    let follower = cluster.group(NodeId(2), 0).add_learner(NodeId(3)).await;
     assert_eq!(follower, Err(MembershipError::NotLeader { leader: Some(NodeId(1)) }));
 
     // A learner can be added before it has a replica. It rejects appends, and catches up once the replica is open.
     leader.add_learner(NodeId(3)).await.unwrap();
     leader.add_learner(NodeId(3)).await.unwrap();
     assert_eq!(leader.caught_up(NodeId(3), 100), Ok(false));
-    town.node(NodeId(3)).open_replica(PartitionId(0)).await.unwrap();
+    cluster.node(NodeId(3)).open_replica(PartitionId(0)).await.unwrap();
     eventually(async || leader.caught_up(NodeId(3), 0).unwrap()).await;
-    town.wait_for_commands(NodeId(3), 0, &numbered(10)).await;
+    cluster.wait_for_commands(NodeId(3), 0, &numbered(10)).await;
     let log_index = leader.status();
     assert_eq!((log_index.voters, log_index.learners), (vec![set([1, 2].map(NodeId))], set([NodeId(3)])));
 
@@ -40,121 +40,121 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
         leader.change_voters(set([1, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
     }
     assert!(!leader.status().is_member(NodeId(2)));
-    eventually(async || !town.group(NodeId(3), 0).status().is_member(NodeId(2))).await;
-    town.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
-    town.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
-    assert!(town.sims[&NodeId(2)].content(&Journal::path(PartitionId(0))).is_none());
-    town.propose(NodeId(2), 0, "through one without a replica").await.unwrap();
+    eventually(async || !cluster.group(NodeId(3), 0).status().is_member(NodeId(2))).await;
+    cluster.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
+    cluster.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
+    assert!(cluster.sims[&NodeId(2)].content(&Journal::path(PartitionId(0))).is_none());
+    cluster.propose(NodeId(2), 0, "through one without a replica").await.unwrap();
 
     // The dropped replica does not return when its node restarts, but only when it is added again.
-    town.kill(NodeId(2), Some(1)).await;
-    town.start(NodeId(2), StartMode::Join).await;
-    assert!(town.node(NodeId(2)).replica(PartitionId(0)).is_none());
-    town.take_in(NodeId(2), 0).await;
-    eventually(async || town.commands(NodeId(2), 0).len() == 11).await;
+    cluster.kill(NodeId(2), Some(1)).await;
+    cluster.start(NodeId(2), StartMode::Join).await;
+    assert!(cluster.node(NodeId(2)).replica(PartitionId(0)).is_none());
+    cluster.take_in(NodeId(2), 0).await;
+    eventually(async || cluster.commands(NodeId(2), 0).len() == 11).await;
     for _ in 0..2 {
         leader.remove(NodeId(2)).await.unwrap();
     }
-    town.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilt_replica_does_not_vote_before_it_has_a_newer_configuration() {
-    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    let leader = town.group(NodeId(1), 0);
+    let mut cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    let leader = cluster.group(NodeId(1), 0);
     leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
     // Simulate a drop at a configuration index beyond the one at which the replica is added again.
-    town.node(NodeId(3)).drop_replica(PartitionId(0), leader.config() + 50).await.unwrap();
-    town.take_in(NodeId(3), 0).await;
-    assert!(town.group(NodeId(3), 0).is_vote_suspended());
-    assert!(!town.group(NodeId(3), 0).handle_timeout_now(NodeId(1), leader.term()).await);
-    town.kill(NodeId(3), Some(1)).await;
-    town.start(NodeId(3), StartMode::Join).await;
-    assert!(town.group(NodeId(3), 0).is_vote_suspended(), "it forgot");
+    cluster.node(NodeId(3)).drop_replica(PartitionId(0), leader.config() + 50).await.unwrap();
+    cluster.take_in(NodeId(3), 0).await;
+    assert!(cluster.group(NodeId(3), 0).is_vote_suspended());
+    assert!(!cluster.group(NodeId(3), 0).handle_timeout_now(NodeId(1), leader.term()).await);
+    cluster.kill(NodeId(3), Some(1)).await;
+    cluster.start(NodeId(3), StartMode::Join).await;
+    assert!(cluster.group(NodeId(3), 0).is_vote_suspended(), "it forgot");
     for command in numbered(60) {
-        town.propose(NodeId(1), 0, command).await.unwrap();
+        cluster.propose(NodeId(1), 0, command).await.unwrap();
     }
-    assert!(town.group(NodeId(3), 0).is_vote_suspended(), "entries are no configuration");
+    assert!(cluster.group(NodeId(3), 0).is_vote_suspended(), "entries are no configuration");
     leader.change_voters(set([1, 2, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
-    eventually(async || !town.group(NodeId(3), 0).is_vote_suspended()).await;
-    town.stop().await;
+    eventually(async || !cluster.group(NodeId(3), 0).is_vote_suspended()).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_may_remove_itself() {
-    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    town.propose(NodeId(1), 0, "x").await.unwrap();
-    town.group(NodeId(1), 0).change_voters(set([2, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
-    let next = town.leader_among(&[2, 3].map(NodeId), 0).await;
-    town.propose(NodeId(1), 0, "y").await.unwrap();
-    assert!(!town.group(next, 0).status().is_member(NodeId(1)));
-    town.node(NodeId(1)).drop_replica(PartitionId(0), 0).await.unwrap();
-    town.propose(NodeId(1), 0, "z").await.unwrap();
-    town.stop().await;
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    cluster.propose(NodeId(1), 0, "x").await.unwrap();
+    cluster.group(NodeId(1), 0).change_voters(set([2, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
+    let next = cluster.leader_among(&[2, 3].map(NodeId), 0).await;
+    cluster.propose(NodeId(1), 0, "y").await.unwrap();
+    assert!(!cluster.group(next, 0).status().is_member(NodeId(1)));
+    cluster.node(NodeId(1)).drop_replica(PartitionId(0), 0).await.unwrap();
+    cluster.propose(NodeId(1), 0, "z").await.unwrap();
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn membership_changes_are_exclusive_and_fail_without_a_quorum() {
-    let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
-    town.web.isolate(NodeId(1));
+    let cluster = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
+    cluster.network.isolate(NodeId(1));
     let first = {
-        let group = town.group(NodeId(1), 0);
+        let group = cluster.group(NodeId(1), 0);
         tokio::spawn(async move { group.change_voters(set([1, 2].map(NodeId)), RemovedVoters::AsLearner).await })
     };
-    eventually(async || town.group(NodeId(1), 0).status().voters.len() == 2).await;
-    assert_eq!(town.group(NodeId(1), 0).remove(NodeId(3)).await, Err(MembershipError::InProgress));
+    eventually(async || cluster.group(NodeId(1), 0).status().voters.len() == 2).await;
+    assert_eq!(cluster.group(NodeId(1), 0).remove(NodeId(3)).await, Err(MembershipError::InProgress));
     let first = first.await.unwrap();
     assert!(matches!(first, Err(MembershipError::Unconfirmed { .. })), "{first:?}");
-    town.web.heal();
+    cluster.network.heal();
     // The change succeeds when it is retried on the current leader.
     eventually(async || {
-        let leader = town.group(town.leader(0).await, 0);
+        let leader = cluster.group(cluster.leader(0).await, 0);
         leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::AsLearner).await.is_ok()
     })
     .await;
-    let status = town.group(town.leader(0).await, 0).status();
+    let status = cluster.group(cluster.leader(0).await, 0).status();
     assert_eq!((status.voters, status.learners), (vec![set([1, 2].map(NodeId))], set([NodeId(3)])));
-    Arc::into_inner(town).unwrap().stop().await;
+    Arc::into_inner(cluster).unwrap().stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_replica_gives_its_log_back() {
-    let mut town = TestCluster::of(&[1, 2].map(NodeId), 2).await;
+    let mut cluster = TestCluster::of(&[1, 2].map(NodeId), 2).await;
     for _ in 0..40 {
-        town.propose(NodeId(1), 1, vec![1; 10_000]).await.unwrap();
+        cluster.propose(NodeId(1), 1, vec![1; 10_000]).await.unwrap();
     }
-    let node = town.node(NodeId(2));
-    eventually(async || town.commands(NodeId(2), 1).len() == 40).await;
+    let node = cluster.node(NodeId(2));
+    eventually(async || cluster.commands(NodeId(2), 1).len() == 40).await;
     let before = node.log_bytes();
     assert!(before > 256 << 10);
-    town.group(NodeId(1), 1).remove(NodeId(2)).await.unwrap();
+    cluster.group(NodeId(1), 1).remove(NodeId(2)).await.unwrap();
     node.drop_replica(PartitionId(1), 0).await.unwrap();
-    for group in [node.meta_group(), town.group(NodeId(2), 0)] {
+    for group in [node.meta_group(), cluster.group(NodeId(2), 0)] {
         drop_log_of(&group).await;
     }
     eventually(async || node.log_bytes() < before).await;
     // The remaining data can still be opened.
-    town.kill(NodeId(2), Some(3)).await;
-    town.start(NodeId(2), StartMode::Join).await;
-    town.propose(NodeId(2), 0, "x").await.unwrap();
-    town.stop().await;
+    cluster.kill(NodeId(2), Some(3)).await;
+    cluster.start(NodeId(2), StartMode::Join).await;
+    cluster.propose(NodeId(2), 0, "x").await.unwrap();
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_replica_writes_nothing_where_its_store_was() {
-    let town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
+    let cluster = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     for command in numbered(10) {
-        town.propose(NodeId(1), 0, command).await.unwrap();
+        cluster.propose(NodeId(1), 0, command).await.unwrap();
     }
-    town.wait_for_commands(NodeId(2), 0, &numbered(10)).await;
+    cluster.wait_for_commands(NodeId(2), 0, &numbered(10)).await;
     // Keep a handle to the group, as a checkpoint round that started before the drop would.
-    let dropped = town.group(NodeId(2), 0);
-    town.group(NodeId(1), 0).remove(NodeId(2)).await.unwrap();
-    town.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
+    let dropped = cluster.group(NodeId(2), 0);
+    cluster.group(NodeId(1), 0).remove(NodeId(2)).await.unwrap();
+    cluster.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
     let late = dropped.checkpoint().await;
     assert!(matches!(late, Err(CheckpointError::Closed)), "{late:?}");
-    assert!(town.sims[&NodeId(2)].content(&Journal::path(PartitionId(0))).is_none());
-    town.stop().await;
+    assert!(cluster.sims[&NodeId(2)].content(&Journal::path(PartitionId(0))).is_none());
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,9 +169,9 @@ async fn a_node_that_nobody_takes_in_says_so() {
     let refused = try_start(&sim, options).await.unwrap_err().to_string();
     assert!(refused.starts_with("no metadata from the cluster within 50ms"), "{refused}");
     // The directory is unlocked, and the node can still be added to a cluster.
-    let mut town = TestCluster::of(&[NodeId(1)], 1).await;
-    town.sims.insert(NodeId(2), sim);
-    town.join(NodeId(2)).await;
-    town.take_in(NodeId(2), 0).await;
-    town.stop().await;
+    let mut cluster = TestCluster::of(&[NodeId(1)], 1).await;
+    cluster.sims.insert(NodeId(2), sim);
+    cluster.join(NodeId(2)).await;
+    cluster.take_in(NodeId(2), 0).await;
+    cluster.stop().await;
 }

@@ -257,7 +257,7 @@ impl CredentialChain {
         if !token.is_empty() {
             request.headers.insert(AUTHORIZATION, secret_header(&token)?);
         }
-        given("AWS container credentials", &self.near.ask("AWS container credentials", request).await?)
+        given("AWS container credentials", &self.near.request_token("AWS container credentials", request).await?)
     }
 
     fn read_token(&self, file: &str) -> Result<String, CloudError> {
@@ -285,7 +285,7 @@ impl CredentialChain {
         let token_url = url("/latest/api/token")?;
         let mut request = TokenRequest { method: Method::PUT, ..TokenRequest::get(&token_url).of_metadata() };
         request.headers.insert(METADATA_TTL, HeaderValue::from_static("300"));
-        let token = match self.near.ask("AWS metadata", request).await {
+        let token = match self.near.request_token("AWS metadata", request).await {
             Err(CloudError::Rejected { status: StatusCode::FORBIDDEN, .. })
                 if is_true(self.clouds.variable("AWS_IMDSV1_FALLBACK")) =>
             {
@@ -296,7 +296,7 @@ impl CredentialChain {
         let url = url(path)?;
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.extend(token.map(|token| (METADATA_TOKEN, token)));
-        self.near.ask("AWS metadata", request).await
+        self.near.request_token("AWS metadata", request).await
     }
 
     async fn assume(&self, keys: &Keys, role: Role<'_>) -> Result<Keys, CloudError> {
@@ -308,13 +308,13 @@ impl CredentialChain {
             form.push((format!("Tags.member.{number}.Key"), key));
             form.push((format!("Tags.member.{number}.Value"), value));
         }
-        self.ask_for_role(&form, Some(keys)).await
+        self.request_role(&form, Some(keys)).await
     }
 
     async fn assume_by_token(&self, role: &str, session_name: &str, file: &str) -> Result<Keys, CloudError> {
         let mut form = self.form("AssumeRoleWithWebIdentity", role, session_name);
         form.push(("WebIdentityToken".into(), self.read_token(file)?));
-        self.ask_for_role(&form, None).await
+        self.request_role(&form, None).await
     }
 
     fn form(&self, action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
@@ -337,7 +337,7 @@ impl CredentialChain {
         self.clouds.url(own)
     }
 
-    async fn ask_for_role(&self, form: &[(String, String)], keys: Option<&Keys>) -> Result<Keys, CloudError> {
+    async fn request_role(&self, form: &[(String, String)], keys: Option<&Keys>) -> Result<Keys, CloudError> {
         let region = self.region().await?;
         let url = self.sts_url(&region)?;
         let mut request = TokenRequest::form(&url, form.iter().map(|(key, value)| (&**key, &**value)));
@@ -346,8 +346,8 @@ impl CredentialChain {
             let body: Bytes = request.body.clone();
             sign(&Method::POST, &url, &body, &mut request.headers, keys, scope)?;
         }
-        let answer = self.client.ask("AWS STS", request).await?;
-        let field = |name: &str| answer.split(&format!("<{name}>")).nth(1)?.split('<').next();
+        let response = self.client.request_token("AWS STS", request).await?;
+        let field = |name: &str| response.split(&format!("<{name}>")).nth(1)?.split('<').next();
         let found = || {
             let expires_at = DateTime::parse_from_rfc3339(field("Expiration")?).ok()?.timestamp_millis();
             let found = static_keys(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?);

@@ -58,8 +58,8 @@ async fn aws() -> TestServer {
             (_, "/169.254.170.2/own") => keys("CONTAINER"),
             (_, "/pod") => keys(&format!("POD {}", header("authorization"))),
             ("POST", path) if path.starts_with("/sts") => {
-                let asker = header("authorization").split(['=', '/']).nth(1).unwrap_or("nobody");
-                let id = format!("{form} as {asker}");
+                let caller = header("authorization").split(['=', '/']).nth(1).unwrap_or("nobody");
+                let id = format!("{form} as {caller}");
                 let text = format!(
                     "<R><AccessKeyId>{id}</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
                      <Expiration>2026-01-01T01:00:00Z</Expiration></R>"
@@ -198,14 +198,14 @@ async fn keys_of_single_sign_on_come_from_the_program_of_aws() {
 async fn keys_that_end_are_kept_until_shortly_before() {
     let case = Case::new().await;
     let signer = case.signer("{region: r}", &[]);
-    let asked = || case.server.requests().len();
+    let requests = || case.server.requests().len();
     signer.chain.keys().await.unwrap();
-    let once = asked();
+    let once = requests();
     signer.chain.keys().await.unwrap();
-    assert_eq!(asked(), once);
+    assert_eq!(requests(), once);
     case.clock.advance(Duration::from_secs(55 * 60));
     signer.chain.keys().await.unwrap();
-    assert_eq!(asked(), 2 * once);
+    assert_eq!(requests(), 2 * once);
     let mut headers = HeaderMap::new();
     signer.sign(&Method::GET, &case.server.url("/"), &mut headers, b"").await.unwrap();
     let authorization = headers[AUTHORIZATION].to_str().unwrap();

@@ -67,7 +67,8 @@ impl GoogleTokens {
             ("subject_token", &subject_token),
         ];
         let url = self.clouds.url(&account.token_url)?;
-        let federated = TokenResponse::ask(&self.client, "Google STS", TokenRequest::form(&url, form)).await?;
+        let federated =
+            TokenResponse::request_token(&self.client, "Google STS", TokenRequest::form(&url, form)).await?;
         match impersonation_url {
             Some(url) => self.impersonate(url, &federated.access_token).await,
             None => Ok(federated),
@@ -87,7 +88,7 @@ impl GoogleTokens {
                     let name = HeaderName::try_from(name).map_err(|_| failed("invalid header name"))?;
                     request.headers.insert(name, secret_header(value.expose())?);
                 }
-                self.near.ask("the Google credential_source", request).await?
+                self.near.request_token("the Google credential_source", request).await?
             }
             _ => return Err(failed("only a file or a URL is supported, not AWS, a certificate or an executable")),
         };
@@ -105,7 +106,7 @@ impl GoogleTokens {
             TokenRequest { method: Method::POST, body: body.to_string().into(), ..TokenRequest::get(&url) };
         request.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         request.headers.insert(AUTHORIZATION, typed("Bearer", federated)?);
-        let text = self.client.ask(issuer, request).await?;
+        let text = self.client.request_token(issuer, request).await?;
         // The parser's error is discarded because it could quote the token.
         let Impersonation { access_token } =
             serde_json::from_str(&text).map_err(|_| CloudError::Broken { issuer, problem: "no token found".into() })?;

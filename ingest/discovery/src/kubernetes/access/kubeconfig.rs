@@ -132,7 +132,7 @@ impl User {
     }
 
     fn authorization(&self, folder: &Path) -> Option<Authorization> {
-        let file = beside(folder, &self.token_file);
+        let file = resolve_path(folder, &self.token_file);
         let has_token = !file.is_empty() || !self.token.is_empty();
         // If both are set, the token file takes precedence, because it is rotated.
         let credentials = if file.is_empty() { Secret::new(self.token.clone()) } else { Secret::default() };
@@ -153,7 +153,7 @@ fn tls(cluster: &Cluster, user: &User, folder: &Path) -> Result<TlsConfig, Strin
         let bytes = BASE64_STANDARD.decode(data.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         bytes.ok_or_else(|| format!("{key} is not PEM in base64"))
     };
-    let file = |data: &str, file: &str| if data.is_empty() { beside(folder, file) } else { String::new() };
+    let file = |data: &str, file: &str| if data.is_empty() { resolve_path(folder, file) } else { String::new() };
     Ok(TlsConfig {
         ca: pem("certificate-authority-data", &cluster.certificate_authority_data)?,
         ca_file: file(&cluster.certificate_authority_data, &cluster.certificate_authority),
@@ -176,7 +176,7 @@ fn proxy(url: &str) -> Result<ProxyConfig, String> {
 }
 
 /// Resolves a path relative to the kubeconfig's directory.
-fn beside(folder: &Path, path: &str) -> String {
+fn resolve_path(folder: &Path, path: &str) -> String {
     if path.is_empty() { String::new() } else { folder.join(path).to_string_lossy().into_owned() }
 }
 

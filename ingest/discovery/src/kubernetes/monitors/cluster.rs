@@ -72,10 +72,10 @@ impl MonitorCluster {
         if !is_installed {
             return Err(Reason::NotInstalled.into());
         }
-        let mut asked = BTreeSet::new();
+        let mut requested = BTreeSet::new();
         loop {
             // A conversion stops at a monitor's first missing reference, so references are found one round at a time.
-            let missing: Vec<Reference> = convert(&objects).missing.difference(&asked).cloned().collect();
+            let missing: Vec<Reference> = convert(&objects).missing.difference(&requested).cloned().collect();
             if missing.is_empty() {
                 return Ok(objects);
             }
@@ -88,7 +88,7 @@ impl MonitorCluster {
                     Err(ApiError::Rejected { status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN, .. }) => {}
                     Err(error) => return Err(Reason::Read(reference, error).into()),
                 }
-                asked.insert(reference);
+                requested.insert(reference);
             }
         }
     }

@@ -34,7 +34,7 @@ pub(super) fn job(object: &Value, objects: &MonitorObjects) -> Result<Value, Pro
     if let Some(name) = spec["jobName"].as_str().filter(|name| !name.is_empty()) {
         steps.push(json!({"target_label": "job", "replacement": name}));
     }
-    let ask_prober = json!({"target_label": "__address__", "replacement": prober["url"]});
+    let address_of_prober = json!({"target_label": "__address__", "replacement": prober["url"]});
     let own = match (&targets["staticConfig"], &targets["ingress"]) {
         (Value::Null, Value::Null) => return Err(Problem::Invalid("it has no targets".into())),
         (Value::Null, ingress) => {
@@ -51,7 +51,7 @@ pub(super) fn job(object: &Value, objects: &MonitorObjects) -> Result<Value, Pro
             fixed
         }
     };
-    steps.extend([rename("__param_target", "instance", None), ask_prober]);
+    steps.extend([rename("__param_target", "instance", None), address_of_prober]);
     steps.extend(relabelling(&own["relabelingConfigs"]));
     job.insert("relabel_configs".into(), steps.into());
     let metric_steps = relabelling(&spec["metricRelabelings"]);

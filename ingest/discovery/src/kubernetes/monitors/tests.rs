@@ -100,7 +100,7 @@ async fn monitors_and_their_secrets_are_fetched_from_the_cluster() {
             "metadata": {"name": "m", "namespace": "n"},
             "spec": {"selector": {}, "endpoints": [{"port": "a", "basicAuth": {"username": {"name": "s", "key": "u"}, "password": {"name": "t", "key": "p"}}}]},
         });
-        let answer = match (request.uri.path(), request.uri.query().unwrap_or_default().contains("continue=more")) {
+        let response = match (request.uri.path(), request.uri.query().unwrap_or_default().contains("continue=more")) {
             ("/apis/monitoring.coreos.com/v1/servicemonitors", false) => {
                 json!({"kind": "ServiceMonitorList", "metadata": {"continue": "more"}, "items": []})
             }
@@ -109,7 +109,7 @@ async fn monitors_and_their_secrets_are_fetched_from_the_cluster() {
             ("/api/v1/namespaces/n/secrets/t", _) => json!({"kind": "Secret", "metadata": {"name": "t", "namespace": "n"}, "data": {"p": "bWU="}}),
             _ => json!({"kind": "PodMonitorList", "items": []}),
         };
-        respond(200, "application/json", answer.to_string())
+        respond(200, "application/json", response.to_string())
     })
     .await;
     let folder = tempfile::tempdir().unwrap();
@@ -125,6 +125,6 @@ async fn monitors_and_their_secrets_are_fetched_from_the_cluster() {
     let converted = convert(&cluster.objects().await.unwrap());
     assert_eq!(converted.problems, [""; 0]);
     assert_eq!(jobs(&converted)[0]["basic_auth"], json!({"username": "me", "password": "me"}));
-    let asked = server.requests();
-    assert!(asked[0].uri.query().unwrap().contains("labelSelector=release%3Dstack"), "{:?}", asked[0].uri);
+    let requests = server.requests();
+    assert!(requests[0].uri.query().unwrap().contains("labelSelector=release%3Dstack"), "{:?}", requests[0].uri);
 }

@@ -47,9 +47,9 @@ async fn lists_are_paginated_and_an_expired_list_restarts() {
     cluster.expire_page(2);
     let mut running = Running::of(&cluster, "role: pod");
     assert_eq!(running.next().await.len(), 1200);
-    assert_eq!(cluster.asked("limit=500", true), 6);
+    assert_eq!(cluster.count_requests("limit=500", true), 6);
     // Only the first page of the first list may come from the server's cache.
-    assert_eq!(cluster.asked("resourceVersion=0", true), 1);
+    assert_eq!(cluster.count_requests("resourceVersion=0", true), 1);
     assert!(running.sample("prometheus_sd_kubernetes_failures_total 1"));
 }
 
@@ -85,7 +85,7 @@ async fn bookmarks_are_where_a_watch_goes_on() {
     cluster.bookmark();
     cluster.cut(Cut::Between);
     wait_for(|| cluster.watches() == 1).await;
-    assert_eq!(cluster.asked("watch=true", false), 1, "it need not list again");
+    assert_eq!(cluster.count_requests("watch=true", false), 1, "it need not list again");
     assert_eq!(lines(&running.reported), reported);
 }
 

@@ -332,7 +332,9 @@ impl Manifest {
 
     /// Returns whether a file of at least this level covers the span.
     pub fn covers(&self, span: BlockSpan, level: u8) -> bool {
-        self.files.iter().any(|file| file.level >= level && file.covers(span))
+        // A file of a backup can reach across a block if blocks have become shorter. The head may have more of it.
+        let is_partial = |file: &FileEntry| file.level == 0 && file.may_be_narrowed() && file.span() != span;
+        self.files.iter().any(|file| file.level >= level && file.covers(span) && !is_partial(file))
     }
 
     /// Returns whether another node has led after `owner`. The same node is never fenced, because an earlier term then

@@ -148,7 +148,7 @@ impl Plain<'_> {
         if self.settings.delayed_names { Ok(rows) } else { rows::merge(rows) }
     }
 
-    /// Marks the result as unspecified. See [`Answer::is_open`].
+    /// Marks the result as unspecified. See [`QueryResult::is_open`].
     fn leave_open(&self) {
         self.is_open.set(true);
     }

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::slow_link::{LinkTransport, SlowLink};
 use super::*;
+use crate::determinism::Running;
 use crate::proposer::{ProposeError, ProposerOptions};
-use crate::simulation::random::Running;
 
 const SECOND: Duration = Duration::from_secs(1);
 const PORTS: [u16; 3] = [1, 2, 3];

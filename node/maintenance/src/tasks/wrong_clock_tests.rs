@@ -70,7 +70,7 @@ impl Cluster {
         let clocks: Vec<_> = (0..nodes).map(|_| clock()).collect();
         let first: Arc<dyn Clock> = clocks[0].1.clone();
         let stores = Arc::new(Stores::new(StoreOptions {
-            files: Arc::new(pharos_fs::Disk),
+            files: Arc::new(Disk),
             root: dir.path().join("head"),
             metrics: partition::Metrics::register(&Registry::new()).unwrap(),
             copies: CopyBudget::default(),

@@ -23,7 +23,7 @@ const NOW_MS: i64 = 1_700_000_000_000;
 
 async fn open(dir: &Path) -> RaftNode {
     let stores = Arc::new(Stores::new(StoreOptions {
-        files: Arc::new(pharos_fs::Disk),
+        files: Arc::new(Disk),
         root: dir.join("head"),
         metrics: store::Metrics::register(&Registry::new()).unwrap(),
         copies: CopyBudget::default(),

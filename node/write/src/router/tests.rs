@@ -40,7 +40,7 @@ impl Bench {
     async fn with_rules(proposer: ProposerOptions, write_rules: WriteRules) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let stores = Arc::new(Stores::new(StoreOptions {
-            files: Arc::new(pharos_fs::Disk),
+            files: Arc::new(Disk),
             root: dir.path().join("head"),
             metrics: store::Metrics::register(&Registry::new()).unwrap(),
             copies: CopyBudget::default(),

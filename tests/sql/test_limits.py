@@ -121,3 +121,14 @@ def test_an_export_holds_its_slot_until_the_client_disconnects(node: Server) -> 
     assert b"query queue" in ask(node, "SELECT 1", timeout="50ms")[1]
     connection.close()
     assert rows(node, "SELECT 1") == [[1]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT DISTINCT value FROM cpu ORDER BY value",
+        "SELECT instance, max(ts) FROM cpu WHERE value > 0 GROUP BY instance ORDER BY 2 DESC",
+    ],
+)
+def test_a_huge_limit_costs_no_memory(node: Server, statement: str) -> None:
+    assert sorted(map(str, rows(node, f"{statement} LIMIT 2147483647"))) == sorted(map(str, rows(node, statement)))

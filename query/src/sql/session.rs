@@ -118,6 +118,8 @@ fn config(threads: usize) -> SessionConfig {
     options.execution.skip_physical_aggregate_schema_check = true;
     // Scans are parallel already, and listings keep their order without it.
     options.optimizer.enable_round_robin_repartition = false;
+    // This optimization allocates a table for the whole limit at once, outside of the memory pool.
+    options.optimizer.enable_topk_aggregation = false;
     config
 }
 

@@ -124,6 +124,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "template",
             "wal",
             "write",
+            "yaml",
         ],
     ),
     (

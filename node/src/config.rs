@@ -2,6 +2,7 @@
 //! document. A failed reload keeps the old configuration.
 
 mod report;
+mod single_document;
 mod source;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::write::otlp;
 use crate::write::scraping::Scraping;
 use crate::{App, Node, log};
 pub use report::{ConfigReport, Difference, config_report, differences};
+pub use single_document::check_single_document;
 use source::Source;
 pub use source::{CONFIG_DOCUMENT, Origin};
 
@@ -295,6 +297,9 @@ impl App {
     /// Validates the text of a document as `pharos check config` would. Returns its warnings, or the error. Documents
     /// that no node applies are not validated.
     pub fn check_document(&self, name: &str, text: &str) -> Result<Vec<String>, String> {
+        if [LIMITS_DOCUMENT, RETENTION_DOCUMENT, AUTH_DOCUMENT].contains(&name) {
+            check_single_document(text)?;
+        }
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),

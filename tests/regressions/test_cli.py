@@ -155,3 +155,21 @@ def test_retention_rules_and_limits_are_checked_without_a_cluster(pharos, tmp_pa
         (tmp_path / "document.yml").write_text(text)
         done = run(pharos, "check", kind, tmp_path / "document.yml")
         assert done.returncode == code, done
+
+
+@pytest.mark.parametrize(
+    "name, text",
+    [
+        ("retention", "retention: [{keep: 3d}]\n---\nretention: [{tenant: billing, keep: 5y}]\n"),
+        ("limits", "tenants: {}\n---\ndefault: {series_limit: 10}\n"),
+        ("auth", "{}\n---\nmode: enforce\n"),
+    ],
+)
+def test_a_document_with_text_after_a_separator_is_refused(group, pharos, tmp_path, name, text):
+    """The release dropped that text without a word, and with it retention rules, limits or access control."""
+    server, file = group.pharos(pharos, ONE_PARTITION, ADMIN).ready(), tmp_path / f"{name}.yml"
+    file.write_text(text)
+    for command in [["check", name, file], ["cluster", "config", "push", file.name, file, f"--url={url(server)}"]]:
+        done = run(pharos, *command)
+        assert done.returncode == 1 and "after `---`" in done.stdout + done.stderr, done
+    assert server.ask("GET", f"/api/v1/config/documents/{file.name}")[0] == 404

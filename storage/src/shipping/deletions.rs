@@ -32,9 +32,10 @@ impl LogPosition {
         Self { cluster: crc32fast::hash(cluster_id.as_bytes()), term, index }
     }
 
-    /// A cluster applies the deletions of its predecessors before it accepts any sample.
+    /// A cluster applies the deletions of its predecessors before it accepts any sample. A later term alone proves
+    /// nothing, because old copies of disks hold elections of their own before they are refused.
     fn includes(self, other: Self) -> bool {
-        self.cluster != other.cluster || (self.term, self.index) >= (other.term, other.index)
+        self.cluster != other.cluster || self.term >= other.term && self.index >= other.index
     }
 }
 

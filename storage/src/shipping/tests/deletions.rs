@@ -65,7 +65,8 @@ async fn a_replica_that_has_the_deletion_keeps_later_writes() {
 async fn a_deletion_is_repeated_only_on_a_replica_that_may_have_missed_it() {
     for (cluster, term, index, is_kept) in [
         ("ours", 2, 10, true),
-        ("ours", 3, 0, true),
+        ("ours", 3, 11, true),
+        ("ours", 3, 9, false),
         ("restored", 1, 1, true),
         ("ours", 2, 9, false),
         ("ours", 1, 99, false),

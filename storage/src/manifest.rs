@@ -332,9 +332,8 @@ impl Manifest {
 
     /// Returns whether a file of at least this level covers the span.
     pub fn covers(&self, span: BlockSpan, level: u8) -> bool {
-        // A file of a backup can reach across a block if blocks have become shorter. The head may have more of it.
-        let is_partial = |file: &FileEntry| file.level == 0 && file.may_be_narrowed() && file.span() != span;
-        self.files.iter().any(|file| file.level >= level && file.covers(span) && !is_partial(file))
+        let block_ms = span.end_ms.saturating_sub(span.start_ms);
+        self.files.iter().any(|file| file.level >= level && file.covers(span) && !file.is_partial(block_ms))
     }
 
     /// Returns whether another node has led after `owner`. The same node is never fenced, because an earlier term then
@@ -428,6 +427,12 @@ impl FileEntry {
         let block_ms = SealRule::default().block_ms;
         let is_aligned = self.start_ms.rem_euclid(block_ms) == 0 && self.end_ms.rem_euclid(block_ms) == 0;
         self.end_ms == self.max_ts.saturating_add(1) && !is_aligned
+    }
+
+    /// Returns whether this may be a file of a backup rather than that of one whole block. It can reach across blocks that
+    /// have since become shorter, and the head may have more samples of them.
+    fn is_partial(&self, block_ms: i64) -> bool {
+        self.level == 0 && self.may_be_narrowed() && self.end_ms.saturating_sub(self.start_ms) != block_ms
     }
 
     pub fn index_key(&self) -> String {

@@ -165,6 +165,9 @@ fn sealed_until_ms(manifest: &Manifest, block_ms: i64) -> Option<TimestampMs> {
         if manifest.leader.is_none() {
             file.narrow();
         }
+        if file.is_partial(block_ms) {
+            return None;
+        }
         let end_ms = file.end_ms.saturating_sub(file.end_ms.rem_euclid(block_ms));
         (end_ms.saturating_sub(block_ms) >= file.start_ms).then_some(end_ms)
     };

@@ -111,6 +111,8 @@ impl Run {
         let Some(DiskCopies(copies)) = &self.disk_copies else { return Ok(()) };
         self.cluster.crash_all(false);
         self.cluster.machines.iter_mut().zip(copies).for_each(|(machine, copy)| machine.disk = copy.kill());
+        // The nodes serve as soon as added partitions have two replicas.
+        self.lacks_replicas = true;
         self.take_over_store(None).await
     }
 

@@ -59,7 +59,7 @@ const MOVED_MODULES: [(&str, &str); 16] = [
     ("pharos::node::restore", "pharos_maintenance::restore"),
     ("pharos::node::recovery", "pharos_maintenance::recovery"),
     ("pharos::node::auth", "pharos_auth"),
-    ("pharos::flags", "crate::flags"),
+    ("pharos::flags", "pharos_node::flags"),
     ("pharos::http", "pharos_http"),
     ("pharos::server", "pharos_http::process"),
     ("pharos::cli", "pharos_cli"),

@@ -10,11 +10,9 @@ use std::ops::Range;
 use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_model::{Layout, PartitionId};
 
-use crate::wire::{WireError, WireFormat};
-
 /// The series that one era assigns to one partition. It is printed and sent as its number.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ReadUnit(usize);
+pub struct ReadUnit(pub(crate) usize);
 
 impl ReadUnit {
     /// A unit that no cluster has.
@@ -36,16 +34,6 @@ impl ReadUnit {
 impl fmt::Debug for ReadUnit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
-    }
-}
-
-impl WireFormat for ReadUnit {
-    fn encode(&self, out: &mut Vec<u8>) {
-        self.0.encode(out);
-    }
-
-    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
-        usize::decode(bytes).map(Self)
     }
 }
 

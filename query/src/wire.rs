@@ -10,6 +10,8 @@
 mod message;
 mod plan;
 
+use crate::read_unit::ReadUnit;
+
 /// The error for bytes that are not a valid output of `WireFormat::encode`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WireError {
@@ -95,6 +97,16 @@ fn split<'a>(bytes: &mut &'a [u8], length: usize, kind: &'static str) -> Result<
     let (own, rest) = bytes.split_at_checked(length).ok_or(WireError::Short(kind))?;
     *bytes = rest;
     Ok(own)
+}
+
+impl WireFormat for ReadUnit {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.0.encode(out);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        usize::decode(bytes).map(Self)
+    }
 }
 
 impl WireFormat for u8 {

@@ -17,7 +17,6 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::compression::snappy_block_bytes;
 use pharos_model::{LabelSet, ReadScope};
 use pharos_node::{App, IndexRequest, look_up};
-use pharos_query::engine::RequestGate;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -58,17 +57,6 @@ impl IntoResponse for Rejection {
         };
         (StatusCode::BAD_REQUEST, format!("{text}\n")).into_response()
     }
-}
-
-/// Returns the gate that limits the number of concurrent requests. A request holds its permit until the response is
-/// sent.
-pub(crate) fn gate(app: &App) -> Result<RequestGate, prometheus::Error> {
-    let queries = pharos_model::metrics::gauge(
-        &app.registry,
-        "prometheus_remote_read_handler_queries",
-        "The current number of remote read queries that are either in execution or queued on the handler.",
-    )?;
-    Ok(RequestGate::new(app.flags.remote_read.concurrent_max.unwrap_or(usize::MAX), queries))
 }
 
 pub(crate) async fn read(

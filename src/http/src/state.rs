@@ -28,12 +28,23 @@ impl HttpState {
         };
         Ok(Self {
             bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, memory, &app.registry)?),
-            reads: Arc::new(super::remote_read::gate(&app)?),
+            reads: Arc::new(remote_read_gate(&app)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
             app,
         })
     }
+}
+
+/// Returns the gate that limits the number of concurrent remote reads. A request holds its permit until the response is
+/// sent.
+fn remote_read_gate(app: &App) -> Result<RequestGate, prometheus::Error> {
+    let queries = pharos_model::metrics::gauge(
+        &app.registry,
+        "prometheus_remote_read_handler_queries",
+        "The current number of remote read queries that are either in execution or queued on the handler.",
+    )?;
+    Ok(RequestGate::new(app.flags.remote_read.concurrent_max.unwrap_or(usize::MAX), queries))
 }
 
 impl FromRef<HttpState> for Arc<App> {

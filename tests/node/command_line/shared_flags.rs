@@ -32,8 +32,9 @@ impl Protected {
             std::fs::write(folder.path().join(name), content).unwrap();
         }
         let alertmanager = format!("--alertmanager.config.file={}", folder.path().join("alertmanager.yml").display());
-        let node =
-            Node::start_in(folder.path(), "rule_files: [rules.yml]\n", &["--web.enable-admin-api", &alertmanager]);
+        // The block that a test imports is years old.
+        let flags = ["--web.enable-admin-api", "--storage.tsdb.retention.time=100y", &alertmanager];
+        let node = Node::start_in(folder.path(), "rule_files: [rules.yml]\n", &flags);
         let grants = json!([{"roles": ["operator"]}, {"roles": ["read", "write", "admin"], "tenants": ["*"]}]);
         assert_eq!(token.push(&node, 0, &document(&[token.with_grants(&grants)])).0, 200);
         assert_eq!(token.write(&node, "written"), 204);

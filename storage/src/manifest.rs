@@ -426,7 +426,7 @@ impl FileEntry {
     fn may_be_narrowed(&self) -> bool {
         let block_ms = SealRule::default().block_ms;
         let is_aligned = self.start_ms.rem_euclid(block_ms) == 0 && self.end_ms.rem_euclid(block_ms) == 0;
-        self.end_ms == self.max_ts.saturating_add(1) && !is_aligned
+        (self.start_ms, self.end_ms) == (self.min_ts, self.max_ts.saturating_add(1)) && !is_aligned
     }
 
     /// Returns whether this may be a file of a backup rather than that of one whole block. It can reach across blocks that

@@ -133,16 +133,22 @@ async fn a_corrupt_record_is_an_error_that_names_it() {
 }
 
 #[tokio::test]
-async fn the_kept_record_of_format_1_is_replayed() {
-    let leader = Leader::new();
-    leader.append(10);
-    leader.node.append(&series("deleted"), 10, 1.0);
-    let lagging = leader.successor(9, |_| {}).node;
-    delete(&leader, "deleted").await;
-    let key = records(&leader).await.remove(0);
-    let kept =
-        format!("{}/testdata/shipped-deletion-v1/{}", env!("CARGO_MANIFEST_DIR"), key.rsplit('/').next().unwrap());
-    leader.node.bucket.put(&key, std::fs::read(kept).unwrap().into()).await.unwrap();
-    replay(&lagging).await.unwrap();
-    assert_eq!(Vec::from_iter(lagging.dump().await.into_keys()), [series("up")]);
+async fn the_kept_records_of_both_formats_are_replayed() {
+    for version in [1, 2] {
+        let leader = Leader::new();
+        leader.append(10);
+        leader.node.append(&series("deleted"), 10, 1.0);
+        let lagging = leader.successor(9, |_| {}).node;
+        delete(&leader, "deleted").await;
+        let written = records(&leader).await.remove(0);
+        leader.node.bucket.delete(&written).await.unwrap();
+
+        let folder = format!("{}/testdata/shipped-deletion-v{version}", env!("CARGO_MANIFEST_DIR"));
+        let kept = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap();
+        let key = format!("{}/{}", written.rsplit_once('/').unwrap().0, kept.file_name().display());
+        assert_eq!(key == written, version == 2, "{written}");
+        leader.node.bucket.put(&key, std::fs::read(kept.path()).unwrap().into()).await.unwrap();
+        replay(&lagging).await.unwrap();
+        assert_eq!(Vec::from_iter(lagging.dump().await.into_keys()), [series("up")]);
+    }
 }

@@ -29,7 +29,9 @@ pub(crate) fn assert_served(node: &Node) {
         status["nodes"].as_array().unwrap().iter().all(|node| node["config"].is_object())
     });
     eventually("the node that evaluates the group reports it", || {
-        let (_, body) = send("GET /api/v1/rules HTTP/1.1", &node.address, &[("x-scope-orgid", "team-b")], b"").unwrap();
+        let (_, body) =
+            send("GET /mimir/prometheus/api/v1/rules HTTP/1.1", &node.address, &[("x-scope-orgid", "team-b")], b"")
+                .unwrap();
         serde_json::from_str::<Value>(&body).unwrap()["data"]["groups"][0]["name"] == "g"
     });
     assert_eq!(node.data("/api/v1/label/instance/values?match[]=m").as_array().unwrap().len(), crate::SERIES);

@@ -101,6 +101,7 @@ impl ExactSizeIterator for UnitSet {}
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::wire::WireFormat;
 
     /// Returns the unit of a partition in the first era.
     pub(crate) fn unit(partition: u16) -> ReadUnit {

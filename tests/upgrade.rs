@@ -12,6 +12,7 @@ mod new_features;
 mod peer_requests;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, RwLock};
 
@@ -203,6 +204,7 @@ fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
     });
     assert_eq!(nodes[at].terminate(), 0);
     nodes[at].program = PathBuf::from(BINARY);
+    nodes[at].arguments.retain(|flag| !new_features::FLAGS.contains(&flag.as_str()));
     nodes[at].arguments.extend(new_features::FLAGS.map(str::to_owned));
     nodes[at].restart();
     clients.put_back(at);
@@ -222,6 +224,8 @@ fn wait_at_rest(queried: &Node) {
 /// Starts nodes that bootstrap a cluster together. Each holds some of the partitions.
 fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
     let addresses: Vec<String> = peers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    let help = String::from_utf8(Command::new(program).args(["server", "--help"]).output().unwrap().stdout).unwrap();
+    let known: Vec<&str> = new_features::FLAGS.into_iter().filter(|flag| help.contains(&flag[2..])).collect();
     let start = |(at, port): (usize, &u16)| {
         let flags = [
             format!("--object-store=file://{}", own.join("objects").display()),
@@ -236,7 +240,8 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
         ];
         let folder = own.join(at.to_string());
         std::fs::create_dir_all(&folder).unwrap();
-        Node::launch_program(program, &folder, NO_SCRAPES, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(known.clone()).collect();
+        Node::launch_program(program, &folder, NO_SCRAPES, &flags)
     };
     let nodes: Vec<Node> = peers.iter().enumerate().map(start).collect();
     for node in &nodes {

@@ -40,7 +40,7 @@
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
-#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in about ten minutes.
+#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in five to ten minutes.
 #   make jepsen-disasters Destroys disks, and recovers from each disaster as the manual says.
 #   make jepsen           Does both for about 90 minutes. With PROGRAMS=target/debug RATE=60, all three use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.

@@ -98,10 +98,11 @@ async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread(
     let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let caller = one.network.shared.identity.caller(NodeId(2)).expect("in a cluster");
-    let newer = Caller { protocol_min: 8, protocol_max: 9, ..caller };
+    let (protocol_min, protocol_max) = (caller.protocol_max + 1, caller.protocol_max + 2);
+    let newer = Caller { protocol_min, protocol_max, ..caller };
     let refused = send_request(&one, &two.address, Some(newer)).await;
     assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(refused.message().contains("versions 8 to 9"), "{refused}");
+    assert!(refused.message().contains(&format!("versions {protocol_min} to {protocol_max}")), "{refused}");
     assert!(refused.message().contains("upgrade the older one"), "{refused}");
     let refused = send_request(&one, &two.address, None).await;
     assert!(refused.message().contains("does not identify the sending node"), "{refused}");

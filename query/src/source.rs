@@ -27,7 +27,6 @@ pub(crate) use self::gathered::{GatheredSource, merged};
 pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
 pub use self::local::Local;
 pub use self::overlay::SeriesOverlay;
-pub(crate) use self::overlay::hide_replaced;
 pub use self::remote_scope::RemoteScope;
 pub(crate) use self::remote_scope::read_in_scope;
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};

@@ -6,6 +6,8 @@
 //! Invariant: the results do not depend on where the slices begin and end.
 
 mod alerting;
+mod comparison;
+mod coverage;
 mod history;
 mod output;
 mod plan;
@@ -18,6 +20,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 
 pub use self::alerting::AlertChange;
+pub use self::comparison::{Comparison, MARKER_SHIFT_MS};
+pub use self::coverage::{Coverage, MissingData};
 pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps};
 pub use self::output::{Output, OutputSeries, Overlay};
 pub use self::plan::{Plan, PlannedRule, Request};

@@ -3,6 +3,7 @@
 mod gate;
 mod notifications;
 mod report;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use pharos_query::QueryOptions;
 use pharos_query::engine::QueryOrigin;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
-use pharos_rules::replay::{Plan, Replay, ReplayError, Request};
+use pharos_rules::replay::{Coverage, Plan, Replay, ReplayError, Request};
 
 pub use self::gate::BacktestGate;
 use self::notifications::Notifications;
 pub use self::report::Report;
-use super::replay::{ClusterHistory, ReplayRefused, check_limits, context, on_own_thread};
+use super::replay::{ClusterHistory, ReplayRefused, check_limits, context, loaded_groups, on_own_thread};
 use crate::App;
 
 const MINUTES_MAX: u64 = 10;
@@ -70,7 +71,9 @@ impl Backtest {
         }
         let options = QueryOptions { scope: Some(scope), origin: Some(self.origin.clone()), ..QueryOptions::default() };
         let history = ClusterHistory::new(app, self.tenant.clone(), options);
-        let request = Request { groups, range: self.range, overlap_ms: 0 };
+        let mut other_groups = loaded_groups(app, &self.tenant).await?;
+        other_groups.retain(|other| !self.has_file_of(other) && other.group.source_tenants.is_empty());
+        let request = Request { groups, other_groups, range: self.range, overlap_ms: 0 };
         let plan =
             Plan::new(&request, |group, rule| self.selects(group, rule), &history).map_err(ReplayRefused::Invalid)?;
         check_limits(app, &self.tenant, &plan)?;
@@ -78,7 +81,9 @@ impl Backtest {
         let mut report = Report::new(&plan, self.limit);
         let mut notifications = self.dry_run(app).await?.map(|dry_run| Notifications::new(dry_run, plan.rules.len()));
         let mut replay = Replay::new(&plan, context(app, &self.tenant, &history));
+        let mut coverage = Coverage::new(&plan);
         while let Some(slice) = replay.next_slice().await? {
+            coverage.add(&slice);
             slice.changes.iter().try_for_each(|change| report.add_change(change, memory))?;
             if let Some(notifications) = &mut notifications {
                 notifications.run(&slice, &mut report, memory).await?;
@@ -90,6 +95,10 @@ impl Backtest {
         } else if notifications.is_none() {
             report.warnings.push("notifications are not shown, because no Alertmanager is configured".to_owned());
         }
+        report.warnings.extend(warnings::about_data(&plan, &coverage.missing_data(&history).await?));
+        report.warnings.extend(warnings::about_templates(&plan, replay.counts()));
+        let others = plan.rules.iter().filter(|planned| !self.has_file_of(&planned.group));
+        report.warnings.extend(warnings::about_other_files(others));
         report.warnings.extend(plan.warning().into_iter().chain(history.warnings()));
         Ok(report)
     }
@@ -98,6 +107,10 @@ impl Backtest {
         matches!(rule, Rule::Alerting(_))
             && self.group.as_ref().is_none_or(|name| *name == group.group.name)
             && self.rule.as_ref().is_none_or(|name| name == rule.name())
+    }
+
+    fn has_file_of(&self, group: &ConfiguredGroup) -> bool {
+        self.groups.iter().any(|own| own.file_key == group.file_key)
     }
 
     async fn dry_run(&self, app: &App) -> Result<Option<DryRun>, ReplayError> {

@@ -16,8 +16,7 @@ use crate::lower::Lowered;
 use crate::memory::ResultMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
 use crate::source::{
-    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, hide_replaced, merged,
-    read_in_scope,
+    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged, read_in_scope,
 };
 use crate::value::{Series, Value};
 
@@ -67,8 +66,8 @@ impl QueryRun<'_> {
             paid.push(own_memory);
             parts.insert(0, own);
             if let Some(overlay) = overlay {
-                parts.iter_mut().flatten().for_each(|stored| hide_replaced(overlay, stored));
-                parts.push(overlay.select(&selector, &memory)?);
+                parts.iter_mut().flatten().for_each(|stored| overlay.adjust(stored));
+                parts.insert(0, overlay.select(&selector, &memory)?);
             }
             let series: InMemorySeries = merged(parts);
             gathered.push((selector, series));

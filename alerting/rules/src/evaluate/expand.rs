@@ -24,7 +24,7 @@ pub(crate) struct TemplateExpander<'a> {
     /// The size of the texts that have been expanded so far.
     expanded_bytes: usize,
     /// The first template error.
-    pub(super) template_error: Option<String>,
+    pub(crate) template_error: Option<String>,
 }
 
 impl<'a> TemplateExpander<'a> {

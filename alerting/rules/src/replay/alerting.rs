@@ -47,6 +47,8 @@ pub(super) struct AlertStepper<'a> {
     identities: Vec<Option<LabelSet>>,
     /// The memory that has been allocated since the caller last reset this.
     pub new_bytes: usize,
+    /// The first error of a template.
+    pub template_error: Option<String>,
 }
 
 impl<'a> AlertStepper<'a> {
@@ -61,7 +63,18 @@ impl<'a> AlertStepper<'a> {
         let store = TemplateStore { history: context.history, overlay };
         let without_annotations = AlertingRule { annotations: BTreeMap::new(), ..rule.clone() };
         let identities = vec![None; series.len()];
-        Self { context, store, index, rule, without_annotations, limit, series, identities, new_bytes: 0 }
+        Self {
+            context,
+            store,
+            index,
+            rule,
+            without_annotations,
+            limit,
+            series,
+            identities,
+            new_bytes: 0,
+            template_error: None,
+        }
     }
 
     /// Applies the result at one slot. An error leaves the alerts as they were.
@@ -116,10 +129,11 @@ impl<'a> AlertStepper<'a> {
                 return Err(RuleError::SameAlert);
             }
         }
+        self.template_error = self.template_error.take().or(expander.template_error);
         Ok(active)
     }
 
-    async fn annotate(&self, slot: TimestampMs, elements: &[(usize, Point)], changed: &mut Alerts) {
+    async fn annotate(&mut self, slot: TimestampMs, elements: &[(usize, Point)], changed: &mut Alerts) {
         let context = evaluation_context(self.context, &self.store);
         let mut expander = TemplateExpander::new(&context, slot);
         for (at, point) in elements {
@@ -131,6 +145,7 @@ impl<'a> AlertStepper<'a> {
                 Err(error) => BTreeMap::from([("error".to_owned(), error.to_string())]),
             };
         }
+        self.template_error = self.template_error.take().or(expander.template_error);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 use pharos_model::vector::Point;
@@ -54,6 +55,10 @@ impl Steps {
     pub fn end_ms(self) -> TimestampMs {
         self.at(self.count - 1)
     }
+
+    pub(super) fn part(self, steps: Range<usize>) -> Self {
+        Self { start_ms: self.at(steps.start), count: steps.len(), ..self }
+    }
 }
 
 #[derive(Debug)]
@@ -76,4 +81,33 @@ pub enum ReplayError {
     /// The failure says nothing about the rule, and a later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+}
+
+/// Queries stored samples in as few parts as the limits allow, and passes each result with the index of its first step
+/// to `take`, in order. A single step that fails is left out.
+pub(super) async fn query_in_parts(
+    history: &dyn History,
+    expression: &str,
+    steps: Steps,
+    mut take: impl FnMut(usize, RangeResult),
+) -> Result<(), ReplayError> {
+    let (mut first, mut count) = (0, steps.count);
+    while first < steps.count {
+        count = count.min(steps.count - first);
+        match history.query(expression, steps.part(first..first + count), Overlay::default()).await {
+            Ok(result) => take(first, result),
+            Err(error @ ReplayError::Unavailable(_)) => return Err(error),
+            Err(_) if count > 1 => {
+                count = count.div_ceil(super::RESIZE_FACTOR);
+                continue;
+            }
+            Err(_) => {}
+        }
+        first += count;
+    }
+    Ok(())
+}
+
+pub(super) fn selector_text(matchers: &[Matcher]) -> String {
+    format!("{{{}}}", matchers.iter().map(Matcher::to_string).collect::<Vec<_>>().join(", "))
 }

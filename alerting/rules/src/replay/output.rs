@@ -18,6 +18,8 @@ use crate::group::Rule;
 #[derive(Debug)]
 pub struct Output {
     pub series: Vec<OutputSeries>,
+    /// The rule's index in the plan.
+    pub(super) rule: usize,
     pub(super) range: TimeRange,
     pub(super) bytes: usize,
 }
@@ -49,12 +51,16 @@ impl Overlay {
         self.0.is_empty()
     }
 
-    /// Returns the time from which the stored samples of a series are replaced.
-    pub fn replaces_from(&self, labels: &LabelSet) -> Option<TimestampMs> {
+    /// Returns the range in which the query sees the outputs of the rules that may write this series.
+    pub fn range_of(&self, labels: &LabelSet) -> Option<TimeRange> {
         let writes = |layer: &&Layer| {
             may_write(&layer.group.group.rules[layer.position], |name, value| labels.get_or_empty(name) == value)
         };
-        self.0.iter().filter(writes).map(|layer| layer.range.start_ms).min()
+        self.0
+            .iter()
+            .filter(writes)
+            .map(|layer| layer.range)
+            .reduce(|one, other| TimeRange::new(one.start_ms.min(other.start_ms), one.end_ms.max(other.end_ms)))
     }
 
     /// Returns the matching samples. A series may be returned in several parts.
@@ -140,9 +146,9 @@ impl OutputBuilder {
     }
 
     /// Returns the output, and the series that have no staleness marker yet.
-    pub(super) fn finish(mut self, range: TimeRange) -> (Output, Vec<LabelSet>) {
+    pub(super) fn finish(mut self, rule: usize, range: TimeRange) -> (Output, Vec<LabelSet>) {
         let open = self.open.iter().map(|at| self.series[*at].labels.clone()).collect();
         self.series.iter_mut().for_each(|series| series.samples.shrink_to_fit());
-        (Output { series: self.series, range, bytes: self.bytes }, open)
+        (Output { series: self.series, rule, range, bytes: self.bytes }, open)
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which rules a replay evaluates, in which order, and from when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pharos_model::labels::METRIC_NAME;
@@ -20,6 +20,9 @@ const EVALUATIONS_MAX: i64 = 200_000_000;
 #[derive(Debug)]
 pub struct Request {
     pub groups: Vec<Arc<ConfiguredGroup>>,
+    /// The groups of other files. Their rules are replayed only if they record the same name as a rule of `groups`,
+    /// because the stored series of that name are hidden.
+    pub other_groups: Vec<Arc<ConfiguredGroup>>,
     /// The slots whose results are wanted.
     pub range: TimeRange,
     /// How long before the range the rules start, so that they know which series end at its first slot.
@@ -48,6 +51,7 @@ pub struct PlannedRule {
     pub(super) reads: BTreeMap<usize, i64>,
     /// The longest of those times among this rule's readers, if it has any.
     pub(super) read_for_ms: Option<i64>,
+    pub(super) selectors: Vec<(Vec<Matcher>, i64)>,
     pub(super) needs_instant_queries: bool,
 }
 
@@ -163,11 +167,11 @@ fn needed_rules(
     is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
     history: &dyn History,
 ) -> Result<Vec<PlannedRule>, String> {
-    let mut all: Vec<(&Arc<ConfiguredGroup>, usize, &Rule)> = Vec::new();
-    for group in &request.groups {
-        all.extend(group.group.rules.iter().enumerate().map(|(position, rule)| (group, position, rule)));
-    }
+    let mut all: Vec<_> = rules_of(&request.groups).collect();
     let mut pending: Vec<usize> = (0..all.len()).filter(|at| is_wanted(all[*at].0, all[*at].2)).collect();
+    let recorded: BTreeSet<&str> = all.iter().filter_map(|(.., rule)| recorded_name(rule)).collect();
+    let others = rules_of(&request.other_groups);
+    all.extend(others.filter(|(.., rule)| recorded_name(rule).is_some_and(|name| recorded.contains(name))));
     let (mut needed, mut dependencies) = (BTreeMap::<usize, PlannedRule>::new(), 0);
     while let Some(at) = pending.pop() {
         if needed.contains_key(&at) {
@@ -187,13 +191,25 @@ fn needed_rules(
         }
         pending.extend(reads.keys());
         let (group, start_ms) = (Arc::clone(group), request.range.start_ms - request.overlap_ms);
-        needed.insert(at, PlannedRule { group, position, start_ms, reads, read_for_ms: None, needs_instant_queries });
+        needed.insert(
+            at,
+            PlannedRule { group, position, start_ms, reads, read_for_ms: None, selectors, needs_instant_queries },
+        );
     }
     let indexes: BTreeMap<usize, usize> = needed.keys().copied().zip(0..).collect();
     for rule in needed.values_mut() {
         rule.reads = rule.reads.iter().map(|(read, reach_ms)| (indexes[read], *reach_ms)).collect();
     }
     Ok(needed.into_values().collect())
+}
+
+/// Returns each rule with its group and its index in that group.
+fn rules_of(groups: &[Arc<ConfiguredGroup>]) -> impl Iterator<Item = (&Arc<ConfiguredGroup>, usize, &Rule)> {
+    groups.iter().flat_map(|group| group.group.rules.iter().enumerate().map(move |(at, rule)| (group, at, rule)))
+}
+
+fn recorded_name(rule: &Rule) -> Option<&str> {
+    matches!(rule, Rule::Recording(_)).then(|| rule.name())
 }
 
 /// Returns how far back the selectors read the series of a rule, if they read them. A selector without a metric name

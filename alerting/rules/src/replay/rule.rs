@@ -23,6 +23,8 @@ pub struct RuleCounts {
     pub evaluations: u64,
     pub failures: u64,
     pub last_error: Option<String>,
+    /// The first error of a template, which does not fail an evaluation.
+    pub template_error: Option<String>,
 }
 
 /// What a rule keeps from one slice to the next.
@@ -133,7 +135,8 @@ impl<'a> Evaluator<'a> {
             Rule::Alerting(rule) => self.alert(rule, slots, result, &mut builder, done).await?,
         }
         let offset_ms = self.planned().offset_ms();
-        let (output, open) = builder.finish(TimeRange::new(slots.start_ms - offset_ms, slots.end_ms() - offset_ms));
+        let (output, open) =
+            builder.finish(self.at, TimeRange::new(slots.start_ms - offset_ms, slots.end_ms() - offset_ms));
         done.state.open = open;
         if !output.series.is_empty() {
             done.outputs.push(Arc::new(output));
@@ -188,6 +191,7 @@ impl<'a> Evaluator<'a> {
             }
             self.count(slot, outcome, state);
         }
+        state.counts.template_error = state.counts.template_error.take().or(stepper.template_error);
         self.charge(state.alerts.keys().map(|labels| size_of::<alert::Alert>() + labels.as_bytes().len()).sum())
     }
 

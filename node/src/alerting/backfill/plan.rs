@@ -27,5 +27,5 @@ pub(super) async fn remaining(app: &App, job: &Backfill, history: &ClusterHistor
     let interval_ms = job.schedules.values().map(|schedule| schedule.interval_ms).max().unwrap_or(0);
     let range = TimeRange::new(job.progress.next_ms, job.end_ms);
     let overlap_ms = interval_ms.min(range.start_ms - job.start_ms);
-    Plan::new(&Request { groups, range, overlap_ms }, |_, _| true, history)
+    Plan::new(&Request { groups, other_groups: Vec::new(), range, overlap_ms }, |_, _| true, history)
 }

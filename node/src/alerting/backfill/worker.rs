@@ -8,18 +8,18 @@ use std::time::Duration;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillState};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
-use pharos_model::{ReadScope, TenantId, metrics};
+use pharos_model::{LabelSet, ReadScope, TenantId, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
-use pharos_rules::replay::{Replay, ReplayError};
+use pharos_rules::replay::{Comparison, Replay, ReplayError};
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{plan, write};
 use crate::App;
-use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
+use crate::alerting::replay::{ClusterHistory, context, on_own_thread, rfc3339};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);
@@ -122,7 +122,13 @@ impl Worker {
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
         let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
         while let Some(slice) = replay.next_slice().await? {
-            let samples = write::store(app.node.router(), &tenant, &slice).await?;
+            let series = slice.outputs.iter().flat_map(|output| &output.series);
+            let (mut samples, mut warning) = (write::store(app.node.router(), &tenant, series).await?, None);
+            for output in &slice.outputs {
+                let Comparison { displaced, conflict } = Comparison::new(&plan, output, &history).await?;
+                samples += write::store(app.node.router(), &tenant, &displaced).await?;
+                warning = warning.or(conflict.map(|(labels, ts)| conflict_warning(&labels, ts)));
+            }
             self.samples.inc_by(samples);
             (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
             (progress.failed_evaluations, progress.error) = (job.progress.failed_evaluations, String::new());
@@ -131,7 +137,8 @@ impl Worker {
                 progress.failed_evaluations += counts.failures;
                 progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
             }
-            if let Some(warning) = history.warnings().first().filter(|_| progress.rule_error.is_empty()) {
+            if let Some(warning) = warning.or(history.warnings().pop_first()).filter(|_| progress.rule_error.is_empty())
+            {
                 progress.rule_error = shortened(&format!("warning: {warning}"));
             }
             self.report(job, progress).await?;
@@ -157,6 +164,14 @@ fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
     let mut scope = app.node.limits().limit_reads(ReadScope::of(tenant.clone()));
     scope.limits.oldest_ms = None;
     QueryOptions { scope: Some(scope), ..QueryOptions::default() }
+}
+
+fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
+    format!(
+        "stored samples with other values were kept; to replace them, delete them and repeat the backfill. One is at \
+         {} in {labels}",
+        rfc3339(ts)
+    )
 }
 
 fn shortened(error: &str) -> String {

@@ -6,18 +6,22 @@ use pharos_append::{AppendError, FreshSample, RejectReason, SampleBatch, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::vector::Point;
 use pharos_model::{Sample, TenantId};
-use pharos_rules::replay::{OutputSeries, ReplayError, Slice};
+use pharos_rules::replay::{OutputSeries, ReplayError};
 use pharos_write::router::WriteRouter;
 
 /// Batches are small and sent one at a time, so that they do not hold up current samples.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 const OVERLOAD_RETRIES_MAX: usize = 12;
 
-/// Returns the number of the slice's samples that are now stored.
-pub(super) async fn store(router: &WriteRouter, tenant: &TenantId, slice: &Slice) -> Result<u64, ReplayError> {
+/// Returns the number of the samples that are now stored.
+pub(super) async fn store(
+    router: &WriteRouter,
+    tenant: &TenantId,
+    series: impl IntoIterator<Item = &OutputSeries>,
+) -> Result<u64, ReplayError> {
     let new_batch = || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, ..SampleBatch::default() };
     let (mut batch, mut bytes, mut stored) = (new_batch(), 0, 0);
-    for OutputSeries { labels, samples } in slice.outputs.iter().flat_map(|output| &output.series) {
+    for OutputSeries { labels, samples } in series {
         for (ts, point) in samples {
             if let Point::Histogram(histogram) = point {
                 // A live rule also skips a histogram that cannot be stored, such as one with negative buckets.

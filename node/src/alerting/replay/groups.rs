@@ -74,7 +74,7 @@ pub(crate) async fn parse(app: &App, text: Arc<str>) -> Result<UploadedFile, Str
     parsed.map_err(|error| error.to_string())?.0
 }
 
-async fn loaded_groups(app: &App, tenant: &TenantId) -> Result<Vec<Arc<ConfiguredGroup>>, ReplayError> {
+pub(crate) async fn loaded_groups(app: &App, tenant: &TenantId) -> Result<Vec<Arc<ConfiguredGroup>>, ReplayError> {
     if tenant.as_str() == ANONYMOUS {
         return Ok(app.rules.manager().configured());
     }

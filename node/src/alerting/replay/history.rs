@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_memory::{Account, MemoryError, MemoryKind};
+use pharos_model::TenantId;
 use pharos_model::vector::Point;
-use pharos_model::{CounterResetHint, LabelSet, Sample, TenantId, TimestampMs};
 use pharos_query::annotation::{is_about_lost_file, is_about_remote_store};
-use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
-use pharos_query::{Engine, HistogramSample, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value};
+use pharos_query::{Engine, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value};
 use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps};
 
+use super::overlay::{HiddenSeries, RuleOverlay};
 use crate::App;
 use crate::alerting::rules::elements;
 
@@ -31,6 +31,7 @@ pub(crate) struct ClusterHistory {
     memory: Account,
     reserved_bytes: Mutex<usize>,
     warnings: Mutex<BTreeSet<String>>,
+    hidden: Arc<HiddenSeries>,
     is_backfill: bool,
 }
 
@@ -44,6 +45,7 @@ impl ClusterHistory {
             memory: app.memory.account(MemoryKind::Query),
             reserved_bytes: Mutex::default(),
             warnings: Mutex::default(),
+            hidden: Arc::default(),
             is_backfill: false,
         }
     }
@@ -55,13 +57,14 @@ impl ClusterHistory {
 
     /// Returns the warnings of the queries so far.
     pub(crate) fn warnings(&self) -> BTreeSet<String> {
-        self.warnings.lock().clone()
+        self.warnings.lock().iter().cloned().chain(self.hidden.warning()).collect()
     }
 
     async fn evaluate(&self, text: &str, steps: Steps, overlay: Overlay) -> Result<QueryOutcome, ReplayError> {
         let mut options = self.options.clone();
         if !overlay.is_empty() {
-            options.overlay = Some(Arc::new(RuleOverlay { outputs: overlay, hides_stored: !self.is_backfill }));
+            let hidden = (!self.is_backfill).then(|| Arc::clone(&self.hidden));
+            options.overlay = Some(Arc::new(RuleOverlay { outputs: overlay, hidden }));
         }
         if steps.count == 1 {
             return self.engine.instant(&self.tenant, text, steps.start_ms, options).await.map_err(replay_error);
@@ -159,39 +162,4 @@ fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayErr
         }
     }
     Ok(RangeResult { series, steps: at_steps, memory: Box::new(outcome.memory) })
-}
-
-#[derive(Debug)]
-struct RuleOverlay {
-    outputs: Overlay,
-    hides_stored: bool,
-}
-
-impl SeriesOverlay for RuleOverlay {
-    fn select(&self, selector: &RemoteSelector, memory: &RemoteMemory) -> Result<Vec<Series>, QueryError> {
-        let parts = self.outputs.select(&selector.matchers, selector.range);
-        memory.try_grow(parts.iter().map(|(_, samples)| size_of::<Series>() + size_of_val(*samples)).sum())?;
-        Ok(parts.into_iter().map(|(labels, samples)| as_stored(labels, samples)).collect())
-    }
-
-    fn replaces_from(&self, labels: &LabelSet) -> Option<TimestampMs> {
-        self.outputs.replaces_from(labels).filter(|_| self.hides_stored)
-    }
-}
-
-fn as_stored(labels: &LabelSet, samples: &[(TimestampMs, Point)]) -> Series {
-    let mut series = Series { labels: labels.clone(), ..Series::default() };
-    for (ts, point) in samples.iter().cloned() {
-        match point {
-            Point::Float(value) => series.samples.push(Sample { ts, value }),
-            Point::Histogram(mut histogram) => {
-                // The hint was about the previous sample of the rule's input, not about the rule's previous result.
-                if histogram.counter_reset_hint == CounterResetHint::NotCounterReset {
-                    Arc::make_mut(&mut histogram).counter_reset_hint = CounterResetHint::Unknown;
-                }
-                series.histograms.push(HistogramSample { ts, histogram });
-            }
-        }
-    }
-    series
 }

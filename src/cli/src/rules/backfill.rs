@@ -91,7 +91,12 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     match job.state.as_str() {
-        "done" if job.failed_evaluations == 0 => Ok(()),
+        "done" if job.failed_evaluations == 0 => {
+            if !job.rule_error.is_empty() {
+                eprintln!("{}", job.rule_error);
+            }
+            Ok(())
+        }
         "done" => bail!("{} evaluations failed and have no samples: {}", job.failed_evaluations, job.rule_error),
         "canceled" => bail!("the backfill was canceled"),
         _ => bail!("the backfill has failed: {}", job.error),

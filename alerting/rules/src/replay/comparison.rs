@@ -1,0 +1,87 @@
+//! Compares the output of a rule with what is stored after a backfill has written it. A series keeps the first sample
+//! that it got for a timestamp, so the two differ where the live rule has run on incomplete data.
+
+use std::collections::HashMap;
+
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::sample::is_stale;
+use pharos_model::vector::Point;
+use pharos_model::{LabelSet, Matcher, TimestampMs};
+
+use super::history::{History, ReplayError, Steps, query_in_parts, selector_text};
+use super::output::{Output, OutputSeries};
+use super::plan::Plan;
+
+/// A sample whose timestamp is taken by a staleness marker is stored this much later.
+pub const MARKER_SHIFT_MS: i64 = 1;
+/// Sums differ in their last bits if their series are read in another order.
+const RELATIVE_ERROR_MAX: f64 = 1e-9;
+
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// The samples that staleness markers have displaced, with the timestamps at which they can be stored.
+    pub displaced: Vec<OutputSeries>,
+    /// A series, and a time at which it has a stored value that the rule has not computed.
+    pub conflict: Option<(LabelSet, TimestampMs)>,
+}
+
+impl Comparison {
+    pub async fn new(plan: &Plan, output: &Output, history: &dyn History) -> Result<Self, ReplayError> {
+        let planned = &plan.rules[output.rule];
+        let interval_ms = planned.group.interval_ms;
+        let count = ((output.range.end_ms - output.range.start_ms) / interval_ms) as usize + 2;
+        let steps = Steps { start_ms: output.range.start_ms - interval_ms, interval_ms, count };
+        let indexes: HashMap<&LabelSet, usize> = output.series.iter().map(|series| &series.labels).zip(0..).collect();
+        let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
+        let (mut comparison, mut cursors) = (Self::default(), vec![Cursor::default(); output.series.len()]);
+        query_in_parts(history, &selector, steps, |first, result| {
+            let own: Vec<Option<usize>> = result.series.iter().map(|labels| indexes.get(labels).copied()).collect();
+            for (step, elements) in (first..).zip(&result.steps) {
+                let mut stored = vec![None; output.series.len()];
+                for (at, point) in elements {
+                    own[*at].into_iter().for_each(|at| stored[at] = Some(point));
+                }
+                for ((series, cursor), stored) in output.series.iter().zip(&mut cursors).zip(stored) {
+                    comparison.add(series, cursor, steps.at(step), stored);
+                }
+            }
+        })
+        .await?;
+        Ok(comparison)
+    }
+
+    fn add(&mut self, series: &OutputSeries, cursor: &mut Cursor, ts: TimestampMs, stored: Option<&Point>) {
+        let was_stored = std::mem::replace(&mut cursor.was_stored, stored.is_some());
+        cursor.next += series.samples[cursor.next..].iter().take_while(|(at, _)| *at < ts).count();
+        let Some((_, computed)) = series.samples.get(cursor.next).filter(|(at, _)| *at == ts) else { return };
+        match stored {
+            // A marker follows a sample. A series that is absent twice in a row is hidden, for example by retention.
+            None if was_stored && !is_stale(computed.float()) => {
+                let samples = vec![(ts + MARKER_SHIFT_MS, computed.clone())];
+                self.displaced.push(OutputSeries { labels: series.labels.clone(), samples });
+            }
+            Some(stored) if !is_same(stored, computed) => _ = self.conflict.get_or_insert((series.labels.clone(), ts)),
+            _ => {}
+        }
+    }
+}
+
+/// The position of a comparison in one series.
+#[derive(Clone, Debug, Default)]
+struct Cursor {
+    next: usize,
+    was_stored: bool,
+}
+
+fn is_same(stored: &Point, computed: &Point) -> bool {
+    let is_close = |one: f64, other: f64| {
+        one == other || (one.is_nan() && other.is_nan()) || (one - other).abs() <= RELATIVE_ERROR_MAX * one.abs()
+    };
+    match (stored, computed) {
+        (Point::Float(stored), Point::Float(computed)) => !is_stale(*computed) && is_close(*stored, *computed),
+        (Point::Histogram(stored), Point::Histogram(computed)) => {
+            is_close(stored.count, computed.count) && is_close(stored.sum, computed.sum)
+        }
+        _ => false,
+    }
+}

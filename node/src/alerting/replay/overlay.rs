@@ -1,0 +1,115 @@
+//! Shows the results of replayed rules to the queries of other rules.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pharos_model::sample::is_stale;
+use pharos_model::vector::Point;
+use pharos_model::{CounterResetHint, LabelSet, Sample, TimestampMs};
+use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
+use pharos_query::{HistogramSample, QueryError, Series};
+use pharos_rules::replay::{MARKER_SHIFT_MS, Overlay};
+
+/// Maximum number of series that [`HiddenSeries`] remembers.
+const HIDDEN_SERIES_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub(super) struct RuleOverlay {
+    pub outputs: Overlay,
+    /// `None` in a backfill, which leaves stored series visible.
+    pub hidden: Option<Arc<HiddenSeries>>,
+}
+
+impl SeriesOverlay for RuleOverlay {
+    fn select(&self, selector: &RemoteSelector, memory: &RemoteMemory) -> Result<Vec<Series>, QueryError> {
+        let parts = self.outputs.select(&selector.matchers, selector.range);
+        memory.try_grow(parts.iter().map(|(_, samples)| size_of::<Series>() + size_of_val(*samples)).sum())?;
+        if let Some(hidden) = &self.hidden {
+            parts.iter().for_each(|(labels, _)| hidden.note(labels, Origin::Rule));
+        }
+        Ok(parts.into_iter().map(|(labels, samples)| as_stored(labels, samples)).collect())
+    }
+
+    fn adjust(&self, stored: &mut Series) {
+        let Some(range) = self.outputs.range_of(&stored.labels) else { return };
+        let Some(hidden) = &self.hidden else {
+            restore_displaced(stored);
+            // A rule that reads itself must not see what an earlier run has stored for the current slot.
+            return keep_until(stored, range.end_ms);
+        };
+        let before = stored.samples.len() + stored.histograms.len();
+        keep_until(stored, range.start_ms - 1);
+        if stored.samples.len() + stored.histograms.len() < before {
+            hidden.note(&stored.labels, Origin::Storage);
+        }
+    }
+}
+
+/// The stored series that a backtest has hidden, and whether a rule has computed each of them.
+#[derive(Debug, Default)]
+pub(super) struct HiddenSeries(Mutex<HashMap<LabelSet, Origin>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    Storage,
+    Rule,
+}
+
+impl HiddenSeries {
+    fn note(&self, labels: &LabelSet, origin: Origin) {
+        let mut all = self.0.lock();
+        if let Some(known) = all.get_mut(labels) {
+            *known = origin.max(*known);
+        } else if all.len() < HIDDEN_SERIES_MAX {
+            all.insert(labels.clone(), origin);
+        }
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let all = self.0.lock();
+        let example = all.iter().filter(|(_, origin)| **origin == Origin::Storage).map(|(labels, _)| labels).min()?;
+        Some(format!(
+            "stored series such as {example} were ignored, because they have the name of a replayed rule that does \
+             not produce them: the result is incomplete unless an earlier version of that rule wrote them"
+        ))
+    }
+}
+
+fn keep_until(stored: &mut Series, end_ms: TimestampMs) {
+    stored.samples.retain(|sample| sample.ts <= end_ms);
+    stored.histograms.retain(|sample| sample.ts <= end_ms);
+}
+
+/// Moves the samples that an earlier backfill stored behind staleness markers back to their slots, so that a rule does
+/// not see them in addition to the same samples in the overlay.
+fn restore_displaced(stored: &mut Series) {
+    let markers: Vec<TimestampMs> =
+        stored.samples.iter().filter(|sample| is_stale(sample.value)).map(|sample| sample.ts).collect();
+    let floats = stored.samples.iter_mut().map(|sample| &mut sample.ts);
+    let mut restored = Vec::new();
+    for ts in floats.chain(stored.histograms.iter_mut().map(|sample| &mut sample.ts)) {
+        if markers.binary_search(&(*ts - MARKER_SHIFT_MS)).is_ok() {
+            *ts -= MARKER_SHIFT_MS;
+            restored.push(*ts);
+        }
+    }
+    stored.samples.retain(|sample| !(is_stale(sample.value) && restored.contains(&sample.ts)));
+}
+
+fn as_stored(labels: &LabelSet, samples: &[(TimestampMs, Point)]) -> Series {
+    let mut series = Series { labels: labels.clone(), ..Series::default() };
+    for (ts, point) in samples.iter().cloned() {
+        match point {
+            Point::Float(value) => series.samples.push(Sample { ts, value }),
+            Point::Histogram(mut histogram) => {
+                // The hint was about the previous sample of the rule's input, not about the rule's previous result.
+                if histogram.counter_reset_hint == CounterResetHint::NotCounterReset {
+                    Arc::make_mut(&mut histogram).counter_reset_hint = CounterResetHint::Unknown;
+                }
+                series.histograms.push(HistogramSample { ts, histogram });
+            }
+        }
+    }
+    series
+}

@@ -1,0 +1,82 @@
+"""Backtests and backfills beside missing data, other rule files and the samples of live rules."""
+
+import json
+import struct
+from urllib.parse import urlencode
+
+from samples import HOUR, MINUTE, now, query, series, write
+from servers import eventually
+
+WINDOW = {"storage": {"tsdb": {"out_of_order_time_window": "1d"}}}
+STALE = struct.unpack("<d", struct.pack("<Q", 0x7FF0000000000002))[0]
+
+
+def rule_file(name, *rules):
+    return json.dumps({"groups": [{"name": name, "rules": rules}]})
+
+
+def post(server, path, **form):
+    status, body = server.ask("POST", f"/api/v1/rules/{path}", urlencode(form).encode(), {"Content-Type": "application/x-www-form-urlencoded"})
+    assert status == 200, body
+    return json.loads(body)["data"]
+
+
+def backfill(server, rules, start, end):
+    job = post(server, "backfills", rules=rules, start=start / 1000, end=end / 1000)["id"]
+
+    def current():
+        return next(it for it in server.data("/api/v1/rules/backfills") if it["id"] == job)
+
+    eventually("the backfill is done", lambda: current()["state"] == "done", 60)
+    return current()
+
+
+def test_a_backtest_says_what_it_could_not_read_or_expand(group, pharos):
+    """The release reported none of this, so a misspelled name looked like a quiet rule."""
+    server, end = group.pharos(pharos, config=json.dumps(WINDOW)).ready(), now()
+    write(server, series("up", range(end - HOUR, end, MINUTE)))
+    rules = rule_file(
+        "g",
+        {"record": "copy", "expr": "up"},
+        {"alert": "Typo", "expr": "upp == 0"},
+        {"alert": "Label", "expr": 'copy{job="other"} or copy'},
+        {"alert": "Template", "expr": "up", "annotations": {"text": '{{ "x" | humanize }}'}},
+    )
+    warnings = post(server, "backtest", rules=rules, since="1d")["warnings"]
+
+    assert [it.partition(":")[0] for it in warnings if "matched no series" in it] == ["rule Label", "rule Typo"]
+    assert sum(it.startswith("the rules found no samples from") for it in warnings) == 1
+    assert any(it.startswith("rule Template: error expanding template") for it in warnings)
+    assert not any("found no samples" in it for it in post(server, "backtest", rules=rules, since="30m")["warnings"])
+
+
+def test_a_backtest_sees_the_series_that_another_file_records_under_the_same_name(group, pharos, tmp_path):
+    """The release hid them, and listed only the alert of the first file's host."""
+    linux = rule_file("linux", {"record": "cpu:ratio", "expr": "linux_cpu"}, {"alert": "Busy", "expr": "cpu:ratio > 0.9"})
+    (tmp_path / "linux.yml").write_text(linux)
+    (tmp_path / "windows.yml").write_text(rule_file("windows", {"record": "cpu:ratio", "expr": "windows_cpu"}))
+    server, end = group.pharos(pharos, config=json.dumps({**WINDOW, "rule_files": [f"{tmp_path}/*.yml"]})).ready(), now()
+    times = range(end - HOUR, end, MINUTE)
+    write(server, series("linux_cpu", times, os="linux"), series("windows_cpu", times, os="windows"), series("cpu:ratio", times, os="sent"))
+    report = post(server, "backtest", rules=linux, since="30m")
+
+    assert sorted(alert["labels"]["os"] for alert in report["alerts"]) == ["linux", "windows"]
+    assert any('os="sent"' in warning for warning in report["warnings"])
+
+
+def test_a_backfill_closes_a_gap_that_begins_with_a_staleness_marker(group, pharos):
+    """The release left the series absent for one interval, and did not say that it kept other values."""
+    server, end = group.pharos(pharos, config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
+    start = end - 30 * MINUTE
+    write(server, series("orders", range(start - MINUTE, end, MINUTE)))
+    backfill(server, rule_file("g", {"record": "slots", "expr": "orders"}), start, end)
+    slots = [round(at * 1000) for at, _ in query(server, "slots[1h]")[0]["values"]]
+    write(server, series("copy", slots[:10]), series("copy", [slots[10]], STALE), series("copy", slots[20:]))
+
+    copy = {"record": "copy", "expr": "orders"}
+    for rules in [[copy], [copy, {"record": "seen", "expr": "count_over_time(copy[150s])"}]]:
+        assert backfill(server, rule_file("g", *rules), start, end)["ruleError"] == ""
+        assert query(server, "copy", slots[10] + 1000)
+        assert len(query(server, "copy[1h]")[0]["values"]) == len(slots)
+    assert {value for _, value in query(server, "seen[1h]")[0]["values"][2:]} == {"3"}
+    assert "other values were kept" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders * 2"}), start, end)["ruleError"]

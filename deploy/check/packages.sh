@@ -41,6 +41,7 @@ elif [ "$WAY" = deb ]; then
 fi
 
 typed "test -s /usr/share/man/man1/pharos-server.1.gz -a -s /usr/share/bash-completion/completions/pharos"
+get /api/v2/receivers | jq --exit-status '.[0].name == "default"' >/dev/null || fail "the built-in Alertmanager is off"
 upgrade_and_go_back
 
 typed "$(manager) remove pharos"

@@ -28,9 +28,10 @@ name="pharos-$VERSION.linux-$ARCH"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 stage="$work/stage"
-mkdir -p "$stage"/{completions,rules,grafana}
+mkdir -p "$stage"/{completions,rules,grafana,docs}
 install "$pharos" "$stage/pharos"
-cp LICENSE deploy/package/prometheus.yml deploy/package/pharos.service "$stage"
+cp LICENSE deploy/package/{prometheus.yml,alertmanager.yml,pharos.service} "$stage"
+cp -r docs/manual docs/*.md "$stage/docs"
 cp deploy/pharos-alerts.yml "$stage/rules/pharos.yml"
 cp deploy/grafana/dashboards/*.json "$stage/grafana"
 "$runs" man "$stage/man"

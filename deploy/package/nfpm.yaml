@@ -19,6 +19,8 @@ contents:
   - {src: stage/rules/, dst: /etc/pharos/rules/, type: config|noreplace}
   # Not world-readable, because it may contain object store credentials. systemd reads it as root.
   - {src: package/pharos.default, dst: /etc/default/pharos, type: config|noreplace, file_info: {mode: 0640}}
+  - {src: stage/alertmanager.yml, dst: /usr/share/pharos/alertmanager.yml}
+  - {src: package/enable-alerting, dst: /usr/share/pharos/enable-alerting, file_info: {mode: 0755}}
   - {src: stage/grafana/, dst: /usr/share/pharos/grafana/}
   - {src: stage/man/, dst: /usr/share/man/man1/}
   - {src: stage/completions/pharos.bash, dst: /usr/share/bash-completion/completions/pharos}
@@ -26,6 +28,8 @@ contents:
   - {src: stage/completions/_pharos, dst: /usr/share/zsh/site-functions/_pharos, packager: rpm}
   - {src: stage/completions/pharos.fish, dst: /usr/share/fish/vendor_completions.d/pharos.fish}
   - {src: stage/LICENSE, dst: /usr/share/doc/pharos/copyright}
+  # A node that does not start cannot serve the manual, and its error names a page of it.
+  - {src: stage/docs/, dst: /usr/share/doc/pharos/docs, type: tree}
   # rpm removes only the directories that a package lists.
   - {dst: /etc/pharos, type: dir, packager: rpm}
   - {dst: /etc/pharos/rules, type: dir, packager: rpm}

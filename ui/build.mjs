@@ -11,8 +11,6 @@ const dist = join(here, "dist");
 // The editor is a separate script that pages load on demand.
 const SCRIPTS = ["main", "editor"];
 const FIRST_PAGE_BYTES_MAX = 300_000;
-const RUNBOOKS = "docs/manual/alerts.md";
-export const RUNBOOKS_FILE = join(here, "..", RUNBOOKS);
 
 export const options = {
   absWorkingDir: here,
@@ -39,22 +37,14 @@ export async function files() {
     ["index.html", await readFile(join(here, "src/index.html"), "utf8")],
     ["icon.svg", await readFile(join(here, "src/icon.svg"), "utf8")],
     ["pages.txt", await pageNames()],
-    ["runbooks.json", await runbooks()],
     ["licenses.txt", await licenses(Object.keys(result.metafile.inputs))],
   ]);
 }
 
 /** Compiles a TypeScript module and imports it into the build. */
-async function importSource(path, overrides = {}) {
-  const result = await build({ ...options, entryPoints: [path], metafile: false, ...overrides });
+async function importSource(path) {
+  const result = await build({ ...options, entryPoints: [path], metafile: false });
   return import(`data:text/javascript,${encodeURIComponent(result.outputFiles[0].text)}`);
-}
-
-/** Returns the data of the runbooks page, one block per line so that diffs stay small. Only that page loads it. */
-async function runbooks() {
-  const { convert } = await importSource("src/runbooks/convert.ts", { platform: "node" });
-  const blocks = convert(await readFile(RUNBOOKS_FILE, "utf8"), RUNBOOKS);
-  return `[\n${blocks.map((block) => JSON.stringify(block)).join(",\n")}\n]\n`;
 }
 
 /** Returns the paths of the pages, one per line. The server creates a route for each. */
@@ -84,7 +74,7 @@ async function main() {
     const old = await readdir(dist).catch(() => []);
     const same = await Promise.all([...built].map(async ([name, text]) => (await readFile(join(dist, name), "utf8").catch(() => "")) === text));
     const stale = [...built.keys()].filter((_, at) => !same[at]).concat(old.filter((name) => !built.has(name)));
-    if (stale.length) throw new Error(`ui/dist is out of date with ui/src or ${RUNBOOKS}: ${stale.join(", ")}. Run \`npm run build\` in ui/ and commit the result.`);
+    if (stale.length) throw new Error(`ui/dist is out of date with ui/src: ${stale.join(", ")}. Run \`npm run build\` in ui/ and commit the result.`);
   } else {
     await rm(dist, { recursive: true, force: true });
     await mkdir(dist);

@@ -2,7 +2,7 @@
 //   npm run dev -- http://localhost:9090 [port]
 import { createServer, request } from "node:http";
 import { readdir, stat } from "node:fs/promises";
-import { RUNBOOKS_FILE, files } from "./build.mjs";
+import { files } from "./build.mjs";
 
 const node = new URL(process.argv[2] ?? "http://localhost:9090");
 const port = Number(process.argv[3] ?? 5173);
@@ -21,7 +21,7 @@ function toNode(incoming, reply) {
 /** Returns the newest modification time of the sources. A file watcher would miss files that editors or Git replace. */
 async function written() {
   const names = await readdir("src", { recursive: true });
-  const times = await Promise.all([RUNBOOKS_FILE, ...names.map((name) => `src/${name}`)].map((path) => stat(path)));
+  const times = await Promise.all(names.map((name) => stat(`src/${name}`)));
   return Math.max(...times.map((found) => found.mtimeMs));
 }
 
@@ -34,7 +34,7 @@ createServer(async (incoming, reply) => {
   if (path === "") return reply.writeHead(302, { location: `/query${search}` }).end();
   const isPage = built.get("pages.txt").split("\n").includes(path);
   const name = isPage ? "index.html" : path.startsWith("assets/") && path.slice("assets/".length);
-  if (!name) return toNode(incoming, reply);
+  if (!name || name === "manual.json") return toNode(incoming, reply);
   try {
     const newest = isPage ? await written() : builtOf;
     if (newest !== builtOf) {

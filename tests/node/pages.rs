@@ -75,6 +75,7 @@ fn every_page_shows_the_data_of_the_node() {
             ("rules?view=backfills", &["No backfills"]),
             ("notifications", &["Next check"]),
             ("runbooks#pharosdown", &["PharosDown", "PharosAlertsDropped"]),
+            ("docs?page=backup", &["WAL shipping", "Contents"]),
             ("targets", &["http://127.0.0.1:1/metrics", "nobody", "scraped by node"]),
             ("cluster", &["All partitions have a leader and all of their replicas.", "Free disk"]),
             ("active-queries", &["Running queries", "Slow queries"]),
@@ -138,7 +139,11 @@ fn pages_are_served_without_a_browser_too() {
     let (status, page) = node.get("/query");
     assert!(status == 200 && page.contains("<title>&lt;My&gt; page</title>"), "{page}");
     assert_eq!(node.get("/assets/main.js").0, 200);
-    assert!(node.get("/assets/runbooks.json").1.contains(r#""id":"pharosdown""#));
+    let manual: serde_json::Value = serde_json::from_str(&node.get("/assets/manual.json").1).unwrap();
+    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/manual")).unwrap() {
+        let path = format!("docs/manual/{}", file.unwrap().file_name().display());
+        assert!(manual[&path].is_string(), "add {path} to src/http/src/manual.rs");
+    }
     assert_eq!(node.get("/assets/nothing.js").0, 404);
     let requested =
         |headers: &[(&str, &str)]| exchange("GET /assets/main.js HTTP/1.1", &node.address, headers, b"").unwrap();

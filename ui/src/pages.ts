@@ -12,10 +12,10 @@ import { BacktestPage } from "./backtest/backtest_page";
 import { ClusterPage } from "./cluster/cluster_page";
 import { QueriesPage } from "./cluster/queries_page";
 import { HistoryPage } from "./history/history_page";
+import { ManualPage, RunbooksPage } from "./manual/manual_page";
 import { CardinalityPage } from "./metrics/cardinality_page";
 import { ExplorePage } from "./metrics/explore_page";
 import { QueryPage } from "./query/query_page";
-import { RunbooksPage } from "./runbooks/runbooks_page";
 import { SqlPage } from "./sql/sql_page";
 import { ConfigPage } from "./state/config_page";
 import { FlagsPage } from "./state/flags_page";
@@ -55,4 +55,5 @@ export const PAGES: [Page, ...Page[]] = [
   { path: "status", title: "Status", section: "Status", needs: "cluster", component: StatusPage },
   { path: "config", title: "Configuration", section: "Status", needs: "cluster", component: ConfigPage },
   { path: "flags", title: "Flags", section: "Status", needs: "cluster", component: FlagsPage },
+  { path: "docs", title: "Manual", section: "Manual", needs: "nothing", component: ManualPage },
 ];

@@ -183,6 +183,12 @@ const WIDE = {
     await page.locator("li a[href$='#pharoslogstalled']").first().click();
     await isAtTop("pharoslogstalled");
   },
+  async "a search of the manual leads to the section"(page) {
+    await open(page, "docs");
+    await page.getByRole("searchbox", { name: "Search the manual" }).fill("recover one survivor");
+    await page.getByRole("link", { name: "Recover from one survivor" }).first().click();
+    await page.waitForFunction(() => Math.abs(document.getElementById("recover-from-one-survivor")?.getBoundingClientRect().top) < 50);
+  },
   async "the health banner follows the cluster status and is not polled in a background tab"(page) {
     const setHidden = (value) => page.evaluate((hidden) => {
       Object.defineProperty(document, "hidden", { value: hidden, configurable: true });

@@ -38,6 +38,7 @@ const PAGES = {
   status: ["Configuration loaded", "Configuration loaded"],
   config: ["job_name: pharos", /Cannot load the cluster-wide configuration[^]*job_name: pharos/],
   flags: ["--storage.path", "--storage.path"],
+  docs: ["Pharos manual", "Pharos manual"],
 };
 
 const built = await files();
@@ -148,7 +149,7 @@ await eventually("the quorum is lost", async () => {
 });
 await onEveryPage("no page shows zero or none without a quorum", async (page, { withoutQuorum }) => {
   for (const text of ["The metadata group has no quorum", withoutQuorum]) await shows(page, text);
-  if (!page.url().endsWith("runbooks")) assert.doesNotMatch(await page.innerText("main"), NOTHING);
+  if (!/(runbooks|docs)$/.test(page.url())) assert.doesNotMatch(await page.innerText("main"), NOTHING);
 });
 
 await browser.close();

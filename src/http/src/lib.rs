@@ -13,6 +13,7 @@ mod json;
 mod lifecycle;
 mod listen;
 mod long_query;
+mod manual;
 mod metrics;
 mod mimir;
 mod otlp;

@@ -11,19 +11,18 @@ use pharos_auth::Requirement::Nothing;
 use pharos_node::App;
 use twox_hash::XxHash3_64;
 
-use crate::long_query;
 use crate::route_table::RouteTable;
+use crate::{long_query, manual};
 
 /// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../ui/pages.txt");
 const INDEX: &str = include_str!("../ui/index.html");
 
-/// Name, content type and content of every file below `/assets`.
+/// Name, content type and content of the files of `ui/dist` below `/assets`.
 const ASSETS: &[(&str, &str, &str)] = &[
     ("main.js", JAVASCRIPT, include_str!("../ui/main.js")),
     ("editor.js", JAVASCRIPT, include_str!("../ui/editor.js")),
     ("style.css", "text/css; charset=utf-8", include_str!("../ui/style.css")),
-    ("runbooks.json", "application/json", include_str!("../ui/runbooks.json")),
     ("icon.svg", "image/svg+xml", include_str!("../ui/icon.svg")),
     ("licenses.txt", "text/plain; charset=utf-8", include_str!("../ui/licenses.txt")),
 ];
@@ -43,7 +42,15 @@ pub(crate) fn routes() -> RouteTable {
 pub(super) fn is_static(path: &str) -> bool {
     matches!(path, "" | "/" | "/graph" | "/alertmanager-discovery" | "/favicon.svg" | "/favicon.ico")
         || PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
-        || ASSETS.iter().any(|(name, _, _)| path.strip_prefix("/assets/") == Some(*name))
+        || path.strip_prefix("/assets/").and_then(find_asset).is_some()
+}
+
+/// Returns the content type and the content of a file below `/assets`.
+fn find_asset(name: &str) -> Option<(&'static str, &'static str)> {
+    if name == "manual.json" {
+        return Some(("application/json", &manual::JSON));
+    }
+    ASSETS.iter().find(|(known, _, _)| *known == name).map(|(_, content_type, content)| (*content_type, *content))
 }
 
 /// Serves the same HTML document for every page. Its script renders the page that the path names.
@@ -84,7 +91,7 @@ pub(crate) async fn icon(headers: HeaderMap) -> Response {
 /// Serves an asset. Browsers cache it but revalidate it on every use, because other releases have different files with
 /// the same names.
 pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
-    let Some((_, content_type, content)) = ASSETS.iter().find(|(known, _, _)| *known == name) else {
+    let Some((content_type, content)) = find_asset(&name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     // Compare only the opaque part, because a proxy or client may have removed the weak tag prefix.
@@ -95,7 +102,7 @@ pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Respo
     let caching: [(HeaderName, &str); 2] = [(header::ETAG, &tag), (header::CACHE_CONTROL, "no-cache")];
     match is_known {
         true => (StatusCode::NOT_MODIFIED, caching).into_response(),
-        false => (caching, [(header::CONTENT_TYPE, *content_type)], *content).into_response(),
+        false => (caching, [(header::CONTENT_TYPE, content_type)], content).into_response(),
     }
 }
 

@@ -18,7 +18,7 @@ const OF_ANONYMOUS: &str = "marker_of_anonymous";
 /// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
 const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|\
     GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|tenants|alerts|alert-history|rules|backtest|\
-    notifications|silences|runbooks|targets|service-discovery|cluster|active-queries|store|status|config|flags)";
+    notifications|silences|runbooks|docs|targets|service-discovery|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
-import { convert } from "../src/runbooks/convert";
+import { convert } from "../src/manual/convert";
+import { search, sectionsOf } from "../src/manual/search";
 
 const PATH = "docs/manual/alerts.md";
 const paragraph = (...children: unknown[]) => [{ tag: "p", children }];
@@ -31,8 +32,11 @@ test("anchors and HTTP URLs stay links", () => {
   }
 });
 
-test("a relative link becomes text that names the file", () => {
-  assert.deepEqual(convert("[Replace it](cluster.md#replace)", PATH), paragraph("Replace it", " ", { tag: "cite", children: ["(docs/manual/cluster.md#replace)"] }));
+test("a link to another page stays a link, and one to another file becomes text that names it", () => {
+  for (const [target, href] of [["cluster.md#replace", "docs?page=cluster#replace"], ["../promises.md", "docs?page=promises"], ["README.md", "docs"]]) {
+    assert.deepEqual(convert(`[a](${target})`, PATH), paragraph({ tag: "a", href, children: ["a"] }));
+  }
+  assert.deepEqual(convert("[Why](../adr/1.md#cost)", PATH), paragraph("Why", " ", { tag: "cite", children: ["(docs/adr/1.md#cost)"] }));
   assert.deepEqual(convert("[deploy/rules.yml](../../deploy/rules.yml)", PATH), paragraph("deploy/rules.yml"));
 });
 
@@ -48,4 +52,19 @@ test("every runbook_url and every link within the page has a heading", () => {
   const links = [...rules.matchAll(/\/runbooks#([\w-]+)/g), ...page.matchAll(/"href":"#([^"]*)"/g)];
   assert.ok(links.length > 20);
   for (const [, anchor] of links) assert.ok(page.includes(`"id":"${anchor}"`), `no heading for #${anchor}`);
+});
+
+test("every page can be shown, and has a title", () => {
+  const paths = ["docs", "docs/manual"].flatMap((folder) => readdirSync(`../${folder}`).map((name) => `${folder}/${name}`));
+  for (const path of paths.filter((name) => name.endsWith(".md"))) {
+    assert.match(JSON.stringify(convert(readFileSync(`../${path}`, "utf8"), path)), /"tag":"h1"/, path);
+  }
+});
+
+test("a search needs all words, and prefers headings", () => {
+  const sections = sectionsOf("backup", convert("# Backup\n\nA disk can be restored.\n\n## Restore a disk\n\n| a |\n|---|\n| b |\n\n## Other\n\nA disk.", PATH));
+  assert.deepEqual(search(sections, " Disk  restore"), [
+    { href: "docs?page=backup#restore-a-disk", page: "Backup", heading: "Restore a disk", text: "a b" },
+    { href: "docs?page=backup#backup", page: "Backup", heading: "Backup", text: "A disk can be restored." },
+  ]);
 });

@@ -1,10 +1,10 @@
 /**
- * Converts a page of the manual from Markdown to a tree of elements. Only the build runs this module, so browsers do not load the parser.
- * Unsupported Markdown, such as raw HTML or an image, fails the build instead of disappearing from the page.
+ * Converts a page of the manual from Markdown to a tree of elements.
+ * Unsupported Markdown, such as raw HTML or an image, is an error, which a test of all pages reports.
  */
-import { posix } from "node:path";
 import { lexer, type MarkedToken, type Token, type Tokens } from "marked";
 import type { Content, ContentElement, Tag } from "./content";
+import { linkTo, nameOf } from "./names";
 
 /** `path` is the location of the page in the repository. Relative links are resolved against it. */
 export function convert(markdown: string, path: string): Content[] {
@@ -15,7 +15,7 @@ const convertAll = (tokens: Token[], path: string): Content[] => tokens.flatMap(
 
 const element = (tag: Tag, children: Content[] = []): ContentElement => ({ tag, children });
 
-const textOf = (content: Content[]): string => content.map((part) => (typeof part === "string" ? part : textOf(part.children))).join("");
+export const textOf = (content: Content[]): string => content.map((part) => (typeof part === "string" ? part : textOf(part.children))).join("");
 
 /** The anchor that GitHub generates for a heading, so that links written for the manual work here too. */
 const anchorOf = (heading: string) => heading.toLowerCase().replaceAll(/[^\p{L}\p{N} _-]/gu, "").replaceAll(" ", "-");
@@ -44,10 +44,13 @@ function convertTable({ header, rows }: Tokens.Table, path: string): Content {
   return element("table", [element("thead", [row("th", header)]), element("tbody", rows.map((cells) => row("td", cells)))]);
 }
 
-/** A node does not serve the rest of the manual, so a relative link becomes text that names the file. */
+/** A link to a file that a node does not serve becomes text that names the file. */
 function convertLink(href: string, children: Content[], path: string): Content | Content[] {
   if (/^(#|https?:\/\/)/i.test(href)) return { tag: "a", href, children };
   if (/^([a-z][a-z0-9+.-]*:|\/)/i.test(href)) throw new Error(`${path}: a link must be an anchor, a relative path or an HTTP(S) URL: ${href}`);
-  const target = posix.join(posix.dirname(path), href);
+  const { pathname, hash } = new URL(href, `file:///${path}`);
+  const name = nameOf(pathname.slice(1));
+  if (name) return { tag: "a", href: linkTo(name) + hash, children };
+  const target = pathname.slice(1) + hash;
   return textOf(children) === target ? children : [...children, " ", element("cite", [`(${target})`])];
 }

@@ -2,8 +2,11 @@
 
 use std::process::ExitCode;
 
+use pharos_cli::MeteredAllocator;
+use tikv_jemallocator::Jemalloc;
+
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: MeteredAllocator<Jemalloc> = MeteredAllocator(Jemalloc);
 
 fn main() -> ExitCode {
     pharos_cli::run(std::env::args_os())

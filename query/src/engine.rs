@@ -30,7 +30,6 @@ use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
-use tokio::sync::OnceCell;
 
 use self::active::ActiveQueries;
 pub use self::active::{ActiveQuery, SlowQuery};
@@ -56,7 +55,7 @@ use crate::memory::{MEMORY_WAIT_MAX, MemoryWaits};
 use crate::resolution::Resolution;
 use crate::session::Session;
 use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};
-use crate::sql::SqlSession;
+use crate::sql::Pool;
 use crate::value::QueryOutcome;
 
 /// The scans shared by a group of queries may use one query's memory limit divided by this number.
@@ -167,7 +166,7 @@ pub struct Engine {
     subquery_step_ms: AtomicI64,
     clock: Arc<dyn Clock>,
     session: Session,
-    sql: OnceCell<Arc<SqlSession>>,
+    sql_processes: Pool,
     workers: Option<Workers>,
     remote_stores: Option<Arc<dyn RemoteStores>>,
     /// Held while a plan runs on its caller's thread, so that queries occupy at most one of those threads.
@@ -234,7 +233,12 @@ impl Engine {
             subquery_step_ms: AtomicI64::new(positive_ms(options.subquery_step)),
             clock,
             session,
-            sql: OnceCell::new(),
+            sql_processes: Pool::new(
+                options.memory.clone(),
+                options.max_concurrency,
+                options.max_queued_per_tenant,
+                metrics.sql_pool(),
+            ),
             workers: None,
             remote_stores: None,
             inline_turn: Mutex::default(),

@@ -213,6 +213,18 @@ impl WireFormat for String {
     }
 }
 
+impl WireFormat for bytes::Bytes {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.len().encode(out);
+        out.extend_from_slice(self);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        let length = usize::decode(bytes)?;
+        split(bytes, length, "bytes").map(Self::copy_from_slice)
+    }
+}
+
 impl<T: WireFormat> WireFormat for Option<T> {
     fn encode(&self, out: &mut Vec<u8>) {
         self.is_some().encode(out);

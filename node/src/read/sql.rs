@@ -8,7 +8,7 @@ use pharos_memory::Account;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, ReadScope, StringList, TimeRange};
 use pharos_query::engine::SqlRequest;
-use pharos_query::sql::{Catalog, SqlRows};
+use pharos_query::sql::{Catalog, Format, Output, SqlRows};
 use pharos_query::{QueryError, QueryOptions};
 
 use crate::App;
@@ -28,16 +28,35 @@ impl SqlCaller {
     pub fn start(self, text: String, rows_max: usize) -> BoxFuture<'static, Result<SqlRows, QueryError>> {
         Box::pin(async move {
             let app = Arc::clone(&self.app);
-            // Scans of tables came with the same protocol version as scopes.
-            if !app.node.has_scoped_reads() {
-                return Err(QueryError::Execution("upgrade all nodes before you use SQL".to_owned()));
-            }
-            self.check(&text, 0)?;
-            let options = QueryOptions { scope: Some(self.scope.clone()), ..self.options.clone() };
-            let (tenant, range) = (self.scope.first().clone(), self.range);
-            let request = SqlRequest { tenant, text, range, rows_max, options, catalog: Box::new(self) };
-            app.engine.sql(request).await.map_err(|error| app.node.counted(error))
+            SqlRows::new(self.output(text, rows_max, None)?).await.map_err(|error| app.node.counted(error))
         })
+    }
+
+    /// Starts a statement whose result is encoded. Returns its first bytes, and the rest.
+    pub fn export(
+        self,
+        text: String,
+        rows_max: usize,
+        format: Format,
+    ) -> BoxFuture<'static, Result<(Vec<u8>, Output), QueryError>> {
+        Box::pin(async move {
+            let app = Arc::clone(&self.app);
+            let mut output = self.output(text, rows_max, Some(format))?;
+            let first = output.next().await.map_err(|error| app.node.counted(error))?;
+            Ok((first.unwrap_or_default().into(), output))
+        })
+    }
+
+    fn output(self, text: String, rows_max: usize, format: Option<Format>) -> Result<Output, QueryError> {
+        let app = Arc::clone(&self.app);
+        // Scans of tables came with the same protocol version as scopes.
+        if !app.node.has_scoped_reads() {
+            return Err(QueryError::Execution("upgrade all nodes before you use SQL".to_owned()));
+        }
+        self.check(&text, 0)?;
+        let options = QueryOptions { scope: Some(self.scope.clone()), ..self.options.clone() };
+        let (tenant, range) = (self.scope.first().clone(), self.range);
+        Ok(app.engine.sql(SqlRequest { tenant, text, range, rows_max, format, options, catalog: Box::new(self) }))
     }
 
     fn check(&self, text: &str, length_ms: i64) -> Result<(), QueryError> {

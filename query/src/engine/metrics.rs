@@ -8,6 +8,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use crate::results_cache;
+use crate::sql::PoolMetrics;
 
 /// The quantiles reported for the duration of each query phase.
 const QUANTILES: &[f64] = &[0.5, 0.9, 0.99];
@@ -25,6 +26,9 @@ pub struct Metrics {
     pub(super) demotions: IntCounter,
     pub(super) inline_plans: IntCounter,
     pub(super) usage_evictions: IntCounter,
+    sql_processes: IntGauge,
+    sql_processes_started: IntCounter,
+    sql_waiting: IntGauge,
     durations: SummaryVec,
     pub(super) shared_scans: IntCounterVec,
     pub(super) results_cache: results_cache::Metrics,
@@ -106,6 +110,13 @@ impl Metrics {
                 "Pairs of metric and client evicted from metric usage tracking, which holds at most 20,000.",
             )
             .expect(VALID),
+            sql_processes: gauge("pharos_query_sql_processes", "Processes that run a SQL statement or wait for one."),
+            sql_processes_started: IntCounter::new(
+                "pharos_query_sql_processes_started_total",
+                "Processes that were started because none was idle for a SQL statement.",
+            )
+            .expect(VALID),
+            sql_waiting: gauge("pharos_query_sql_waiting", "SQL statements that wait for a process."),
             durations: SummaryVec::new(
                 "prometheus_engine_query_duration_seconds",
                 "Query timings.",
@@ -127,6 +138,15 @@ impl Metrics {
         metrics
     }
 
+    pub(super) fn sql_pool(&self) -> PoolMetrics {
+        PoolMetrics {
+            processes: self.sql_processes.clone(),
+            started: self.sql_processes_started.clone(),
+            waiting: self.sql_waiting.clone(),
+            refusals: self.queue_refusals.clone(),
+        }
+    }
+
     pub(super) fn begin(&self) -> RunningQuery {
         self.queries.inc();
         RunningQuery(self.queries.clone())
@@ -141,7 +161,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 13] {
+    fn parts(&self) -> [&dyn Collector; 16] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -153,6 +173,9 @@ impl Metrics {
             &self.demotions,
             &self.inline_plans,
             &self.usage_evictions,
+            &self.sql_processes,
+            &self.sql_processes_started,
+            &self.sql_waiting,
             &self.durations,
             &self.shared_scans,
             &self.results_cache,

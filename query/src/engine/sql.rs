@@ -1,20 +1,18 @@
 //! Runs a SQL statement under the limits of a PromQL query.
 //!
-//! A task on the caller's runtime holds the statement's slot and watches its deadline, so both are honoured even if the
-//! client stops reading or an operator does not yield.
+//! A task on the caller's runtime holds the statement's slot and its process. It kills the process at the deadline, even
+//! if the client stops reading.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
-use arrow::array::RecordBatch;
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryStreamExt};
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, StringList, TenantId, TimeRange};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::time::timeout_at;
 
 use super::run::QueryRun;
 use super::samples::raw_query;
@@ -22,10 +20,10 @@ use super::task::on_task;
 use super::{EndedQuery, Engine, Expression, QueryOptions, RegisteredQuery, Times, over_time};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
-use crate::exec::context::PHASE_EVALUATION;
+use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use crate::memory::MemoryWaits;
 use crate::resolution::Resolution;
-use crate::sql::{Catalog, Host, PromqlCall, SqlContext, SqlRows, SqlSession};
+use crate::sql::{Catalog, Format, Host, Job, Output, OutputSender, PromqlCall, SqlContext};
 use crate::value::{QueryOutcome, QueryStats};
 
 /// A SQL statement and its caller.
@@ -36,6 +34,8 @@ pub struct SqlRequest {
     pub range: TimeRange,
     /// Further rows are dropped with a warning. With 0, the statement is only planned.
     pub rows_max: usize,
+    /// `None` for an output that [`crate::sql::SqlRows`] reads.
+    pub format: Option<Format>,
     pub options: QueryOptions,
     pub catalog: Box<dyn Catalog>,
 }
@@ -48,86 +48,84 @@ impl std::fmt::Debug for SqlRequest {
 
 struct Statement {
     engine: Arc<Engine>,
-    session: Arc<SqlSession>,
     request: SqlRequest,
     times: Times,
     begun: RegisteredQuery,
-    sender: mpsc::Sender<RecordBatch>,
-    has_sent: AtomicBool,
+    out: OutputSender,
 }
 
-/// The warnings and statistics of a complete result.
-type Ended = Result<(Vec<String>, QueryStats), QueryError>;
+type Ended = Result<QueryStats, QueryError>;
 
 impl Engine {
-    /// Starts a statement, and returns once its first rows are ready. Dropping the future or the rows cancels it.
-    pub async fn sql(self: &Arc<Self>, request: SqlRequest) -> Result<SqlRows, QueryError> {
-        let session = self.sql_session().await?;
-        let threads = session.threads().clone();
-        let times = Times::instant(self.clock.now_ms());
+    /// Starts a statement in a child process of this binary, whose `main` must pass [`crate::sql::CHILD_ARGUMENT`] on
+    /// to [`crate::sql::run_child`]. Dropping the output cancels the statement.
+    pub fn sql(self: &Arc<Self>, request: SqlRequest) -> Output {
+        let (engine, times) = (Arc::clone(self), Times::instant(self.clock.now_ms()));
         let (begun, _) = self.begin(&request.tenant, &request.text, times, request.options.clone());
-        let (sender, batches) = mpsc::channel(1);
-        let (engine, has_sent) = (Arc::clone(self), AtomicBool::new(false));
-        let mut task = JoinSet::new();
-        task.spawn(Arc::new(Statement { engine, session, request, times, begun, sender, has_sent }).run());
-        SqlRows::start(batches, task, threads).await
-    }
-
-    async fn sql_session(&self) -> Result<Arc<SqlSession>, QueryError> {
-        let threads = self.options.parallelism.max(1);
-        let create =
-            async move { SqlSession::new(threads).map(Arc::new).map_err(|it| QueryError::Internal(it.to_string())) };
-        // The session's threads inherit the low priority of the thread that starts them.
-        self.sql.get_or_try_init(|| on_task(self.background_threads.as_ref(), create)).await.cloned()
+        Output::start(|out| Arc::new(Statement { engine, request, times, begun, out }).run())
     }
 }
 
 impl Statement {
-    async fn run(self: Arc<Self>) -> Result<Vec<String>, QueryError> {
+    async fn run(self: Arc<Self>) -> Result<(), QueryError> {
         let Self { engine, request, begun, times, .. } = &*self;
         let waits = MemoryWaits::new(&engine.options.memory, MemoryKind::Query, engine.options.memory_wait, begun.ends);
         let attempts = waits.attempts(|memory| Arc::clone(&self).repeatable_attempt(memory));
         let ended = begun.listed.unless_canceled(attempts).await.flatten();
-        let outcome = ended.as_ref().map(|(_, stats)| stats);
+        let outcome = ended.as_ref();
         begun.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
         let log = engine.log.read().clone();
         if let Some(log) = log {
             let (Times { start_ms, end_ms, step_ms }, origin) = (*times, request.options.origin.as_deref());
             log.log(&EndedQuery { query: &request.text, start_ms, end_ms, step_ms, origin, outcome });
         }
-        ended.map(|(warnings, _)| warnings)
+        ended.map(drop)
     }
 
     /// Returns an outer error only while the statement may start again, which is until its first rows are sent.
     async fn repeatable_attempt(self: Arc<Self>, memory: Arc<Account>) -> Result<Ended, QueryError> {
         let ended = self.attempt(memory).await;
-        if self.has_sent.load(Ordering::Acquire) { Ok(ended) } else { ended.map(Ok) }
+        if self.out.has_sent() { Ok(ended) } else { ended.map(Ok) }
     }
 
     async fn attempt(self: &Arc<Self>, memory: Arc<Account>) -> Ended {
         let Self { engine, request, begun, .. } = &**self;
+        // This wait comes first, so that it holds no slot that PromQL could use.
+        let entered = timeout_at(begun.ends, engine.sql_processes.enter(&request.tenant));
+        let _slot = entered.await.map_err(over_time(PHASE_QUEUE))??;
         let turn = engine.turn(begun, &request.tenant, &request.options).await?;
         let context = Arc::new(self.context(memory));
         let query = Arc::clone(&context.query);
         begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
-        let work = async {
-            engine.source.refresh_layouts().await?;
-            on_task(Some(self.session.threads()), Arc::clone(self).send_rows(context)).await
-        };
-        let sent = tokio::time::timeout_at(begun.ends, work).await;
+        let ended = timeout_at(begun.ends, self.run_in_process(context).boxed()).await;
         engine.metrics.read(query.samples_read());
-        let is_truncated = sent.map_err(over_time(PHASE_EVALUATION))??;
-        let mut warnings: Vec<String> = query.annotations.list().iter().map(|it| it.note.to_text()).collect();
-        warnings.extend(is_truncated.then(|| "results truncated due to limit".to_owned()));
-        let stats = QueryStats {
+        ended.map_err(over_time(PHASE_EVALUATION))??;
+        Ok(QueryStats {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),
             exec_queue_secs: turn.queued.as_secs_f64(),
             exec_total_secs: engine.clock.monotonic().saturating_sub(begun.started).as_secs_f64(),
             ..QueryStats::default()
+        })
+    }
+
+    async fn run_in_process(&self, context: Arc<SqlContext>) -> Result<(), QueryError> {
+        let Self { engine, request, times, begun, out } = self;
+        engine.source.refresh_layouts().await?;
+        let SqlRequest { tenant, text, rows_max, format, options, .. } = request;
+        let threads = engine.options.parallelism.max(1);
+        let job = Job { text: text.clone(), now_ms: times.start_ms, rows_max: *rows_max, format: *format, threads };
+        let is_background = begun.is_background.load(Ordering::Relaxed);
+        let demoted = async {
+            if !is_background {
+                engine.demote_if_busy(begun, tenant, options).await;
+            }
         };
-        Ok((warnings, stats))
+        let mut process = engine.sql_processes.take(is_background)?;
+        let ended = process.run(job, context, out, demoted).await;
+        engine.sql_processes.put_back(process);
+        ended
     }
 
     fn query_run<'a>(
@@ -158,29 +156,6 @@ impl Statement {
             transport: engine.workers.as_ref().and_then(|workers| workers.channels.transport()),
             retries: engine.metrics.retries.clone(),
         }
-    }
-
-    /// Sends at least one batch, and returns whether rows were dropped.
-    async fn send_rows(self: Arc<Self>, context: Arc<SqlContext>) -> Result<bool, QueryError> {
-        let prepared = self.session.prepare(&self.request.text, &context).await?;
-        let (schema, mut left) = (Arc::clone(&prepared.schema), self.request.rows_max);
-        if left > 0 {
-            let mut batches = self.session.execute(prepared, &context);
-            while let Some(batch) = batches.try_next().await? {
-                self.send(batch.slice(0, left.min(batch.num_rows()))).await?;
-                let Some(rest) = left.checked_sub(batch.num_rows()) else { return Ok(true) };
-                left = rest;
-            }
-        }
-        if !self.has_sent.load(Ordering::Acquire) {
-            self.send(RecordBatch::new_empty(schema)).await?;
-        }
-        Ok(false)
-    }
-
-    async fn send(&self, batch: RecordBatch) -> Result<(), QueryError> {
-        self.has_sent.store(true, Ordering::Release);
-        self.sender.send(batch).await.map_err(|_| QueryError::Canceled { phase: PHASE_EVALUATION })
     }
 }
 

@@ -5,9 +5,9 @@ use datafusion::common::DataFusionError;
 use crate::error::QueryError;
 
 /// Converts an error of planning. The message starts with the position, if that is known.
-pub(super) fn of_planning(error: &DataFusionError, memory_bytes_max: usize) -> QueryError {
+pub(super) fn of_planning(error: &DataFusionError) -> QueryError {
     let first = error.iter().next().unwrap_or(error);
-    convert(first, memory_bytes_max, |message| {
+    convert(first, |message| {
         QueryError::Parse(match first.diagnostic().and_then(|it| Some((it.span?.start, &it.message))) {
             Some((at, message)) => format!("{}:{}: {message}", at.line, at.column),
             // Wrong argument types are first reported as an internal error.
@@ -16,13 +16,12 @@ pub(super) fn of_planning(error: &DataFusionError, memory_bytes_max: usize) -> Q
     })
 }
 
-pub(super) fn of_execution(error: &DataFusionError, memory_bytes_max: usize) -> QueryError {
-    convert(error, memory_bytes_max, QueryError::Execution)
+pub(super) fn of_execution(error: &DataFusionError) -> QueryError {
+    convert(error, QueryError::Execution)
 }
 
-fn convert(error: &DataFusionError, memory_bytes_max: usize, other: impl FnOnce(String) -> QueryError) -> QueryError {
+fn convert(error: &DataFusionError, other: impl FnOnce(String) -> QueryError) -> QueryError {
     match error.find_root() {
-        DataFusionError::ResourcesExhausted(_) => QueryError::MemoryLimit { limit_bytes: memory_bytes_max },
         DataFusionError::External(inner) => {
             inner.downcast_ref::<QueryError>().cloned().unwrap_or_else(|| other(inner.to_string()))
         }

@@ -148,7 +148,7 @@ impl FlightService for FlightSql {
 }
 
 async fn next_batch(mut rows: SqlRows) -> Result<Option<(RecordBatch, SqlRows)>, FlightError> {
-    Ok(rows.next_without_warnings().await.map_err(Status::from)?.map(|batch| (batch, rows)))
+    Ok(rows.next().await.map_err(Status::from)?.map(|batch| (batch, rows)))
 }
 
 fn command(bytes: &[u8]) -> Result<Command, Status> {

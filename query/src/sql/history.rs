@@ -6,12 +6,14 @@ use arrow::array::{ArrayRef, BooleanArray, RecordBatch, TimestampMillisecondArra
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use futures::{StreamExt, stream};
+use futures::StreamExt;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use pharos_promql::Span;
 
+use super::client::Client;
 use super::columns::{Content, batch_of, texts};
 use super::host::SqlContext;
+use super::message::{Call, decode_batch};
 use super::provider::{Planning, Table, TableRead};
 use super::stream_plan::stream_plan;
 use super::table::range_of;
@@ -30,6 +32,12 @@ pub(super) enum Kind {
 
 #[derive(Clone, Debug)]
 pub(super) struct HistoryTable {
+    pub client: Arc<Client>,
+    pub kind: Kind,
+}
+
+/// Builds the rows of a table in the node.
+pub(super) struct HistoryReader {
     pub context: Arc<SqlContext>,
     pub kind: Kind,
 }
@@ -64,8 +72,8 @@ impl Kind {
     }
 }
 
-impl HistoryTable {
-    async fn batches(&self, range: TimeRange) -> Result<Vec<RecordBatch>> {
+impl HistoryReader {
+    pub(super) async fn batches(&self, range: TimeRange) -> Result<Vec<RecordBatch>> {
         Ok(match self.kind {
             Kind::Changes => {
                 let read = periods::samples_for(range, self.context.now_ms);
@@ -107,15 +115,15 @@ impl Table for HistoryTable {
         TableProviderFilterPushDown::Inexact
     }
 
-    fn scan<'a>(&'a self, TableRead { projection, filters, .. }: TableRead<'a>) -> Planning<'a> {
+    fn scan<'a>(&'a self, TableRead { projection, filters }: TableRead<'a>) -> Planning<'a> {
         Box::pin(async move {
             let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-            let batches = self.batches(range_of(&self.context, self.kind.table(), filters)?).await?;
-            let batches = batches.iter().map(|batch| batch.project(&kept)).collect::<Result<Vec<_>, _>>()?;
-            self.context.query.hold_for_result(batches.iter().map(RecordBatch::get_array_memory_size).sum())?;
-            let schema = Arc::new(self.schema().project(&kept)?);
-            Ok(stream_plan(self.kind.table().to_owned(), schema, 1, move |_, _| {
-                stream::iter(batches.clone()).map(Ok).boxed()
+            let (client, table) = (Arc::clone(&self.client), self.kind.table());
+            let source = client.open(Call::OpenHistory(table.to_owned(), range_of(filters))).await?.source;
+            Ok(stream_plan(table.to_owned(), Arc::new(self.schema().project(&kept)?), 1, move |share| {
+                let kept = kept.clone();
+                let project = move |reply: bytes::Bytes| -> Result<_> { Ok(decode_batch(&reply)?.project(&kept)?) };
+                client.replies(&Call::Read(source, share)).map(project).boxed()
             }))
         })
     }

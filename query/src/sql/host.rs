@@ -48,7 +48,7 @@ pub(crate) struct PromqlCall {
     pub step_ms: Option<i64>,
 }
 
-/// The state that the tables of one statement share.
+/// The node's state for one statement.
 pub(crate) struct SqlContext {
     pub host: Box<dyn Host>,
     pub query: Arc<QueryContext>,

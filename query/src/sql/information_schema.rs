@@ -8,14 +8,14 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use futures::{StreamExt, stream};
 
+use super::client::Client;
 use super::columns::{Columns, batch_of, texts};
 use super::filters::Condition;
 use super::history::Kind;
-use super::host::SqlContext;
+use super::message::Call;
 use super::provider::{Planning, Table, TableRead};
 use super::stream_plan::stream_plan;
 use super::table::{labels_of, matchers_of};
-use crate::error::fail;
 
 pub(super) const CATALOG: &str = "pharos";
 pub(super) const SCHEMA: &str = "public";
@@ -33,7 +33,7 @@ pub(super) enum Listing {
 
 #[derive(Clone, Debug)]
 pub(super) struct ListingTable {
-    pub context: Arc<SqlContext>,
+    pub client: Arc<Client>,
     pub listing: Listing,
 }
 
@@ -45,14 +45,13 @@ impl ListingTable {
             Listing::Tables => TABLES_PER_BATCH,
             Listing::Columns => 1,
         };
-        let metrics = self.context.host.metrics().await.map_err(fail)?;
-        let matchers = matchers_of(filters, &Columns::of_labels(&[TABLE_NAME.to_owned()]), &self.context.query)?;
-        let mut names: Vec<&str> = metrics.iter().collect();
+        let metrics = self.client.texts(Call::Metrics).await?;
+        let matchers = matchers_of(filters, &Columns::of_labels(&[TABLE_NAME.to_owned()]));
+        let mut names: Vec<&str> = metrics.iter().map(String::as_str).collect();
         names.extend(Kind::ALL.map(Kind::table));
         names.retain(|name| matchers.iter().all(|matcher| matcher.matches(name)));
         names.sort();
         names.dedup();
-        self.context.query.hold_for_result(names.iter().map(|name| name.len() + size_of::<String>()).sum())?;
         Ok(names.chunks(per_batch).map(|part| part.iter().map(|name| (*name).to_owned()).collect()).collect())
     }
 
@@ -63,9 +62,7 @@ impl ListingTable {
             Listing::Columns => {
                 let schema = match Kind::of(&names[0]) {
                     Some(kind) => kind.schema(),
-                    None => {
-                        Columns::of_labels(&labels_of(&self.context, &names[0]).await?.unwrap_or_default()).schema()
-                    }
+                    None => Columns::of_labels(&labels_of(&self.client, &names[0]).await?.unwrap_or_default()).schema(),
                 };
                 columns(&names[0], schema.fields())
             }
@@ -91,12 +88,12 @@ impl Table for ListingTable {
         }
     }
 
-    fn scan<'a>(&'a self, TableRead { projection, filters, .. }: TableRead<'a>) -> Planning<'a> {
+    fn scan<'a>(&'a self, TableRead { projection, filters }: TableRead<'a>) -> Planning<'a> {
         Box::pin(async move {
             let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
             let schema = Arc::new(self.schema().project(&kept)?);
             let shared = Arc::new((self.clone(), self.names(filters).await?, kept));
-            Ok(stream_plan("InformationSchema".to_owned(), schema, 1, move |_, _| {
+            Ok(stream_plan("InformationSchema".to_owned(), schema, 1, move |_| {
                 let shared = Arc::clone(&shared);
                 let batches = stream::iter(0..shared.1.len()).then(move |at| {
                     let shared = Arc::clone(&shared);

@@ -1,157 +1,80 @@
-//! Encodes rows as they arrive.
-//!
-//! Invariant: the output of a statement that fails midway is not a valid document of its format.
+//! The consumer's end of a running statement.
 
-mod json;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use std::sync::Arc;
+use bytes::Bytes;
+use datafusion::execution::memory_pool::MemoryReservation;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
-use arrow_ipc::writer::StreamWriter;
-use parquet::arrow::ArrowWriter;
-use parquet::basic::Compression;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-
-use self::json::JsonWriter;
-use super::rows::SqlRows;
 use crate::error::QueryError;
-
-/// A row group is written once its buffers take this many bytes.
-const ROW_GROUP_BYTES_MAX: usize = 8 << 20;
-
-type EncodeError = Box<dyn std::error::Error + Send + Sync>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    Json,
-    Csv,
-    /// Arrow's IPC stream format.
-    Arrow,
-    Parquet,
-}
-
-impl Format {
-    pub fn named(name: &str) -> Option<Self> {
-        let all = [("json", Self::Json), ("csv", Self::Csv), ("arrow", Self::Arrow), ("parquet", Self::Parquet)];
-        all.into_iter().find(|(known, _)| *known == name).map(|(_, format)| format)
-    }
-
-    pub fn content_type(self) -> &'static str {
-        match self {
-            Self::Json => "application/json",
-            Self::Csv => "text/csv; charset=utf-8",
-            Self::Arrow => "application/vnd.apache.arrow.stream",
-            Self::Parquet => "application/vnd.apache.parquet",
-        }
-    }
-
-    /// Returns the bytes that end a failed output: the start of an item that is never completed, and a line with the error.
-    pub fn broken_end(self, error: &QueryError) -> Vec<u8> {
-        let line = format!("\nerror: {}\n", error.to_string().replace('"', "'").replace('\n', " "));
-        let start = match self {
-            Self::Json | Self::Parquet => Vec::new(),
-            Self::Csv => b"\"".to_vec(),
-            Self::Arrow => [u32::MAX, (line.len() as u32 + 1).next_multiple_of(8)].map(u32::to_le_bytes).concat(),
-        };
-        [start, line.into_bytes()].concat()
-    }
-}
+use crate::exec::context::PHASE_EVALUATION;
 
 /// The encoded result of a statement. Dropping it cancels the statement.
+#[derive(Debug)]
 pub struct Output {
-    rows: SqlRows,
-    /// `None` after the end.
-    encoder: Option<Encoder>,
+    pieces: mpsc::Receiver<Piece>,
+    task: JoinSet<Result<(), QueryError>>,
+    /// The piece that was returned last. It stays charged while the consumer sends it.
+    current: Option<Piece>,
+}
+
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub bytes: Bytes,
+    /// The warnings of the statement so far.
+    pub warnings: Vec<String>,
+    pub _memory: MemoryReservation,
+}
+
+#[derive(Debug)]
+pub(crate) struct OutputSender {
+    pieces: mpsc::Sender<Piece>,
+    has_sent: AtomicBool,
 }
 
 impl Output {
-    pub fn new(rows: SqlRows, format: Format) -> Result<Self, QueryError> {
-        Ok(Self { encoder: Some(Encoder::new(format, &rows.schema).map_err(unencodable)?), rows })
+    /// Runs a statement on a task of its own.
+    pub(crate) fn start<W>(statement: impl FnOnce(OutputSender) -> W) -> Self
+    where
+        W: Future<Output = Result<(), QueryError>> + Send + 'static,
+    {
+        let ((sender, pieces), mut task) = (mpsc::channel(1), JoinSet::new());
+        task.spawn(statement(OutputSender { pieces: sender, has_sent: AtomicBool::new(false) }));
+        Self { pieces, task, current: None }
     }
 
-    /// Returns the next bytes, which may be none, or `None` if the output is complete.
-    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, QueryError> {
-        let Some(mut encoder) = self.encoder.take() else { return Ok(None) };
-        let batch = match encoder {
-            Encoder::Json(_) => self.rows.next().await?,
-            _ => self.rows.next_without_warnings().await?,
-        };
-        let warnings = self.rows.warnings.clone();
-        let encoded = self.rows.threads.spawn(async move {
-            match batch {
-                Some(batch) => (encoder.write(&batch), Some(encoder)),
-                None => (encoder.finish(&warnings), None),
-            }
-        });
-        let (bytes, encoder) = encoded.await.map_err(|error| QueryError::Internal(error.to_string()))?;
-        self.encoder = encoder;
-        bytes.map(Some).map_err(unencodable)
-    }
-}
-
-impl std::fmt::Debug for Output {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Output").finish_non_exhaustive()
-    }
-}
-
-fn unencodable(error: EncodeError) -> QueryError {
-    QueryError::Execution(format!("the result cannot be written in this format: {error}"))
-}
-
-enum Encoder {
-    Json(JsonWriter),
-    Csv { needs_header: bool },
-    Arrow(Box<StreamWriter<Vec<u8>>>),
-    Parquet(Box<ArrowWriter<Vec<u8>>>),
-}
-
-impl Encoder {
-    fn new(format: Format, schema: &SchemaRef) -> Result<Self, EncodeError> {
-        Ok(match format {
-            Format::Json => Self::Json(JsonWriter::new(schema)),
-            Format::Csv => Self::Csv { needs_header: true },
-            Format::Arrow => Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?)),
-            Format::Parquet => {
-                // Statistics of pages would stay in memory until the end of the file.
-                let properties = WriterProperties::builder()
-                    .set_compression(Compression::ZSTD(Default::default()))
-                    .set_statistics_enabled(EnabledStatistics::Chunk);
-                Self::Parquet(Box::new(ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties.build()))?))
-            }
-        })
+    /// Returns the next bytes, which may be none, or `None` if the output is complete. Do not call it again after an
+    /// error.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, QueryError> {
+        Ok(self.next_piece().await?.map(|piece| self.current.insert(piece).bytes.clone()))
     }
 
-    fn write(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, EncodeError> {
-        match self {
-            Self::Json(writer) => writer.write(batch),
-            Self::Csv { needs_header } => {
-                let mut writer =
-                    arrow::csv::WriterBuilder::new().with_header(std::mem::take(needs_header)).build(Vec::new());
-                writer.write(batch)?;
-                Ok(writer.into_inner())
-            }
-            Self::Arrow(writer) => {
-                writer.write(batch)?;
-                Ok(std::mem::take(writer.get_mut()))
-            }
-            Self::Parquet(writer) => {
-                writer.write(batch)?;
-                if writer.memory_size() >= ROW_GROUP_BYTES_MAX {
-                    writer.flush()?;
-                }
-                Ok(std::mem::take(writer.inner_mut()))
-            }
+    /// Returns the warnings that are known so far.
+    pub fn warnings(&self) -> &[String] {
+        self.current.as_ref().map(|piece| piece.warnings.as_slice()).unwrap_or_default()
+    }
+
+    async fn next_piece(&mut self) -> Result<Option<Piece>, QueryError> {
+        if !self.task.is_empty() {
+            let ended = tokio::select! {
+                biased;
+                ended = self.task.join_next() => ended.expect("the set is not empty"),
+                Some(piece) = self.pieces.recv() => return Ok(Some(piece)),
+            };
+            ended.map_err(|error| QueryError::Internal(error.to_string()))??;
         }
+        Ok(self.pieces.try_recv().ok())
+    }
+}
+
+impl OutputSender {
+    pub(crate) fn has_sent(&self) -> bool {
+        self.has_sent.load(Ordering::Acquire)
     }
 
-    fn finish(self, warnings: &[String]) -> Result<Vec<u8>, EncodeError> {
-        Ok(match self {
-            Self::Json(writer) => writer.finish(warnings),
-            Self::Csv { .. } => Vec::new(),
-            Self::Arrow(writer) => writer.into_inner()?,
-            Self::Parquet(writer) => writer.into_inner()?,
-        })
+    pub(super) async fn send(&self, piece: Piece) -> Result<(), QueryError> {
+        self.has_sent.store(true, Ordering::Release);
+        self.pieces.send(piece).await.map_err(|_| QueryError::Canceled { phase: PHASE_EVALUATION })
     }
 }

@@ -1,7 +1,7 @@
 //! Parses one read-only statement.
 //!
-//! DataFusion recurses over trees without checking its stack, so the size of a statement is bounded here: first on its
-//! tokens, before any tree exists, and then on the syntax tree.
+//! DataFusion recurses over trees without checking its stack. The depth of a statement is therefore bounded here, so
+//! that its author gets a reason instead of a crashed process: first on its tokens, and then on the syntax tree.
 
 mod dialect;
 mod tree_size;

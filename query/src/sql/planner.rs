@@ -18,32 +18,33 @@ use datafusion::logical_expr::{AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, 
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::planner::SqlToRel;
 use parking_lot::Mutex;
+use pharos_model::TimestampMs;
 
+use super::client::Client;
 use super::columns::Columns;
-use super::functions::{REMOVED, restrict};
+use super::functions::REMOVED;
 use super::history::{HistoryTable, Kind};
-use super::host::{PromqlCall, SqlContext};
+use super::host::PromqlCall;
 use super::information_schema::{CATALOG, Listing, ListingTable, SCHEMA};
+use super::message::Job;
 use super::parse::parse;
-use super::plan_size::PlanSize;
 use super::promql::{PromqlTable, call_of};
 use super::provider::Provider;
 use super::table::{MetricTable, labels_of};
 use crate::error::fail;
 
-pub(super) async fn plan(text: &str, state: &SessionState, context: &Arc<SqlContext>) -> Result<LogicalPlan> {
+pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) -> Result<LogicalPlan> {
     let mut known = Known::default();
     loop {
-        context.query.checkpoint().await?;
-        let planned = Tables { state, context, known: &known }.plan(text);
+        let planned = Tables { state, client, now_ms: job.now_ms, known: &known }.plan(&job.text);
         match known.missing.get_mut().take().filter(|_| planned.is_err()) {
             None => return planned,
             Some(Missing::Metric(name)) => {
-                let labels = labels_of(context, &name).await?;
+                let labels = labels_of(client, &name).await?;
                 known.metrics.insert(name, labels);
             }
             Some(Missing::Promql(call)) => {
-                let table = PromqlTable::evaluate(context, &call).await?;
+                let table = PromqlTable::evaluate(client, &call).await?;
                 known.results.insert(call, Arc::new(Provider(table)));
             }
         }
@@ -67,7 +68,8 @@ enum Missing {
 #[derive(Clone, Copy)]
 struct Tables<'a> {
     state: &'a SessionState,
-    context: &'a Arc<SqlContext>,
+    client: &'a Arc<Client>,
+    now_ms: TimestampMs,
     known: &'a Known,
 }
 
@@ -83,12 +85,12 @@ impl Tables<'_> {
 
     fn table(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
         if let Some(kind) = Kind::of(name) {
-            return Ok(Arc::new(Provider(HistoryTable { context: Arc::clone(self.context), kind })));
+            return Ok(Arc::new(Provider(HistoryTable { client: Arc::clone(self.client), kind })));
         }
         let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
         let Some(labels) = stored else { return plan_err!("table '{name}' not found") };
-        let (context, columns) = (Arc::clone(self.context), Columns::of_labels(labels));
-        Ok(Arc::new(Provider(MetricTable { context, metric: name.to_owned(), columns, buckets: None })))
+        let (client, columns) = (Arc::clone(self.client), Columns::of_labels(labels));
+        Ok(Arc::new(Provider(MetricTable { client, metric: name.to_owned(), columns, buckets: None })))
     }
 
     fn listing(&self, name: &str) -> Result<Arc<dyn TableProvider>> {
@@ -98,7 +100,7 @@ impl Tables<'_> {
             "columns" => Listing::Columns,
             _ => return plan_err!("table 'information_schema.{name}' not found"),
         };
-        Ok(Arc::new(Provider(ListingTable { context: Arc::clone(self.context), listing })))
+        Ok(Arc::new(Provider(ListingTable { client: Arc::clone(self.client), listing })))
     }
 }
 
@@ -120,11 +122,8 @@ impl ContextProvider for Tables<'_> {
             .with_config_options(Arc::clone(self.state.config_options()))
             .with_query_execution_start_time(self.state.execution_props().query_execution_start_time);
         let simplifier = ExprSimplifier::new(context.build());
-        let simplify = |arg: Expr| {
-            PlanSize::default().terms(&arg)?;
-            simplifier.simplify(simplifier.coerce(arg, &DFSchema::empty())?)
-        };
-        let call = call_of(&args.into_iter().map(simplify).collect::<Result<Vec<_>>>()?, self.context.now_ms)?;
+        let simplify = |arg: Expr| simplifier.simplify(simplifier.coerce(arg, &DFSchema::empty())?);
+        let call = call_of(&args.into_iter().map(simplify).collect::<Result<Vec<_>>>()?, self.now_ms)?;
         match self.known.results.get(&call) {
             Some(table) => Ok(provider_as_source(Arc::clone(table))),
             None => self.lack(Missing::Promql(call)),
@@ -136,7 +135,7 @@ impl ContextProvider for Tables<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.state.scalar_functions().get(name).and_then(restrict)
+        self.state.scalar_functions().get(name).filter(|it| !REMOVED.contains(&it.name())).cloned()
     }
 
     fn get_higher_order_meta(&self, _: &str) -> Option<Arc<HigherOrderUDF>> {

@@ -22,8 +22,6 @@ pub(super) struct TableRead<'a> {
     pub projection: Option<&'a Vec<usize>>,
     /// The filters that [`Table::push_down`] accepted.
     pub filters: &'a [Expr],
-    /// The number of threads that can read the table in parallel.
-    pub threads: usize,
 }
 
 /// A read-only table.
@@ -56,7 +54,7 @@ impl<T: Table> TableProvider for Provider<T> {
 
     fn scan<'table, 'session, 'projection, 'filters, 'future>(
         &'table self,
-        session: &'session dyn Session,
+        _session: &'session dyn Session,
         projection: Option<&'projection Vec<usize>>,
         filters: &'filters [Expr],
         _limit: Option<usize>,
@@ -67,6 +65,6 @@ impl<T: Table> TableProvider for Provider<T> {
         'projection: 'future,
         'filters: 'future,
     {
-        self.0.scan(TableRead { projection, filters, threads: session.config().target_partitions() })
+        self.0.scan(TableRead { projection, filters })
     }
 }

@@ -15,14 +15,14 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use futures::stream::BoxStream;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
-type Open = dyn Fn(usize, &TaskContext) -> Batches + Send + Sync;
+type Open = dyn Fn(usize) -> Batches + Send + Sync;
 
 /// Returns an operator that `EXPLAIN` shows as `description`.
 pub(super) fn stream_plan(
     description: String,
     schema: SchemaRef,
     partitions: usize,
-    open: impl Fn(usize, &TaskContext) -> Batches + Send + Sync + 'static,
+    open: impl Fn(usize) -> Batches + Send + Sync + 'static,
 ) -> Arc<dyn ExecutionPlan> {
     let properties = PlanProperties::new(
         EquivalenceProperties::new(schema),
@@ -63,8 +63,8 @@ impl ExecutionPlan for StreamExec {
         Ok(self)
     }
 
-    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), (self.open)(partition, &task))))
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), (self.open)(partition))))
     }
 }
 

@@ -3,26 +3,24 @@
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
-use datafusion::common::{Result, plan_datafusion_err};
+use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::ExecutionPlan;
 use futures::StreamExt;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::regex::{self, REQUEST_BYTES_MAX};
-use pharos_model::{Matcher, TimeRange};
+use pharos_model::{Matcher, TimeRange, regex};
 
+use super::client::Client;
 use super::columns::Columns;
 use super::filters::{Condition, time_range};
-use super::host::SqlContext;
+use super::message::{Call, Opened, SCAN_REGEX_BYTES_MAX};
 use super::provider::{Planning, Table, TableRead};
-use super::scans::Scans;
 use super::stream_plan::stream_plan;
-use crate::error::{QueryError, fail};
-use crate::exec::QueryContext;
-use crate::table_scan::{Buckets, TableScan};
+use crate::table_scan::{Buckets, Chunk, TableScan};
 
 #[derive(Clone, Debug)]
 pub(super) struct MetricTable {
-    pub context: Arc<SqlContext>,
+    pub client: Arc<Client>,
     pub metric: String,
     pub columns: Columns,
     /// Set if the rows are summaries instead of samples.
@@ -30,31 +28,38 @@ pub(super) struct MetricTable {
 }
 
 /// Returns the labels that are columns of a metric, or `None` if the metric does not exist.
-pub(super) async fn labels_of(context: &SqlContext, metric: &str) -> Result<Option<Vec<String>>> {
-    let names = context.host.labels(metric.to_owned()).await.map_err(fail)?;
+pub(super) async fn labels_of(client: &Arc<Client>, metric: &str) -> Result<Option<Vec<String>>> {
+    let names = client.texts(Call::Labels(metric.to_owned())).await?;
     let exists = names.iter().any(|name| name == METRIC_NAME);
-    Ok(exists.then(|| names.iter().filter(|name| *name != METRIC_NAME).map(str::to_owned).collect()))
+    Ok(exists.then(|| names.into_iter().filter(|name| name != METRIC_NAME).collect()))
 }
 
-/// Compiles the filters on label columns, and charges their patterns to the query.
-pub(super) fn matchers_of(filters: &[Expr], columns: &Columns, query: &QueryContext) -> Result<Vec<Matcher>> {
-    let matchers = filters.iter().filter_map(Condition::of).filter_map(|it| it.matcher(columns.label(it.column)?));
-    let (matchers, bytes) = regex::with_budget(REQUEST_BYTES_MAX, || matchers.collect::<Vec<_>>())
-        .map_err(|error| plan_datafusion_err!("{error}"))?;
-    query.hold_for_result(bytes)?;
-    Ok(matchers)
+/// Compiles the filters on label columns. Patterns that are too large for the nodes are left to DataFusion.
+pub(super) fn matchers_of(filters: &[Expr], columns: &Columns) -> Vec<Matcher> {
+    let mut left_bytes = SCAN_REGEX_BYTES_MAX;
+    let compile = |it: Condition<'_>| {
+        let label = columns.label(it.column)?;
+        let (matcher, bytes) = regex::with_budget(left_bytes, || it.matcher(label)).ok()?;
+        left_bytes = left_bytes.saturating_sub(bytes);
+        matcher
+    };
+    filters.iter().filter_map(Condition::of).filter_map(compile).collect()
 }
 
-/// Returns the time range that the filters select, if the tenant may read that much.
-pub(super) fn range_of(context: &SqlContext, table: &str, filters: &[Expr]) -> Result<TimeRange> {
-    let range = filters
-        .iter()
-        .filter_map(time_range)
-        .fold(context.range, |a, b| TimeRange { start_ms: a.start_ms.max(b.start_ms), end_ms: a.end_ms.min(b.end_ms) });
-    let length_ms = range.end_ms.min(context.now_ms).saturating_sub(range.start_ms.max(0));
-    let explained = |error| fail(QueryError::Parse(format!("{error}: restrict ts of the table {table}")));
-    context.host.check_length(length_ms).map_err(explained)?;
-    Ok(range)
+/// Returns the time range that the filters select.
+pub(super) fn range_of(filters: &[Expr]) -> TimeRange {
+    let all = TimeRange { start_ms: i64::MIN, end_ms: i64::MAX };
+    let ranges = filters.iter().filter_map(time_range);
+    ranges.fold(all, |a, b| TimeRange { start_ms: a.start_ms.max(b.start_ms), end_ms: a.end_ms.min(b.end_ms) })
+}
+
+/// Returns the operator that reads the chunks of an opened table.
+pub(super) fn read_plan(client: &Arc<Client>, opened: Opened, columns: Columns) -> Arc<dyn ExecutionPlan> {
+    let (client, Opened { source, shares, description, .. }) = (Arc::clone(client), opened);
+    stream_plan(description, columns.schema(), shares, move |share| {
+        let (columns, schema) = (columns.clone(), columns.schema());
+        client.values::<Chunk>(&Call::Read(source, share)).map(move |chunk| columns.batch(&schema, &chunk?)).boxed()
+    })
 }
 
 impl Table for MetricTable {
@@ -72,25 +77,15 @@ impl Table for MetricTable {
         }
     }
 
-    fn scan<'a>(&'a self, TableRead { projection, filters, threads }: TableRead<'a>) -> Planning<'a> {
+    fn scan<'a>(&'a self, TableRead { projection, filters }: TableRead<'a>) -> Planning<'a> {
         Box::pin(async move {
-            let columns = Arc::new(self.columns.project(projection));
+            let columns = self.columns.project(projection);
             let mut matchers = vec![Matcher::equal(METRIC_NAME, self.metric.as_str())];
-            matchers.extend(matchers_of(filters, &self.columns, &self.context.query)?);
-            let scan = TableScan {
-                matchers,
-                range: range_of(&self.context, &self.metric, filters)?,
-                labels: columns.labels(),
-                buckets: self.buckets,
-            };
-            let scans = Scans::plan(Arc::clone(&self.context), scan, threads)?;
-            Ok(stream_plan(scans.to_string(), columns.schema(), scans.count(), move |at, task| {
-                let (columns, schema) = (Arc::clone(&columns), columns.schema());
-                scans
-                    .open(at, QueryContext::reserve(task, "scan"))
-                    .map(move |chunk| columns.batch(&schema, &chunk?))
-                    .boxed()
-            }))
+            matchers.extend(matchers_of(filters, &self.columns));
+            let scan =
+                TableScan { matchers, range: range_of(filters), labels: columns.labels(), buckets: self.buckets };
+            let opened = self.client.open(Call::OpenScan(self.metric.clone(), scan)).await?;
+            Ok(read_plan(&self.client, opened, columns))
         })
     }
 }

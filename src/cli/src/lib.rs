@@ -38,6 +38,8 @@ use anyhow::bail;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_node::build_info;
+pub use pharos_query::sql::MeteredAllocator;
+use pharos_query::sql::{CHILD_ARGUMENT, run_child};
 use pharos_template::local_zone;
 
 /// Exit code for invalid flags and for a configuration that does not load at startup.
@@ -48,6 +50,11 @@ pub const EXIT_WRONG_MODE: u8 = 3;
 /// Parses the arguments and runs the selected command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
+    if args.get(1).is_some_and(|arg| arg == CHILD_ARGUMENT) {
+        let Err(error) = run_child() else { return ExitCode::SUCCESS };
+        eprint_line(format_args!("error: SQL process: {error}"));
+        return ExitCode::FAILURE;
+    }
     set_time_zone();
     if called(&args) == Some("amtool") {
         return amtool::run(args, amtool::AMTOOL);

@@ -41,20 +41,20 @@ pub(crate) async fn run(
     }
     let options =
         QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
-    let rows = SqlCaller { app, scope, range, options }.start(text.to_owned(), params.limit()?.unwrap_or(usize::MAX));
-    let rows = rows.await.map_err(|error| match error {
+    let rows_max = params.limit()?.unwrap_or(usize::MAX);
+    let started = SqlCaller { app, scope, range, options }.export(text.to_owned(), rows_max, format);
+    let (start, output) = started.await.map_err(|error| match error {
         QueryError::Parse(reason) => ApiError::bad_data(reason),
         other => other.into(),
     })?;
-    let body = body(Output::new(rows, format)?, format).await?;
+    let body = body(start, output, format).await?;
     Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
 }
 
-async fn body(mut output: Output, format: Format) -> Result<Body, QueryError> {
-    let mut start = Vec::new();
+async fn body(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Body, QueryError> {
     while start.len() < BUFFERED_BYTES {
         match output.next().await? {
-            Some(bytes) => start.extend(bytes),
+            Some(bytes) => start.extend_from_slice(&bytes),
             None => return Ok(start.into()),
         }
     }
@@ -72,7 +72,7 @@ fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Vec<u8>, Qu
         loop {
             match output.next().await {
                 Ok(Some(bytes)) if bytes.is_empty() => {}
-                Ok(bytes) => return Ok(bytes.map(|bytes| (bytes, Ok(output)))),
+                Ok(bytes) => return Ok(bytes.map(|bytes| (bytes.into(), Ok(output)))),
                 Err(error) => return Ok(Some((format.broken_end(&error), Err(error)))),
             }
         }

@@ -51,6 +51,8 @@ for text in '--cluster.role=query' 'app.kubernetes.io/name: pharos-query' 'repli
 	expect statefulset.yaml "$text" --set queryNodes.replicas=2
 done
 expect query.yaml 'averageUtilization: 70' --set queryNodes.autoscaling.enabled=true
+check --set web.externalUrl=https://example.org/pharos --set web.tls.existingSecret=web --set serviceMonitor.enabled=true \
+	--set nodeSelector.pool=monitoring --set 'tolerations[0].operator=Exists'
 auth=(--set auth.existingSecret=operator --set auth.required=true --set podAnnotations.team=a)
 check "${auth[@]}"
 for text in '--http.config.file=/etc/pharos-auth/client.yml]' 'name: "operator"' 'credentials_file: token' 'mountPath: /etc/pharos-auth'; do

@@ -3,11 +3,15 @@
 import base64
 import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from mocks import Certificate
+from samples import output, run
+from servers import eventually
 
 CHART = Path(os.environ.get("PHAROS_CHART") or Path(__file__).parents[2] / "deploy/helm/pharos").resolve()
 ALERTMANAGER = {"route": {"receiver": "r"}, "receivers": [{"name": "r", "pagerduty_configs": [{"routing_key": "hunter2"}]}]}
@@ -86,3 +90,69 @@ def test_notifications_are_configured_beside_an_existing_config_map(render):
     """The release left out the flag for alertmanager.yml, so nobody was notified."""
     arguments = pod(render(alertmanager=ALERTMANAGER, existingConfigMap="mine"))["spec"]["containers"][0]["args"]
     assert "--alertmanager.config.file=/etc/pharos/alertmanager.yml" in arguments
+
+
+def test_the_pods_of_hooks_pass_quotas_and_taints(render):
+    """The release gave them no resources, tolerations or node selector."""
+    values = {"nodeSelector": {"pool": "monitoring"}, "tolerations": [{"operator": "Exists"}]}
+    (job,) = of_kind(render(**values), "Job")
+    spec = job["spec"]["template"]["spec"]
+    assert {key: spec.get(key) for key in values} == values
+    assert set(spec["containers"][0]["resources"]) == {"requests", "limits"}
+
+
+def test_query_nodes_can_be_added_with_the_values_of_a_release_that_had_none(render):
+    """`--reuse-values` omits the defaults of a newer chart, and the release failed on a nil pointer."""
+    objects = render(web=None, queryNodes={"replicas": 2, "autoscaling": None, "resources": None})
+    assert [one["spec"]["replicas"] for one in of_kind(objects, "StatefulSet")] == [3, 2]
+    objects = render(queryNodes={"autoscaling": {"enabled": True, "minReplicas": None, "maxReplicas": None, "cpuPercent": None}})
+    assert of_kind(objects, "HorizontalPodAutoscaler")[0]["spec"]["maxReplicas"] > 0
+
+
+def test_probes_follow_an_external_url_in_the_extra_arguments(render):
+    """The release probed the root, got 404, and had its pods killed."""
+    for arguments, path in [([], "/prometheus/-/ready"), (["--web.route-prefix=/"], "/-/ready")]:
+        container = pod(render(extraArgs=["--web.external-url=https://example.org/prometheus/", *arguments]))["spec"]["containers"][0]
+        assert container["readinessProbe"]["httpGet"]["path"] == path
+
+
+def test_probes_and_hooks_reach_a_node_with_tls_a_token_and_a_prefix(render, group, pharos, tmp_path):
+    """The release had no such values. The test mounts the volumes and runs the commands as a kubelet would."""
+    authority = Certificate(tmp_path, "ca")
+    certificate = Certificate(tmp_path, "node", authority)
+    files = {"tls.crt": certificate.file, "tls.key": certificate.key, "ca.crt": authority.file}
+    secrets = {"web": {key: Path(file).read_text() for key, file in files.items()}, "operator": {"token": run(pharos, "auth", "token").stdout}}
+    web = {"externalUrl": "https://example.org/pharos", "tls": {"existingSecret": "web", "serverName": "svc.example"}}
+    objects = render(web=web, auth={"existingSecret": "operator", "required": True})
+    node_pod, job_pod = pod(objects), of_kind(objects, "Job")[0]["spec"]["template"]
+    container, root = node_pod["spec"]["containers"][0], mount(node_pod, secrets, tmp_path / "node")
+
+    flags = [flag for flag in container["args"] if flag.startswith(("--web.", "--auth.")) and "shutdown-delay" not in flag]
+    server = group.pharos(pharos, *(flag.replace("/etc/", root) for flag in flags))
+    for probe in [container["readinessProbe"]["httpGet"], container["livenessProbe"]["httpGet"]]:
+        address = f"{probe['scheme'].lower()}://127.0.0.1:{server.port}{probe['path']}"
+        eventually(f"{address} responds", lambda: run("curl", "--fail", "--insecure", "--noproxy", "*", address).returncode == 0, 30)
+    hooks = [(container["lifecycle"]["preStop"]["exec"]["command"][1:], root), (job_pod["spec"]["containers"][0]["args"], mount(job_pod, secrets, tmp_path / "job"))]
+    for arguments, folder in hooks:
+        output(pharos, *(re.sub(r"//\w+:9090", f"//127.0.0.1:{server.port}", word).replace("/etc/", folder) for word in arguments))
+    config = next(one for one in of_kind(objects, "ConfigMap") if "prometheus.yml" in one["data"])["data"]["prometheus.yml"]
+    assert all(line in config for line in ["metrics_path: /pharos/metrics", "scheme: https", "server_name: svc.example"])
+
+
+def mount(template, secrets, root):
+    """Writes the volumes with certificates and tokens below `root`, and returns the text that replaces `/etc/`."""
+    volumes = {volume["name"]: volume for volume in template["spec"]["volumes"]}
+    for place in template["spec"]["containers"][0]["volumeMounts"]:
+        if place["name"] not in ("web", "pharos-auth"):
+            continue
+        folder = root / place["mountPath"].removeprefix("/etc/")
+        folder.mkdir(parents=True)
+        for source in volumes[place["name"]]["projected"]["sources"]:
+            for item in source.get("downwardAPI", {}).get("items", []):
+                text = template["metadata"]["annotations"][item["fieldRef"]["fieldPath"].split("'")[1]]
+                (folder / item["path"]).write_text(text.replace("/etc/", f"{root}/"))
+            if "secret" in source:
+                secret = secrets[source["secret"]["name"]]
+                for item in source["secret"].get("items", [{"key": key, "path": key} for key in secret]):
+                    (folder / item["path"]).write_text(secret[item["key"]])
+    return f"{root}/"

@@ -77,8 +77,21 @@ alertmanager: {}
 # An existing Secret with alertmanager.yml and the files that it references. It replaces `alertmanager`.
 alertmanagerExistingSecret: ""
 
-# Additional flags for `pharos server`. Set --web.external-url here so that links in notifications, including runbook links, use a URL
-# that browsers can reach.
+# The probes, the hooks, the ServiceMonitor and the scrape job `pharos` follow these settings.
+web:
+  # The URL at which browsers reach Pharos, for the links in notifications. Its path becomes the prefix of all routes.
+  externalUrl: ""
+  # Another prefix for the routes. Set it to / if a proxy removes the path.
+  routePrefix: ""
+  tls:
+    # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. It turns on HTTPS on port 9090.
+    existingSecret: ""
+    # A name in the certificate. Defaults to that of the Service, such as pharos.monitoring.svc.
+    serverName: ""
+    # Set this if a public authority has signed the certificate. The Secret then needs no ca.crt.
+    publicCa: false
+
+# Additional flags for `pharos server`.
 extraArgs: []
 # Additional environment variables, such as AWS_ENDPOINT_URL_S3 or HTTPS_PROXY.
 extraEnv: []

@@ -58,9 +58,19 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pharos.name" .)) }}
 {{- end }}
 
-{{/* prometheus.yml, extended with the files that `pharos convert` generates from monitors and rules. */}}
+{{/* prometheus.yml, extended with the way to the nodes' own metrics and the files that `pharos convert` generates. */}}
 {{- define "pharos.config" -}}
 {{- $config := deepCopy .Values.config }}
+{{- range $job := $config.scrape_configs }}
+{{- if eq $job.job_name "pharos" }}
+{{- with include "pharos.prefix" $ }}
+{{- $_ := merge $job (dict "metrics_path" (printf "%s/metrics" .)) }}
+{{- end }}
+{{- if (($.Values.web).tls).existingSecret }}
+{{- $_ := merge $job (dict "scheme" "https" "tls_config" (include "pharos.clientTls" $ | fromYaml)) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- if (.Values.monitors).enabled }}
 {{- range $key, $file := dict "scrape_config_files" "scrape_configs.yml" "rule_files" "rules/*.yaml" }}
 {{- $_ := set $config $key (append (get $config $key | default list) (printf "/etc/pharos-monitors/%s" $file)) }}

@@ -12,7 +12,17 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "pharos.selector" . | nindent 6 }}
-  endpoints: [{port: http}]
+  endpoints:
+    - port: http
+      path: {{ include "pharos.prefix" . }}/metrics
+      scheme: {{ include "pharos.scheme" . }}
+      {{- with ((.Values.web).tls).existingSecret }}
+      tlsConfig:
+        serverName: {{ include "pharos.serverName" $ }}
+        {{- if not $.Values.web.tls.publicCa }}
+        ca: {secret: {name: {{ . | quote }}, key: ca.crt}}
+        {{- end }}
+      {{- end }}
 {{- end }}
 {{- if .Values.dashboards.enabled }}
 {{- range $path, $_ := .Files.Glob "files/dashboards/*.json" }}

@@ -20,13 +20,13 @@ metadata:
   labels: {{- include "pharos.labels" $ | nindent 4 }}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: StatefulSet, name: {{ $name }}}
-  minReplicas: {{ .minReplicas }}
-  maxReplicas: {{ .maxReplicas }}
+  minReplicas: {{ .minReplicas | default 1 }}
+  maxReplicas: {{ .maxReplicas | default 8 }}
   metrics:
     - type: Resource
       resource:
         name: cpu
-        target: {type: Utilization, averageUtilization: {{ .cpuPercent }}}
+        target: {type: Utilization, averageUtilization: {{ .cpuPercent | default 70 }}}
 {{- end }}
 {{- end }}
 {{- end }}

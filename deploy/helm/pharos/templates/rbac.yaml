@@ -31,7 +31,7 @@ rules:
   {{- if .Values.rbac.clusterWide }}
   - {apiGroups: [""], resources: [nodes, namespaces], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
-  - {nonResourceURLs: [/metrics], verbs: [get]}
+  - {nonResourceURLs: [/metrics, /metrics/slis, /metrics/resources], verbs: [get]}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

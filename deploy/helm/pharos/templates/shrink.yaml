@@ -2,6 +2,7 @@
 {{- $before := int (include "pharos.replicasBefore" .) }}
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
+{{- $url := include "pharos.url" (list . (printf "%s-0.%s" $name $domain)) }}
 {{- if lt (int .Values.replicas) $before }}
 {{- range $hook, $does := dict "pre-upgrade" "drain" "post-upgrade" "remove" }}
 ---
@@ -16,33 +17,12 @@ metadata:
 spec:
   backoffLimit: 6
   template:
-    metadata:
-      labels:
-        app.kubernetes.io/name: pharos-{{ $does }}
-        app.kubernetes.io/instance: {{ $.Release.Name }}
-      {{- if ($.Values.auth).existingSecret }}
-      annotations: {{- include "pharos.authAnnotation" $ | nindent 8 }}
-      {{- end }}
-    spec:
-      restartPolicy: OnFailure
-      automountServiceAccountToken: false
-      {{- with $.Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext: {{- include "pharos.podSecurity" $ | nindent 8 }}
-      {{- if ($.Values.auth).existingSecret }}
-      volumes: {{- include "pharos.authVolume" $ | nindent 8 }}
-      {{- end }}
+    {{- include "pharos.jobPod" (dict "root" $ "name" $does "restartPolicy" "OnFailure") | nindent 4 }}
       containers:
         {{- range $at := untilStep (int $.Values.replicas) $before 1 }}
         - name: {{ $does }}-{{ $at }}
-          image: {{ include "pharos.image" $ }}
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          securityContext: {{- include "pharos.containerSecurity" $ | nindent 12 }}
-          {{- if ($.Values.auth).existingSecret }}
-          volumeMounts: {{- include "pharos.authMount" $ | nindent 12 }}
-          {{- end }}
-          args: [cluster, {{ $does }}, "{{ $name }}-{{ $at }}.{{ $domain }}:9095", "--url=http://{{ $name }}-0.{{ $domain }}:9090"{{ include "pharos.authArgument" $ }}]
+          {{- include "pharos.jobContainer" $ | nindent 10 }}
+          args: [cluster, {{ $does }}, "{{ $name }}-{{ $at }}.{{ $domain }}:9095", "--url={{ $url }}"{{ include "pharos.clientArgument" $ }}]
         {{- end }}
 {{- end }}
 {{- end }}

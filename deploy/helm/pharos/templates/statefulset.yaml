@@ -1,6 +1,9 @@
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
 {{- $notifies := or .Values.alertmanager .Values.alertmanagerExistingSecret }}
+{{- $client := include "pharos.clientConfig" . }}
+{{- $webSecret := ((.Values.web).tls).existingSecret }}
+{{- $probe := printf "port: http, scheme: %s, path: %s/-" (include "pharos.scheme" . | upper) (include "pharos.prefix" .) }}
 {{- /* Query nodes are a StatefulSet too, because their certificate covers only the DNS names of the headless Service. */}}
 {{- range $isQuery := ternary (list false true) (list false) (eq (include "pharos.hasQueryNodes" .) "true") }}
 {{- with $ }}
@@ -14,7 +17,7 @@ metadata:
 spec:
   {{- if not $isQuery }}
   replicas: {{ .Values.replicas }}
-  {{- else if not .Values.queryNodes.autoscaling.enabled }}
+  {{- else if not (.Values.queryNodes.autoscaling).enabled }}
   replicas: {{ .Values.queryNodes.replicas }}
   {{- end }}
   serviceName: {{ $name }}-nodes
@@ -34,8 +37,11 @@ spec:
       {{- $labels := merge ($selector | fromYaml) (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
       labels: {{- toYaml $labels | nindent 8 }}
       {{- $annotations := .Values.podAnnotations | default dict }}
-      {{- if ($.Values.auth).existingSecret }}
-      {{- $annotations = merge (include "pharos.authAnnotation" . | fromYaml) $annotations }}
+      {{- if $client }}
+      {{- $annotations = merge (dict "pharos/client-config" $client) $annotations }}
+      {{- end }}
+      {{- if $webSecret }}
+      {{- $annotations = merge (dict "pharos/web-config" "tls_server_config: {cert_file: tls.crt, key_file: tls.key}") $annotations }}
       {{- end }}
       {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}
@@ -86,6 +92,15 @@ spec:
             {{- end }}
             {{- if and $notifies (not $isQuery) }}
             - --alertmanager.config.file=/etc/pharos/alertmanager.yml
+            {{- end }}
+            {{- with (.Values.web).externalUrl }}
+            - --web.external-url={{ . }}
+            {{- end }}
+            {{- with (.Values.web).routePrefix }}
+            - --web.route-prefix={{ . }}
+            {{- end }}
+            {{- if $webSecret }}
+            - --web.config.file=/etc/pharos-web/web.yml
             {{- end }}
             - --web.shutdown-delay=10s
             # For `pharos cluster drain` and `remove`.
@@ -139,12 +154,12 @@ spec:
             - {name: nodes, containerPort: 9095}
             - {name: gossip, containerPort: 9095, protocol: UDP}
           livenessProbe:
-            httpGet: {path: /-/healthy, port: http}
+            httpGet: { {{- $probe }}/healthy}
             periodSeconds: 15
             timeoutSeconds: 10
             failureThreshold: 8
           readinessProbe:
-            httpGet: {path: /-/ready, port: http}
+            httpGet: { {{- $probe }}/ready}
             periodSeconds: 5
             timeoutSeconds: 4
           {{- if not $isQuery }}
@@ -152,10 +167,10 @@ spec:
             preStop:
               # Kubernetes does not wait for other pods to be ready here, so the node waits until it can be spared.
               exec:
-                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s{{ include "pharos.authArgument" $ }}]
+                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s, "--url={{ include "pharos.url" (list $ "localhost") }}"{{ include "pharos.clientArgument" $ }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           {{- else }}
-          resources: {{- toYaml .Values.queryNodes.resources | nindent 12 }}
+          resources: {{- toYaml (.Values.queryNodes.resources | default .Values.resources) | nindent 12 }}
           {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pharos}
@@ -165,8 +180,11 @@ spec:
             {{- if (.Values.monitors).enabled }}
             - {name: monitors, mountPath: /etc/pharos-monitors, readOnly: true}
             {{- end }}
-            {{- if ($.Values.auth).existingSecret }}
-            {{- include "pharos.authMount" $ | nindent 12 }}
+            {{- if $webSecret }}
+            - {name: web, mountPath: /etc/pharos-web, readOnly: true}
+            {{- end }}
+            {{- if $client }}
+            {{- include "pharos.clientMount" $ | nindent 12 }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -212,8 +230,17 @@ spec:
         - name: monitors
           emptyDir: {}
         {{- end }}
-        {{- if ($.Values.auth).existingSecret }}
-        {{- include "pharos.authVolume" $ | nindent 8 }}
+        {{- with $webSecret }}
+        - name: web
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: {{ . | quote }}}
+              - downwardAPI:
+                  items: [{path: web.yml, fieldRef: {fieldPath: "metadata.annotations['pharos/web-config']"}}]
+        {{- end }}
+        {{- if $client }}
+        {{- include "pharos.clientVolume" $ | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

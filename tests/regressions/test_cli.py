@@ -173,3 +173,19 @@ def test_a_document_with_text_after_a_separator_is_refused(group, pharos, tmp_pa
         done = run(pharos, *command)
         assert done.returncode == 1 and "after `---`" in done.stdout + done.stderr, done
     assert server.ask("GET", f"/api/v1/config/documents/{file.name}")[0] == 404
+
+
+def test_valid_operator_objects_do_not_break_the_converted_configuration(pharos, tmp_path):
+    """In the release, a timeout without an interval made the whole configuration invalid, and a long name ended `convert`."""
+    objects = [
+        {"kind": "ServiceMonitor", "metadata": {"name": "slow"}, "spec": {"selector": {}, "endpoints": [{"port": "http", "scrapeTimeout": "20s"}]}},
+        *({"kind": "PrometheusRule", "metadata": {"name": "r" * 250 + end}, "spec": {"groups": []}} for end in "ab"),
+    ]
+    for one in objects:
+        one["apiVersion"], one["metadata"]["namespace"] = "monitoring.coreos.com/v1", "team"
+    (tmp_path / "objects.yml").write_text("\n---\n".join(map(json.dumps, objects)))
+    (tmp_path / "prometheus.yml").write_text("{global: {scrape_interval: 15s}, scrape_config_files: [out/scrape_configs.yml]}")
+
+    output(pharos, "convert", tmp_path / "objects.yml", f"--output={tmp_path}/out")
+    assert len(list((tmp_path / "out/rules").iterdir())) == 2
+    output(pharos, "check", "config", tmp_path / "prometheus.yml")

@@ -23,11 +23,15 @@ use std::path::Path;
 
 use pharos_config::load::{ConfigText, Defaults, load_text, print};
 use pharos_fs::InMemory;
+use pharos_model::duration;
 use serde_json::{Map, Value, json};
+use twox_hash::XxHash64;
 
 pub use cluster::{MonitorCluster, MonitorClusterError};
 use job::Monitor;
 pub use objects::{MonitorObjects, Reference};
+
+const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// The result of the conversion.
 #[derive(Debug, Default)]
@@ -78,7 +82,7 @@ pub fn convert(objects: &MonitorObjects) -> Converted {
         let meta = &object["metadata"];
         let [namespace, name, uid] = ["namespace", "name", "uid"].map(|key| meta[key].as_str().unwrap_or_default());
         match text(&json!({"groups": rule_groups(&object["spec"]["groups"])})) {
-            Ok(text) => drop(converted.rule_files.insert(format!("{namespace}-{name}-{uid}.yaml"), text)),
+            Ok(text) => drop(converted.rule_files.insert(file_name(&format!("{namespace}-{name}-{uid}")), text)),
             Err(problem) => converted.leave_out(object, problem),
         }
     }
@@ -109,12 +113,32 @@ fn without_class(object: &Value) -> Result<(), Problem> {
 }
 
 /// Validates the jobs, because one invalid job would prevent a server from loading any of them.
-fn checked(jobs: Vec<Value>) -> Result<Vec<Value>, Problem> {
+fn checked(mut jobs: Vec<Value>) -> Result<Vec<Value>, Problem> {
+    jobs.iter_mut().for_each(fit_interval_to_timeout);
     let text = text(&json!({"scrape_configs": jobs}))?;
     let config = ConfigText { name: Path::new("it"), dir: Path::new("/"), text };
     load_text(config, &InMemory::default(), &|_| None, Defaults::default())
         .map_err(|error| Problem::Invalid(error.to_string()))?;
     Ok(jobs)
+}
+
+/// A job with a timeout cannot inherit the global interval, which may be shorter. It gets the operator's default, or
+/// that of Prometheus if the timeout is longer.
+fn fit_interval_to_timeout(job: &mut Value) {
+    let timeout_ms = job["scrape_timeout"].as_str().and_then(|text| duration::parse_ms(text).ok());
+    if let Some(timeout_ms) = timeout_ms.filter(|_| job["scrape_interval"].is_null()) {
+        job["scrape_interval"] = json!(if timeout_ms <= 30_000 { "30s" } else { "1m" });
+    }
+}
+
+/// The name of an object can be longer than that of a file.
+fn file_name(stem: &str) -> String {
+    let name = format!("{stem}.yaml");
+    if name.len() <= FILE_NAME_BYTES_MAX {
+        return name;
+    }
+    let suffix = format!("-{:016x}.yaml", XxHash64::oneshot(0, stem.as_bytes()));
+    format!("{}{suffix}", &stem[..stem.floor_char_boundary(FILE_NAME_BYTES_MAX - suffix.len())])
 }
 
 /// Removes `partial_response_strategy`, which only Thanos supports, and empty strings, since an empty duration means

@@ -44,7 +44,7 @@ def test_a_backtest_says_what_it_could_not_read_or_expand(group, pharos):
     )
     warnings = post(server, "backtest", rules=rules, since="1d")["warnings"]
 
-    assert [it.partition(":")[0] for it in warnings if "matched no series" in it] == ["rule Label", "rule Typo"]
+    assert [it.partition(":")[0] for it in warnings if "matched no series" in it] == ["rule Typo", "rule Label"]
     assert sum(it.startswith("the rules found no samples from") for it in warnings) == 1
     assert any(it.startswith("rule Template: error expanding template") for it in warnings)
     assert not any("found no samples" in it for it in post(server, "backtest", rules=rules, since="30m")["warnings"])

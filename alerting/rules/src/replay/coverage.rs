@@ -85,6 +85,7 @@ impl<'a> Coverage<'a> {
             }
             missing.selectors.extend((!has_matched).then_some((text, rule)));
         }
+        missing.selectors.sort_by_key(|(_, rule)| *rule);
         let period = |run: Range<usize>| {
             TimeRange::new((windows.at(run.start) - width_ms).max(start_ms), windows.at(run.end - 1))
         };

@@ -18,5 +18,5 @@ function render(content: Content): ComponentChild {
   const children = content.children.map(render);
   if (href?.startsWith("http")) return <a href={href} target="_blank" rel="noreferrer">{children}</a>;
   if (href) return <a href={href.startsWith("#") ? anchorLink(href) : href}>{children}</a>;
-  return id ? h(tag, { id }, <a href={anchorLink(`#${id}`)}>{children}</a>) : h(tag, null, children);
+  return id ? h(tag, { id }, <a href={anchorLink(`#${id}`)}>{children}</a>) : h(tag, tag === "table" ? { tabindex: 0 } : null, children);
 }

@@ -143,6 +143,8 @@ pub struct QueryOptions {
     pub origin: Option<Arc<QueryOrigin>>,
     /// The chain of stores that the query has passed through by remote read. Only [`RemoteStores`] interprets it.
     pub read_path: String,
+    /// Whether the query fails, instead of warning, if a remote store with recent samples does not respond.
+    pub requires_recent_remote: bool,
     /// Series that the query sees in place of stored ones.
     pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.

@@ -33,9 +33,6 @@ pub struct RemoteReadClients {
     pub clock: Arc<dyn Clock>,
 }
 
-/// For each selector, the series of each endpoint, plus warnings about the endpoints that did not respond.
-type Responses = (Vec<Vec<Vec<Series>>>, Vec<String>);
-
 impl RemoteStores for RemoteReadClients {
     fn is_empty(&self) -> bool {
         self.stores.stores().is_empty()
@@ -53,12 +50,11 @@ impl RemoteStores for RemoteReadClients {
             // The request has already passed through this cluster, which read the other endpoints then. Using only local
             // data breaks the loop.
             if read_path.split(',').any(|cluster| cluster == own) {
-                return Ok(RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() });
+                return Ok(RemoteSeries::none(selectors.len()));
             }
             let path = if read_path.is_empty() { own.to_owned() } else { format!("{read_path},{own}") };
             let with_path = |query: &StoreQuery| query.clone().through(&path);
-            let (series, warnings) = self.read_stores(tenant, selectors, with_path, &OfQuery(memory)).await?;
-            Ok(RemoteSeries { series, warnings })
+            self.read_stores(tenant, selectors, with_path, &OfQuery(memory)).await
         })
     }
 }
@@ -74,7 +70,7 @@ impl RemoteReadClients {
         let Some(remote) = of_anonymous(scope) else { return Ok(Default::default()) };
         let selectors: Vec<_> = selectors.iter().filter_map(|selector| remote.selector(selector)).collect();
         let only_labels = |query: &StoreQuery| query.clone().without_samples();
-        let (series, warnings) =
+        let RemoteSeries { series, warnings, .. } =
             self.read_stores(&remote.part.tenant, &selectors, only_labels, &OfLookup(memory)).await?;
         Ok((
             series.into_iter().flatten().flatten().filter_map(|series| remote.labels(series.labels)).collect(),
@@ -97,10 +93,10 @@ impl RemoteReadClients {
         selectors: &[RemoteSelector],
         adapt: impl Fn(&StoreQuery) -> StoreQuery,
         memory: &dyn Memory,
-    ) -> Result<Responses, QueryError> {
-        let (mut series, mut warnings) = (vec![Vec::new(); selectors.len()], Vec::new());
+    ) -> Result<RemoteSeries, QueryError> {
+        let mut all = RemoteSeries::none(selectors.len());
         if *tenant != TenantId::anonymous() {
-            return Ok((series, warnings));
+            return Ok(all);
         }
         let stores = self.stores.stores();
         let stored_from = match stores.iter().all(Store::reads_recent) {
@@ -112,11 +108,17 @@ impl RemoteReadClients {
             let queries = queries(store, selectors, until).into_iter().map(|query| query.as_ref().map(&adapt));
             read_all(store, queries.collect(), memory)
         });
-        for read in join_all(reads.collect::<Vec<_>>()).await {
+        let reads = join_all(reads.collect::<Vec<_>>()).await;
+        for (store, read) in stores.iter().zip(reads) {
             match read {
-                Ok(lists) => series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
+                Ok(lists) => all.series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
                 // Use all of an endpoint's samples or none, because sums over partial data would look correct.
-                Err(error @ ReadError::NoResponse(_)) => warnings.push(error.to_string()),
+                Err(error @ ReadError::NoResponse(_)) => {
+                    all.warnings.push(error.to_string());
+                    if store.reads_recent() {
+                        all.missing_recent.get_or_insert_with(|| error.to_string());
+                    }
+                }
                 Err(ReadError::Aborted(text)) => {
                     return Err(QueryError::Execution(format!("expanding series: {text}")));
                 }
@@ -126,7 +128,7 @@ impl RemoteReadClients {
                 }
             }
         }
-        Ok((series, warnings))
+        Ok(all)
     }
 
     /// Returns the time from which all data is stored locally.

@@ -50,13 +50,16 @@ impl QueryRun<'_> {
         let prepared = self.prepare(lowered.query.clone(), &context).await?;
         let selectors = selectors(self.requests(&prepared, &context));
         let memory = RemoteMemory::new(context.reserve_result(), context.limits.memory_bytes_max);
-        let RemoteSeries { series, warnings } = match (stores, self.scope()) {
-            (None, _) => RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() },
+        let RemoteSeries { series, warnings, missing_recent } = match (stores, self.scope()) {
+            (None, _) => RemoteSeries::none(selectors.len()),
             (Some(stores), Some(scope)) => {
                 read_in_scope(stores, scope, &self.options.read_path, &selectors, &memory).await?
             }
             (Some(stores), None) => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
         };
+        if let Some(failure) = missing_recent.filter(|_| self.options.requires_recent_remote) {
+            return Err(QueryError::Execution(failure));
+        }
         if overlay.is_none() && series.iter().flatten().all(Vec::is_empty) {
             return Ok(RemoteOutcome { warnings, evaluated: None });
         }

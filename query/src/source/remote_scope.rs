@@ -43,13 +43,14 @@ pub(crate) async fn read_in_scope(
     selectors: &[RemoteSelector],
     memory: &RemoteMemory,
 ) -> Result<RemoteSeries, QueryError> {
-    let mut all = RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() };
+    let mut all = RemoteSeries::none(selectors.len());
     for part in scope.tenants() {
         let remote = RemoteScope { scope, part };
         let (positions, own): (Vec<usize>, Vec<RemoteSelector>) =
             selectors.iter().enumerate().filter_map(|(at, requested)| Some((at, remote.selector(requested)?))).unzip();
         let read = stores.read(&part.tenant, read_path, &own, memory).await?;
         all.warnings.extend(read.warnings);
+        all.missing_recent = all.missing_recent.or(read.missing_recent);
         for (at, of_stores) in positions.into_iter().zip(read.series) {
             for of_store in of_stores {
                 all.series[at].push(of_store.into_iter().filter_map(|series| remote.series(series)).collect());

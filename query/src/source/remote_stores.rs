@@ -26,6 +26,15 @@ pub struct RemoteSeries {
     pub series: Vec<Vec<Vec<Series>>>,
     /// Warnings about stores that failed to respond. None of their data is in `series`.
     pub warnings: Vec<String>,
+    /// The first of these warnings that is about a store with recent samples, as opposed to one with only history.
+    pub missing_recent: Option<String>,
+}
+
+impl RemoteSeries {
+    /// Returns no series for each of `selectors` selectors.
+    pub fn none(selectors: usize) -> Self {
+        Self { series: vec![Vec::new(); selectors], ..Self::default() }
+    }
 }
 
 /// A client for the remote stores. The node that received the query asks each store once per selector.

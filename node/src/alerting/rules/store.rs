@@ -45,7 +45,13 @@ impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
         Box::pin(async move {
             let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
-            let options = QueryOptions { shared_scans, origin, scope: self.scope(), ..QueryOptions::default() };
+            let options = QueryOptions {
+                shared_scans,
+                origin,
+                scope: self.scope(),
+                requires_recent_remote: true,
+                ..QueryOptions::default()
+            };
             let outcome = match self.parsed.get(expression) {
                 Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
                 None => self.engine.instant(&self.tenant, expression, at, options).await,

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from alerts import PATIENCE, Receiver, serving, webhook
 from samples import LIFECYCLE, ONE_PARTITION, now, query, series, url, write
 from servers import eventually
@@ -51,3 +52,25 @@ def test_rules_continue_while_a_remote_store_with_only_history_is_down(group, ph
     server = start(group, pharos, remote_read=[{"url": f"{url(remote)}/api/v1/read"}])
     write(server, series("temp", [now()], 90.0))
     eventually("the alert fires", lambda: rules_of(server)[0]["state"] == "firing", PATIENCE)
+
+
+@pytest.mark.parametrize("threshold", [50, 60], ids=["unchanged", "edited"])
+def test_a_rule_that_is_inserted_above_rules_of_the_same_name_resolves_nothing(group, pharos, threshold):
+    def rule(room, above):
+        return {"alert": "Hot", "expr": f'temp{{room="{room}"}} > {above}', "for": "3s"}
+
+    def active_since():
+        return {alert["labels"]["room"]: alert["activeAt"] for alert in server.data("/api/v1/alerts")["alerts"]}
+
+    set_rules(group, rule("a", 50), rule("b", 50))
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, receiver=receiver)
+        write(server, *(series("temp", [now()], 90.0, room=room) for room in "ab"))
+        eventually("both are notified", lambda: len(receiver.notified("Hot", "firing")) >= 2, PATIENCE)
+        before = active_since()
+
+        set_rules(group, rule("new", 50), rule("a", threshold), rule("b", threshold))
+        assert server.ask("POST", "/-/reload")[0] == 200
+        wait_for_evaluations(server, 3)
+        assert receiver.notified("Hot", "resolved") == []
+        assert active_since() == before

@@ -285,16 +285,17 @@ impl RuleIdentity {
         (self.is_alerting, &self.name, &self.labels) == (other.is_alerting, &other.name, &other.labels)
     }
 
-    /// Returns, for each new rule, the index of the old rule whose state it inherits. Identical rules are paired in
-    /// order.
+    /// Returns, for each new rule, the index of the old rule whose state it inherits. Of several rules with the same
+    /// name and labels, those with an unchanged expression are paired first, and the others in order.
     pub fn pair_up(old: &[Self], new: &[Self]) -> Vec<Option<usize>> {
-        let mut taken = vec![false; old.len()];
-        let mut pair = |rule: &Self| {
-            let at = (0..old.len()).find(|at| !taken[*at] && old[*at].is_same(rule))?;
-            taken[at] = true;
-            Some(at)
-        };
-        new.iter().map(&mut pair).collect()
+        let (mut taken, mut from) = (vec![false; old.len()], vec![None; new.len()]);
+        for matches in [Self::eq, Self::is_same] {
+            for (rule, from) in new.iter().zip(&mut from).filter(|(_, from)| from.is_none()) {
+                *from = (0..old.len()).find(|at| !taken[*at] && matches(&old[*at], rule));
+                from.iter().for_each(|at| taken[*at] = true);
+            }
+        }
+        from
     }
 }
 

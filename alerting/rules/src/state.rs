@@ -58,14 +58,22 @@ impl GroupState {
     }
 
     /// Returns the state for `new`, which replaces a group with the rules `old` at time `at`. A rule keeps its state if
-    /// its kind, name and labels are unchanged, and identical rules are paired in order. The alerts of removed rules
-    /// are resolved, and their series are left to be marked stale.
+    /// its kind, name and labels are unchanged ([`RuleIdentity::pair_up`]). The alerts of removed rules are
+    /// resolved, and their series are left to be marked stale.
     pub fn carried_over(mut self, old: &[RuleIdentity], new: &Group, at: TimestampMs) -> Self {
-        let mut of_old: Vec<Option<RuleState>> = std::mem::take(&mut self.rules).into_iter().map(Some).collect();
-        let from = RuleIdentity::pair_up(old, &RuleIdentity::of(new));
+        let (before, new) = (std::mem::take(&mut self.rules), RuleIdentity::of(new));
+        let mut of_old: Vec<Option<RuleState>> = before.iter().cloned().map(Some).collect();
+        let from = RuleIdentity::pair_up(old, &new);
         let carried = from.into_iter().map(|from| of_old.get_mut(from?)?.take());
         let added = || RuleState { is_added: true, ..RuleState::default() };
         self.rules = carried.map(|state| state.unwrap_or_else(added)).collect();
+        // The pairing of edited rules is a guess, so each may resume the alerts of those that it could have been.
+        let edited: Vec<_> = old.iter().zip(&before).filter(|(rule, _)| !new.contains(rule)).collect();
+        for (rule, state) in new.iter().zip(&mut self.rules).filter(|(rule, _)| !old.contains(rule)) {
+            for (_, other) in edited.iter().filter(|(other, _)| other.is_same(rule)) {
+                state.offer(&other.alerts, at);
+            }
+        }
         for (rule, state) in old.iter().zip(of_old) {
             let Some(state) = state else { continue };
             self.stale_series.extend(state.written.iter().cloned());
@@ -87,6 +95,16 @@ impl GroupState {
     /// Returns all series that have not been marked stale.
     pub fn open_series(&self) -> BTreeSet<LabelSet> {
         self.rules.iter().flat_map(|rule| rule.written.iter()).chain(&self.stale_series).cloned().collect()
+    }
+}
+
+impl RuleState {
+    /// Lets the rule's next evaluation resume those of another rule's active alerts that it returns.
+    fn offer(&mut self, alerts: &Alerts, now: TimestampMs) {
+        let is_own = |labels: &LabelSet| self.alerts.get(labels).is_some_and(Alert::is_active);
+        for (labels, alert) in alerts.iter().filter(|(labels, alert)| alert.is_active() && !is_own(labels)) {
+            self.restored_alerts.insert(labels.clone(), RestoredAlert { active_at: alert.active_at, until: now });
+        }
     }
 }
 
@@ -123,6 +141,19 @@ mod tests {
         assert_eq!(written, [vec![series(3)], vec![], vec![series(0)], vec![]]);
         assert_eq!(carried.stale_series, BTreeSet::from([series(1), series(2)]));
         assert_eq!(carried.open_series().len(), 4);
+    }
+
+    #[test]
+    fn rules_with_the_same_name_and_labels_are_told_apart_by_their_expressions() {
+        let rules = |expressions: &str| {
+            let rules: Vec<_> = expressions.chars().map(|it| format!("{{alert: A, expr: {it}}}")).collect();
+            RuleIdentity::of(&group(&rules.join(", ")))
+        };
+        let pair_up = |old, new| RuleIdentity::pair_up(&rules(old), &rules(new));
+        assert_eq!(pair_up("xy", "zxy"), [None, Some(0), Some(1)]);
+        assert_eq!(pair_up("xy", "y"), [Some(1)]);
+        assert_eq!(pair_up("xy", "zx"), [Some(1), Some(0)]);
+        assert_eq!(pair_up("xx", "xx"), [Some(0), Some(1)]);
     }
 
     #[test]

@@ -136,7 +136,7 @@ fn apply_restored(
     slot: TimestampMs,
 ) {
     for (labels, RestoredAlert { active_at, until }) in restored_alerts {
-        match alerts.get(labels) {
+        match alerts.get(labels).filter(|alert| alert.is_active()) {
             None if active_alerts.contains_key(labels) => {
                 // A later start would make receivers take an alert that was already firing for a new one.
                 let fired_at = Some(active_at + rule.hold_ms).filter(|at| *at <= slot);

@@ -4,5 +4,7 @@
 //! [`remote_alertmanagers`] posts the alerts to external Alertmanagers, as Prometheus does, and `pharos-alertmanager`
 //! is the built-in Alertmanager. Rule evaluation and the Alertmanager do not depend on each other.
 
+pub mod annotations;
+pub mod labels_json;
 pub mod notifier;
 pub mod remote_alertmanagers;

@@ -1,10 +1,11 @@
 //! The alerts that rule evaluation produces, and the interface through which they are passed on.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
+
+use crate::annotations::Annotations;
 
 /// All firing and recently resolved alerts of one rule group, after an evaluation. The batch is complete: an alert that
 /// is missing from it is not firing.
@@ -30,7 +31,7 @@ pub struct AlertBatch {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
     pub labels: LabelSet,
-    pub annotations: BTreeMap<String, String>,
+    pub annotations: Annotations,
     /// When the alert started firing.
     pub starts_at: TimestampMs,
     /// When the alert was resolved, or `None` while it is firing. With a time in the future, it fires until then.

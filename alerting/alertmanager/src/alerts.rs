@@ -1,7 +1,6 @@
 //! The alerts that a node knows, both from rules and posted by clients. [`crate::deliver`] decides which receivers are
 //! notified of them.
 
-mod annotations;
 mod changes;
 mod limits;
 pub mod merge;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-pub use annotations::Annotations;
+pub use pharos_alerting::annotations::Annotations;
 
 /// The most recently received state of an alert. Its labels identify it. Clones share their strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,13 +107,11 @@ impl Alert {
         Validity { from: self.updated_at, until: self.end.at().unwrap_or(TimestampMs::MIN) }
     }
 
-    /// Returns this alert with its labels, annotations and URL shared with `other` where they are equal, to save
-    /// memory.
+    /// Returns this alert with its labels and URL shared with `other` where they are equal, to save memory.
     pub(crate) fn sharing(self, other: &Self) -> Self {
-        let Self { labels, annotations, generator_url, .. } = other;
+        let Self { labels, generator_url, .. } = other;
         Self {
             labels: if self.labels == *labels { labels.clone() } else { self.labels },
-            annotations: if self.annotations == *annotations { annotations.clone() } else { self.annotations },
             generator_url: if self.generator_url == *generator_url {
                 generator_url.clone()
             } else {

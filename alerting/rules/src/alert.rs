@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pharos_alerting::annotations::Annotations;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, TimestampMs};
@@ -39,7 +40,7 @@ impl AlertState {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
     pub state: AlertState,
-    pub annotations: BTreeMap<String, String>,
+    pub annotations: Annotations,
     pub value: f64,
     /// The time of the first evaluation that returned the alert.
     pub active_at: TimestampMs,
@@ -64,7 +65,7 @@ pub struct RestoredAlert {
 /// The annotations and value that an evaluation produced for an alert.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ActiveAlert {
-    pub annotations: BTreeMap<String, String>,
+    pub annotations: Annotations,
     pub value: f64,
 }
 
@@ -106,7 +107,7 @@ impl Alert {
     pub(crate) fn pending_since(active_at: TimestampMs) -> Self {
         Self {
             state: AlertState::Pending,
-            annotations: BTreeMap::new(),
+            annotations: Annotations::default(),
             value: 0.0,
             active_at,
             fired_at: None,
@@ -238,7 +239,7 @@ mod tests {
     }
 
     fn active_alerts(present: bool) -> BTreeMap<LabelSet, ActiveAlert> {
-        let one = (LabelSet::from_pairs([("a", "1")]), ActiveAlert { annotations: BTreeMap::new(), value: 1.0 });
+        let one = (LabelSet::from_pairs([("a", "1")]), ActiveAlert { annotations: Annotations::default(), value: 1.0 });
         present.then_some(one).into_iter().collect()
     }
 
@@ -285,7 +286,7 @@ mod tests {
     #[test]
     fn too_many_alerts_are_an_error() {
         let mut two = active_alerts(true);
-        two.insert(LabelSet::empty(), ActiveAlert { annotations: BTreeMap::new(), value: 1.0 });
+        two.insert(LabelSet::empty(), ActiveAlert { annotations: Annotations::default(), value: 1.0 });
         let error = step(&rule(0, 0), 1, Alerts::new(), two.clone(), 0).unwrap_err();
         assert_eq!(error.to_string(), "exceeded limit of 1 with 2 alerts");
         assert_eq!(step(&rule(0, 0), 2, Alerts::new(), two, 0).unwrap().len(), 2);

@@ -151,7 +151,7 @@ mod tests {
         let resolved_at = (state == AlertState::Inactive).then_some(1_790_000_120_000);
         Some(Arc::new(Alert {
             state,
-            annotations: BTreeMap::from([("summary".to_owned(), "x is down".to_owned())]),
+            annotations: [("summary", "x is down")].into(),
             value: 0.25,
             active_at: 1_790_000_000_000,
             fired_at,

@@ -163,7 +163,7 @@ mod tests {
         for (rule, state) in old.rules.iter().zip(&mut state.rules) {
             let Rule::Alerting(rule) = rule else { panic!("{rule:?}") };
             let active_alerts =
-                BTreeMap::from([(LabelSet::empty(), ActiveAlert { annotations: BTreeMap::new(), value: 1.0 })]);
+                BTreeMap::from([(LabelSet::empty(), ActiveAlert { annotations: Default::default(), value: 1.0 })]);
             state.alerts = Arc::new(alert::step(rule, 0, Alerts::new(), active_alerts, 10).unwrap());
         }
         let carried = state.carried_over(&RuleIdentity::of(&old), &new, 20);

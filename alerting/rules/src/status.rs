@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, SecondsFormat};
+use pharos_alerting::annotations::Annotations;
 use pharos_model::number::format_e;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize, Serializer};
@@ -81,8 +82,9 @@ pub struct Evaluated {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AlertStatus {
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
+    #[serde(with = "pharos_alerting::labels_json")]
+    pub labels: LabelSet,
+    pub annotations: Annotations,
     pub state: String,
     pub active_at: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -179,7 +181,7 @@ fn rule_state(state: &RuleState) -> &'static str {
 
 fn alerts(alerts: &Alerts) -> Vec<AlertStatus> {
     let of = |(labels, alert): (&LabelSet, &Alert)| AlertStatus {
-        labels: labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
+        labels: labels.clone(),
         annotations: alert.annotations.clone(),
         state: alert.state.name().to_owned(),
         active_at: time(Some(alert.active_at)),

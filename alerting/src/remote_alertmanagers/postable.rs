@@ -1,19 +1,19 @@
 //! Alerts in the format of the Alertmanager's API v2.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, SecondsFormat};
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Serialize, Serializer};
 
+use crate::annotations::Annotations;
 use crate::notifier::Alert;
 
 /// The state of one alert at one evaluation.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PostableAlert {
-    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) annotations: Annotations,
     /// When the alert was resolved, or when it expires unless it is sent again.
     #[serde(serialize_with = "time")]
     pub(super) ends_at: TimestampMs,
@@ -21,7 +21,7 @@ pub(super) struct PostableAlert {
     pub(super) starts_at: TimestampMs,
     #[serde(rename = "generatorURL")]
     pub(super) generator_url: Arc<str>,
-    #[serde(serialize_with = "labels")]
+    #[serde(with = "crate::labels_json")]
     pub(super) labels: LabelSet,
     #[serde(skip)]
     pub(super) is_resolved: bool,
@@ -68,10 +68,6 @@ fn time<S: Serializer>(at: &TimestampMs, serializer: S) -> Result<S::Ok, S::Erro
     serializer.serialize_str(&at.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
-fn labels<S: Serializer>(labels: &LabelSet, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(labels.iter().map(|label| (label.name, label.value)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::testing::firing;
@@ -79,7 +75,7 @@ mod tests {
 
     #[test]
     fn bodies_follow_the_alertmanager_api() {
-        let annotations = BTreeMap::from([("summary".to_owned(), "\"x\" is down".to_owned())]);
+        let annotations = Annotations::from([("summary", "\"x\" is down")]);
         let alert = Alert { annotations, starts_at: 1_500, ..firing("A", &[("job", "x")]) };
         let postable = PostableAlert::new(alert.labels.clone(), &alert, 2_000, 242_000);
         assert_eq!(

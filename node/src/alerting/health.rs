@@ -168,7 +168,7 @@ impl HealthMonitor {
             Alert {
                 starts_at: *previous.alerts_since.entry(labels.clone()).or_insert(now),
                 labels,
-                annotations: [("summary".to_owned(), summary), ("runbook_url".to_owned(), runbook)].into(),
+                annotations: [("summary", summary), ("runbook_url", runbook)].into(),
                 ends_at: Some(now + ALERT_VALIDITY_MS),
                 generator_url: format!("{}/cluster", self.external_url).into(),
             }

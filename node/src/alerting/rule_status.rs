@@ -102,10 +102,10 @@ fn merge(
 ) -> Result<Vec<GroupStatus>, Arc<ConfiguredGroup>> {
     let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
     for EvaluatedGroup { file_key, status } in evaluated {
-        let known = newest.entry((file_key, status.name.clone())).or_insert_with(|| status.clone());
+        let key = (file_key, status.name.clone());
         // The timestamps have the same format, so they compare correctly as strings.
-        if known.last_evaluation < status.last_evaluation {
-            *known = status;
+        if newest.get(&key).is_none_or(|known| known.last_evaluation < status.last_evaluation) {
+            newest.insert(key, status);
         }
     }
     let status_of = |group: &Arc<ConfiguredGroup>| {

@@ -46,7 +46,7 @@ impl AlertLabels {
         let alert = |(labels, alert): (LabelSet, &pharos_alerting::notifier::Alert)| {
             Arc::new(Alert {
                 labels,
-                annotations: (&alert.annotations).into(),
+                annotations: alert.annotations.clone(),
                 starts_at: alert.starts_at,
                 // An alert without an end never expires. Only its rule can resolve it.
                 end: alert

@@ -155,7 +155,7 @@ async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_l
     let batch = |slot: i64, ends_at: Option<i64>| {
         let alert = Alert {
             labels: LabelSet::from_pairs([("alertname", "Rule")]),
-            annotations: BTreeMap::new(),
+            annotations: Default::default(),
             starts_at: START,
             ends_at,
             generator_url: "".into(),

@@ -16,14 +16,14 @@ fn labels(random: &mut Rng) -> LabelSet {
 
 fn alert(random: &mut Rng) -> Alert {
     let state = random.choice([AlertState::Inactive, AlertState::Pending, AlertState::Firing]).unwrap();
-    let annotations = BTreeMap::from([("a".to_owned(), random.u8(..).to_string())]);
+    let annotations = [("a", random.u8(..).to_string())].into();
     let fired_at = random.bool().then_some(random.i64(0..3));
     Alert { state, annotations, value: random.f64(), fired_at, ..Alert::pending_since(random.i64(0..3)) }
 }
 
 /// Clears annotations and values, leaving the parts of alerts that the Raft log must keep current.
 fn course(alerts: impl Iterator<Item = (LabelSet, Alert)>) -> Vec<(LabelSet, Alert)> {
-    alerts.map(|(labels, alert)| (labels, Alert { annotations: BTreeMap::new(), value: 0.0, ..alert })).collect()
+    alerts.map(|(labels, alert)| (labels, Alert { annotations: Default::default(), value: 0.0, ..alert })).collect()
 }
 
 #[test]

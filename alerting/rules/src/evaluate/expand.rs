@@ -51,7 +51,10 @@ impl<'a> TemplateExpander<'a> {
             if bytes > ALERT_BYTES_MAX {
                 return Err(RuleError::AlertTooLarge { bytes, limit: ALERT_BYTES_MAX });
             }
-            if active_alerts.insert(identity, ActiveAlert { annotations, value: element.point.float() }).is_some() {
+            if active_alerts
+                .insert(identity, ActiveAlert { annotations: (&annotations).into(), value: element.point.float() })
+                .is_some()
+            {
                 return Err(RuleError::SameAlert);
             }
         }

@@ -328,7 +328,7 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
     let last = |bench: &Bench| bench.notified.0.lock().last().unwrap().clone();
     let before = last(&bench);
     let [replicated, over] = &before.alerts[..] else { panic!("{before:?}") };
-    assert!(replicated.ends_at.is_none() && replicated.annotations["value"] == "1" && over.ends_at.is_some());
+    assert!(replicated.ends_at.is_none() && replicated.annotations.get("value") == Some("1") && over.ends_at.is_some());
 
     bench.set_leader(false);
     bench.pass(1).await;
@@ -342,7 +342,7 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
         panic!("{evaluated_group:?}")
     };
     let alert = &rule.alerts.as_ref().unwrap()[0];
-    assert!(rule.state == "firing" && alert.annotations["value"] == "1" && alert.keep_firing_since.is_some());
+    assert!(rule.state == "firing" && alert.annotations.get("value") == Some("1") && alert.keep_firing_since.is_some());
 
     // The alert is resolved an hour after the first evaluation that missed it, on whichever node that ran.
     bench.pass(3600 - 15).await;

@@ -240,7 +240,7 @@ fn put_alert(out: &mut Vec<u8>, alert: &Alert) {
     put_signed(out, alert.active_at);
     times.into_iter().filter_map(|(_, time)| time).for_each(|time| put_signed(out, time));
     out.extend_from_slice(&alert.value.to_le_bytes());
-    put_texts(out, &alert.annotations);
+    put_texts(out, &BTreeMap::from_iter(alert.annotations.iter()));
 }
 
 fn read_alert(reader: &mut Reader<'_>) -> Result<Arc<Alert>, Malformed> {
@@ -259,15 +259,15 @@ fn read_alert(reader: &mut Reader<'_>) -> Result<Arc<Alert>, Malformed> {
     let mut time = |bit: u8| (times & bit > 0).then(|| reader.signed(FIELD)).transpose();
     let (fired_at, keep_firing_since, resolved_at) = (time(HAS_FIRED)?, time(KEEPS_FIRING)?, time(IS_RESOLVED)?);
     let value = reader.f64(FIELD)?;
-    let annotations = read_texts(reader, FIELD)?;
+    let annotations = (&read_texts(reader, FIELD)?).into();
     Ok(Arc::new(Alert { state, annotations, value, active_at, fired_at, keep_firing_since, resolved_at }))
 }
 
-fn put_texts(out: &mut Vec<u8>, texts: &BTreeMap<String, String>) {
+fn put_texts(out: &mut Vec<u8>, texts: &BTreeMap<impl AsRef<str>, impl AsRef<str>>) {
     put_varint(out, texts.len() as u64);
     for (name, value) in texts {
-        put_prefixed(out, name.as_bytes());
-        put_prefixed(out, value.as_bytes());
+        put_prefixed(out, name.as_ref().as_bytes());
+        put_prefixed(out, value.as_ref().as_bytes());
     }
 }
 

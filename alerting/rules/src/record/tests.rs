@@ -16,7 +16,7 @@ fn series(name: &str) -> LabelSet {
 fn alert() -> Arc<Alert> {
     Arc::new(Alert {
         state: AlertState::Firing,
-        annotations: BTreeMap::from([("summary".to_owned(), "x is down".to_owned())]),
+        annotations: [("summary", "x is down")].into(),
         value: 0.25,
         active_at: 1_790_000_000_000,
         fired_at: Some(1_790_000_060_000),

@@ -99,7 +99,7 @@ impl<'a> AlertStepper<'a> {
             self.annotate(slot, elements, &mut changed).await;
         }
         for (labels, alert) in changed {
-            let texts: usize = alert.annotations.iter().map(|(name, text)| name.len() + text.len()).sum();
+            let texts = alert.annotations.bytes();
             self.new_bytes += size_of::<AlertChange>() + labels.as_bytes().len() + texts;
             changes.push(AlertChange { slot, rule: self.index, labels, alert });
         }
@@ -125,7 +125,7 @@ impl<'a> AlertStepper<'a> {
                     self.identities[*at].insert(labels).clone()
                 }
             };
-            if active.insert(labels, ActiveAlert { annotations: BTreeMap::new(), value: point.float() }).is_some() {
+            if active.insert(labels, ActiveAlert { annotations: Default::default(), value: point.float() }).is_some() {
                 return Err(RuleError::SameAlert);
             }
         }
@@ -142,7 +142,7 @@ impl<'a> AlertStepper<'a> {
             };
             alert.annotations = match expand(&mut expander, self.rule, &self.series[*at], point).await {
                 Ok((_, expanded)) => expanded.annotations,
-                Err(error) => BTreeMap::from([("error".to_owned(), error.to_string())]),
+                Err(error) => [("error", error.to_string())].into(),
             };
         }
         self.template_error = self.template_error.take().or(expander.template_error);

@@ -18,7 +18,7 @@ pub(super) fn firing(rules: &[(&Rule, &RuleState)], name: &str) -> Vec<LabelsAnd
     let mut firing: Vec<_> = alerts
         .map(|(labels, alert)| LabelsAndAnnotations {
             labels: labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
-            annotations: alert.annotations.clone(),
+            annotations: alert.annotations.to_map(),
         })
         .collect();
     firing.sort();

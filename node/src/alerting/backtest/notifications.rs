@@ -66,11 +66,11 @@ impl Notifications {
         for AlertChange { labels, alert, .. } in changes {
             self.label_bytes = self.label_bytes.max(labels.as_bytes().len());
             // No decision of the dispatcher depends on annotations.
-            alerts.insert(labels.clone(), Alert { annotations: BTreeMap::new(), ..*alert });
+            alerts.insert(labels.clone(), Alert { annotations: Default::default(), ..*alert });
         }
         let sent = |(labels, alert): (&LabelSet, &Alert)| notifier::Alert {
             labels: labels.clone(),
-            annotations: BTreeMap::new(),
+            annotations: Default::default(),
             starts_at: alert.fired_at.unwrap_or(alert.active_at),
             ends_at: alert.resolved_at,
             generator_url: Arc::default(),

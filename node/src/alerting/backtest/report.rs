@@ -122,7 +122,7 @@ impl Report {
             group: summary.group.clone(),
             rule: summary.name.clone(),
             labels: Labels(labels.clone()),
-            annotations: alert.annotations.clone(),
+            annotations: alert.annotations.to_map(),
             value: number::format_json(alert.value),
             active_at: Seconds(alert.active_at),
             fired_at: Seconds(*slot),

@@ -1,5 +1,6 @@
 //! The `rules`, `alerts` and `alertmanagers` endpoints. Any node responds for the whole cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -9,7 +10,7 @@ use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
 use pharos_model::scope::TENANT_LABEL;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{Matcher, ReadScope, TenantId};
+use pharos_model::{LabelSet, Matcher, ReadScope, TenantId};
 use pharos_node::{App, look_up};
 use pharos_promql::ParserOptions;
 use pharos_replica::off_thread;
@@ -52,7 +53,8 @@ pub(crate) async fn alerts(
         RuleStatus::Alerting(rule) => rule.alerts,
         RuleStatus::Recording(_) => None,
     });
-    Ok(until_sent(success(&json!({"alerts": alerts.flatten().collect::<Vec<AlertStatus>>()})), memory))
+    let data = BTreeMap::from([("alerts", alerts.flatten().collect::<Vec<AlertStatus>>())]);
+    Ok(until_sent(off_thread(move || success(&data)).await, memory))
 }
 
 /// Lists the discovered Alertmanagers. Every node discovers all of them, regardless of which it sends alerts to.
@@ -90,9 +92,8 @@ fn name_tenant(group: &mut GroupStatus, scope: &ReadScope, tenant: &TenantId) {
     for rule in &mut group.rules {
         let RuleStatus::Alerting(rule) = rule else { continue };
         for alert in rule.alerts.iter_mut().flatten() {
-            let labels = std::mem::take(&mut alert.labels).into_iter();
-            alert.labels = labels.map(|(name, value)| (scope.shown_name(&name).into_owned(), value)).collect();
-            alert.labels.insert(TENANT_LABEL.to_owned(), tenant.to_string());
+            let labels = alert.labels.iter().map(|label| (scope.shown_name(label.name), label.value));
+            alert.labels = LabelSet::from_pairs(labels.chain([(TENANT_LABEL.into(), tenant.as_str())]));
         }
     }
 }

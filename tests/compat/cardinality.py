@@ -29,9 +29,9 @@ def now_ms() -> int:
     return time.time_ns() // 10**6
 
 
-def series(labels: dict[str, str], at_ms: int) -> bytes:
+def series(labels: dict[str, str], at_ms: int, value: float = 1.0) -> bytes:
     encoded = b"".join(field(1, field(1, name) + field(2, text)) for name, text in sorted(labels.items()))
-    return field(1, encoded + field(2, field(1, 1.0) + field(2, at_ms)))
+    return field(1, encoded + field(2, field(1, value) + field(2, at_ms)))
 
 
 def send(nodes: list[Server], turn: int, request: bytes) -> tuple[int, bytes]:

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use limits::bytes_of;
 pub use pharos_alerting::annotations::Annotations;
 
 /// The most recently received state of an alert. Its labels identify it. Clones share their strings.

@@ -10,6 +10,7 @@ mod context;
 mod http;
 mod idempotency;
 mod kinds;
+mod large;
 pub mod metrics;
 mod renderer;
 mod request;

@@ -13,8 +13,9 @@ mod tests;
 mod upstream_tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use pharos_fs::{ConfigFiles, read_text};
 use tracing::warn;
 
@@ -51,7 +52,7 @@ pub struct Texts<'a> {
     /// Maximum number of alerts that templates see, or 0 for no limit.
     alerts_max: u64,
     /// The template data. It is built on first use, because many webhooks use no templates.
-    data: OnceLock<Data>,
+    data: Mutex<Option<Data>>,
 }
 
 impl Default for Templates {
@@ -103,7 +104,7 @@ impl Templates {
         }
         let printed = route_labels.into_iter().filter_map(|(label, printed)| Some((label, printed.ok()?)));
         let route_labels: BTreeMap<_, _> = printed.collect();
-        Texts { templates: Arc::clone(self), message, route_labels, alerts_max: 0, data: OnceLock::new() }
+        Texts { templates: Arc::clone(self), message, route_labels, alerts_max: 0, data: Mutex::default() }
     }
 
     /// Renders the labels of the message's route, with a result for each label.
@@ -173,7 +174,12 @@ impl Texts<'_> {
 
     /// Limits the number of alerts that templates see. 0 means no limit.
     pub fn with_first(self, max_alerts: u64) -> Self {
-        Self { alerts_max: max_alerts, data: OnceLock::new(), ..self }
+        Self { alerts_max: max_alerts, data: Mutex::default(), ..self }
+    }
+
+    /// Frees the template data, which is several times as large as the alerts. It is built again if it is needed.
+    pub(crate) fn release_data(&self) {
+        *self.data.lock() = None;
     }
 
     fn alerts(&self, max: u64) -> Vec<data::TemplateAlert<'_>> {
@@ -186,6 +192,7 @@ impl Texts<'_> {
         let route_label = |name: &str, _| Ok(self.route_labels.get(name).cloned().unwrap_or_default());
         let form = RenderOptions { is_html, now_ms: self.message.now, route_label: &route_label, nesting: 0 };
         let data = || data::of(self.message, &self.alerts(self.alerts_max), self.route_labels.clone());
-        self.templates.library.render(template, self.data.get_or_init(data), form).map_err(error_text)
+        let data = self.data.lock().get_or_insert_with(data).clone();
+        self.templates.library.render(template, &data, form).map_err(error_text)
     }
 }

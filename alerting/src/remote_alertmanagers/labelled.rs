@@ -46,7 +46,9 @@ fn relabelled<'a>(
         if !relabel(&mut labels) || labels.is_empty() {
             continue;
         }
-        match all.entry(labels.build()) {
+        let labels = Some(labels.build()).filter(|labels| *labels != alert.labels);
+        // Unchanged labels share the allocation of the rule's.
+        match all.entry(labels.unwrap_or_else(|| alert.labels.clone())) {
             Entry::Vacant(fresh) => drop(fresh.insert(alert)),
             Entry::Occupied(mut same) if same.get().ends_at.is_some() && alert.ends_at.is_none() => {
                 same.insert(alert);

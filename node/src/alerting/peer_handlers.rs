@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_replica::off_thread;
 use pharos_replica::peers::{Empty, Handlers, Raw, rejected};
 use tracing::warn;
 
@@ -14,6 +15,8 @@ use super::transport::{AlertingRequest, AlertsRequest, RejectionCounts, TenantAl
 
 /// Maximum total size of one batch of messages.
 const MESSAGES_BYTES_MAX: usize = 256 << 20;
+/// Larger batches are decoded off the threads that serve other requests.
+const INLINE_BYTES_MAX: usize = 256 << 10;
 const NOT_CONFIGURED: &str = "it has no alertmanager.yml";
 
 /// Starts serving the cluster's own Alertmanager. The node must have tried to load its configuration, or it would warn
@@ -30,7 +33,10 @@ pub(crate) fn serve_own(handlers: &Handlers, own: &Arc<OwnAlertmanager>) {
                 }
                 return Err(rejected(NOT_CONFIGURED));
             };
-            alertmanager.receive(from.0, &messages).map(|()| Empty).map_err(|error| rejected(error.to_string()))
+            let is_small = messages.len() <= INLINE_BYTES_MAX;
+            let receive = move || alertmanager.receive(from.0, &messages);
+            let received = if is_small { receive() } else { off_thread(receive).await };
+            received.map(|()| Empty).map_err(|error| rejected(error.to_string()))
         },
     );
     serve_alerting(handlers, own, None);

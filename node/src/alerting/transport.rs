@@ -123,6 +123,7 @@ impl Peers for ClusterPeers {
         let sent = match &self.header {
             Some(header) => {
                 let request = TenantAlertsRequest([header.as_bytes(), b"\n", &messages].concat().into());
+                drop(messages);
                 client::call_or_upload(peers, to, &request).await
             }
             None => client::call_or_upload(peers, to, &AlertsRequest(messages)).await,

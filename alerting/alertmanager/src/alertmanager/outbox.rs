@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::spawn_blocking;
 use tracing::debug;
 
 use super::Peers;
@@ -17,59 +18,83 @@ use crate::dispatch::PeerMessage;
 const WAITING_MAX: usize = 10_000;
 /// Maximum number of messages in one request.
 const BATCH_MAX: usize = 256;
+/// A request ends with the message that takes it beyond this size. A message of this size is large.
+const LARGE_BYTES: usize = 2 << 20;
+/// Maximum number of large messages that are held in their encoded form, for all peers together.
+const LARGE_REQUESTS_MAX: usize = 2;
 
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
     peers: Arc<dyn Peers>,
     queues: Arc<Mutex<BTreeMap<NodeId, VecDeque<QueuedMessage>>>>,
+    large_requests: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct QueuedMessage {
     message: PeerMessage,
+    bytes: usize,
     receipt: Option<oneshot::Sender<()>>,
 }
 
 impl Outbox {
     pub(super) fn new(peers: Arc<dyn Peers>) -> Self {
-        Self { peers, queues: Arc::default() }
+        Self { peers, queues: Arc::default(), large_requests: Arc::new(Semaphore::new(LARGE_REQUESTS_MAX)) }
     }
 
     /// Queues a message. Returns true if the queue is new, in which case the caller must run [`Self::empty`] for it.
     pub(super) fn push(&self, to: NodeId, message: PeerMessage, receipt: Option<oneshot::Sender<()>>) -> bool {
+        let bytes = message.alert_bytes();
         let mut queues = self.queues.lock();
         let is_new = !queues.contains_key(&to);
         let queue = queues.entry(to).or_default();
+        if bytes >= LARGE_BYTES {
+            // A slow peer would otherwise keep the alerts of every evaluation in memory.
+            queue.retain(|queued| !message.supersedes(&queued.message));
+        }
         if queue.len() == WAITING_MAX {
             queue.pop_front();
         }
-        queue.push_back(QueuedMessage { message, receipt });
+        queue.push_back(QueuedMessage { message, bytes, receipt });
         is_new
     }
 
     /// Sends the messages queued for a peer until the queue is empty.
     pub(super) async fn empty(self, to: NodeId) {
-        while let Some((messages, receipts)) = self.next(to) {
-            match self.peers.send(to, messages.into()).await {
-                Ok(()) => receipts.into_iter().for_each(|receipt| _ = receipt.send(())),
+        while let Some(batch) = self.next(to) {
+            let is_large = batch.iter().any(|queued| queued.bytes >= LARGE_BYTES);
+            let (messages, receipts): (Vec<_>, Vec<_>) = batch.into_iter().map(|it| (it.message, it.receipt)).unzip();
+            let encode = move || serde_json::to_vec(&messages).expect("messages consist of strings and numbers");
+            let (_permit, encoded) = if is_large {
+                let permit = self.large_requests.acquire().await.ok();
+                // This fails only while the runtime shuts down.
+                let Ok(encoded) = spawn_blocking(encode).await else { return };
+                (permit, encoded)
+            } else {
+                (None, encode())
+            };
+            match self.peers.send(to, encoded.into()).await {
+                Ok(()) => receipts.into_iter().flatten().for_each(|receipt| _ = receipt.send(())),
                 Err(reason) => debug!(node = %format!("{to:016x}"), %reason, "failed to send messages to a peer"),
             }
         }
     }
 
-    fn next(&self, to: NodeId) -> Option<(Vec<u8>, Vec<oneshot::Sender<()>>)> {
-        let together: Vec<_> = {
-            let mut queues = self.queues.lock();
-            let queue = queues.get_mut(&to)?;
-            let together = queue.drain(..queue.len().min(BATCH_MAX)).collect();
-            if Vec::is_empty(&together) {
-                queues.remove(&to);
-                return None;
-            }
-            together
-        };
-        let messages: Vec<_> = together.iter().map(|waiting| &waiting.message).collect();
-        let bytes = serde_json::to_vec(&messages).expect("letters are texts and numbers");
-        Some((bytes, together.into_iter().filter_map(|waiting| waiting.receipt).collect()))
+    /// Takes the messages of the next request. Removes the queue if it is empty.
+    fn next(&self, to: NodeId) -> Option<Vec<QueuedMessage>> {
+        let mut queues = self.queues.lock();
+        let (queue, mut batch, mut bytes) = (queues.get_mut(&to)?, Vec::new(), 0);
+        while batch.len() < BATCH_MAX
+            && bytes < LARGE_BYTES
+            && let Some(queued) = queue.pop_front()
+        {
+            bytes += queued.bytes;
+            batch.push(queued);
+        }
+        if batch.is_empty() {
+            queues.remove(&to);
+            return None;
+        }
+        Some(batch)
     }
 }

@@ -36,7 +36,7 @@ pub enum LimitReached {
 }
 
 /// Returns the size with which an alert counts towards [`Limits::total_bytes`].
-pub(super) fn bytes_of(alert: &Alert) -> usize {
+pub(crate) fn bytes_of(alert: &Alert) -> usize {
     ALERT_OVERHEAD_BYTES + alert.labels.as_bytes().len() + alert.annotations.bytes() + alert.generator_url.len()
 }
 

@@ -179,10 +179,25 @@ impl Store {
         let group: Arc<str> = Arc::from(group);
         for alert in group_alerts.alerts.iter() {
             let sources = named(&mut self.alerts, &alert.labels).entry(alert.labels.clone()).or_default();
+            // Nearly every alert has one source, and a push would allocate for four.
+            sources.of_rules.reserve_exact(1);
             sources.of_rules.push(RuleAlert { group: group.clone(), alert: alert.clone() });
         }
         self.rule_groups.insert(group, group_alerts.clone());
         Some(before)
+    }
+
+    /// Returns `alerts` sharing their strings with the stored alerts, which groups and the notification log refer to.
+    pub fn sharing(&self, alerts: &[Arc<Alert>]) -> Arc<[Arc<Alert>]> {
+        let mut shared: Vec<Arc<Alert>> = Vec::with_capacity(alerts.len());
+        for alert in alerts {
+            let named = self.alerts.get(alert.labels.get_or_empty(ALERT_NAME));
+            let known = named.and_then(|named| named.get(&alert.labels)?.alerts().next());
+            // A new alert usually has the URL of the one before it.
+            let like = known.or(shared.last());
+            shared.push(like.map_or_else(|| alert.clone(), |like| Arc::new(Alert::clone(alert).sharing(like))));
+        }
+        shared.into()
     }
 
     /// Records that a rule group's alerts at the evaluation `as_of` are those with `digest`.

@@ -118,6 +118,7 @@ impl Dispatcher {
     /// Applies all alerts of a rule group, from whichever node evaluates it.
     pub(super) fn apply_rule_alerts(&mut self, group: &Arc<str>, group_alerts: &RuleGroupAlerts, ctx: &Context) {
         self.settling.missing_rule_groups.remove(group);
+        let group_alerts = &RuleGroupAlerts { alerts: self.alerts.sharing(&group_alerts.alerts), ..*group_alerts };
         if let Some(before) = self.alerts.replace_rule_group(group, group_alerts) {
             self.rule_group_evaluated(group, group_alerts.as_of, ctx);
             self.forget_inhibitors(before.iter().map(|alert| &alert.labels), ctx);

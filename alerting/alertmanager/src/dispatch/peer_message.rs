@@ -7,8 +7,8 @@ use pharos_model::TimestampMs;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Dispatcher, LogKeyParts};
-use crate::alerts::Alert;
 use crate::alerts::store::{AsOfEvaluation, RuleGroupAlerts, VersionedAlert};
+use crate::alerts::{Alert, bytes_of};
 use crate::deliver::NodeId;
 use crate::deliver::claim::LeaseMessage;
 use crate::deliver::lease::Event;
@@ -94,6 +94,32 @@ pub struct LogRow {
 }
 
 impl PeerMessage {
+    /// Estimates the size of the alerts in the message, which make up most of it.
+    pub(crate) fn alert_bytes(&self) -> usize {
+        let of_entry = |entry: &Entry| entry.notified.values().map(|it| bytes_of(&it.alert)).sum::<usize>();
+        let of_posted = |alerts: &[VersionedAlert]| alerts.iter().map(|it| bytes_of(&it.alert)).sum::<usize>();
+        match self {
+            Self::Lease { entry, .. } => entry.as_deref().map_or(0, of_entry),
+            Self::Begun { entry, .. } => of_entry(entry),
+            Self::Changes(Changes { entries, alerts, .. }) => {
+                entries.iter().map(|row| of_entry(&row.entry)).sum::<usize>() + of_posted(alerts)
+            }
+            Self::Posted(alerts) => of_posted(alerts),
+            Self::Rules { alerts, .. } => alerts.iter().map(|alert| bytes_of(alert)).sum(),
+            Self::Newest(_) | Self::Fetch(_) | Self::Unchanged { .. } | Self::FetchRules { .. } => 0,
+        }
+    }
+
+    /// Returns whether a peer that gets this message has no use for `earlier`.
+    pub(crate) fn supersedes(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Rules { group, as_of, .. }, Self::Rules { group: other, as_of: other_as_of, .. }) => {
+                group == other && as_of >= other_as_of
+            }
+            _ => false,
+        }
+    }
+
     pub(super) fn of_rules(group: Arc<str>, group_alerts: RuleGroupAlerts, ctx: &Context) -> Self {
         let RuleGroupAlerts { as_of, digest, alerts } = group_alerts;
         Self::Rules { group, as_of, alerts, digest: digest.filter(|_| ctx.knows_digests) }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use pharos_fs::ConfigFiles;
 use pharos_http_client::firewall::Firewall;
 use pharos_model::Clock;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tracing::warn;
 
 use super::metrics::Metrics;
@@ -43,20 +42,5 @@ impl SenderContext {
             warn!(receiver, integration = self.kind, reason, "template failed, sending the default text");
         }
         renderer.masked(send_result)
-    }
-}
-
-/// Up to this many alerts, rendering a message is faster than moving the current thread's other tasks to another
-/// thread.
-const INLINE_RENDER_ALERTS_MAX: usize = 32;
-
-/// Runs `write`, which renders a message. For a large message it uses `block_in_place`, because rendering thousands of
-/// alerts would stall the other tasks on this thread.
-pub(super) fn written<T>(message: &Message, write: impl FnOnce() -> T) -> T {
-    let is_long = message.firing.len() + message.resolved.len() > INLINE_RENDER_ALERTS_MAX;
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) if is_long => tokio::task::block_in_place(write),
-        // The message is small, or the runtime has no other thread.
-        _ => write(),
     }
 }

@@ -13,7 +13,8 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::attempt::LIMIT;
-use super::context::{SenderContext, written};
+use super::context::SenderContext;
+use super::large::written;
 use super::renderer::Renderer;
 use super::smtp::{self, Credentials, Delivered, Envelope, Reply, Security, Server, SmtpError};
 use super::{Failure, FailureReason, Message, SendResult, Sender};
@@ -49,7 +50,7 @@ impl Mail {
     async fn attempt(&self, renderer: &Renderer<'_>) -> Result<SendResult, SendResult> {
         let until = Instant::now() + LIMIT;
         let progress = Progress::of(renderer.message);
-        let mut envelope = written(renderer.message, || mime::write(&self.config, renderer))?;
+        let mut envelope = renderer.write(|| mime::write(&self.config, renderer))?;
         envelope.to.retain(|recipient| !progress.done.contains(recipient));
         if envelope.to.is_empty() {
             // The deferred recipients have been removed from the configuration.

@@ -12,7 +12,8 @@ use tokio::time::{Instant, timeout_at};
 use url::Url;
 
 use super::attempt::LIMIT;
-use super::context::{SenderContext, written};
+use super::context::SenderContext;
+use super::large::written;
 use super::renderer::Renderer;
 use super::request::{Request, Response, retry_after};
 use super::service::Service;
@@ -60,7 +61,7 @@ impl HttpSender {
         timeout_at(until, self.service.authenticate()).await.map_err(late)??;
         let mut responses = Vec::new();
         loop {
-            let requests = written(renderer.message, || self.service.next(renderer, &responses))?;
+            let requests = renderer.write(|| self.service.next(renderer, &responses))?;
             if requests.is_empty() {
                 return Ok(());
             }

@@ -12,6 +12,7 @@ use pharos_fs::{ConfigFiles, read_text};
 use serde_json::{Map, Value as Json};
 use url::Url;
 
+use super::large::written;
 use super::truncate::truncate_chars;
 use super::{Failure, FailureReason, Message, SendResult};
 use crate::config::Value;
@@ -40,6 +41,15 @@ impl<'a> Renderer<'a> {
     /// Limits the number of alerts that templates see. 0 means no limit.
     pub(super) fn with_first(self, alerts_max: u64) -> Self {
         Self { texts: self.texts.with_first(alerts_max), ..self }
+    }
+
+    /// Runs `write`, which uses this renderer, and keeps no template data while its result is being sent.
+    pub(super) fn write<T>(&self, write: impl FnOnce() -> T) -> T {
+        written(self.message, || {
+            let result = write();
+            self.texts.release_data();
+            result
+        })
     }
 
     /// Returns whether none of the alerts is firing.

@@ -91,7 +91,9 @@ impl EvaluationContext<'_> {
                 }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
                 next.template_error = texts.template_error;
-                alert::series(&next.alerts)
+                let known = |labels| state.written.get(&labels).cloned().unwrap_or(labels);
+                let shared = |element: Element| Element { labels: known(element.labels), ..element };
+                alert::series(&next.alerts).into_iter().map(shared).collect()
             }
         };
         let names = elements.iter().map(|element| element.labels.clone()).collect();

@@ -5,6 +5,7 @@
 //! is the built-in Alertmanager. Rule evaluation and the Alertmanager do not depend on each other.
 
 pub mod annotations;
+pub mod budget;
 pub mod labels_json;
 pub mod notifier;
 pub mod remote_alertmanagers;

@@ -3,6 +3,7 @@
 pub(crate) mod alertmanager;
 pub mod backfill;
 pub mod backtest;
+pub(crate) mod budget;
 pub mod cluster_move;
 pub(crate) mod health;
 mod history;

@@ -99,6 +99,8 @@ pub struct ServerFlags {
     pub memory_limit_bytes: Option<usize>,
     /// `None` derives the budget for heads from the memory limit.
     pub head_memory_bytes: Option<usize>,
+    /// `None` derives the budget for alerts from the memory limit.
+    pub alert_memory_bytes: Option<usize>,
     pub query_results_cache_bytes: usize,
     pub rules_outage: OutageOptions,
     /// `None` if the rules of a group are evaluated sequentially.
@@ -242,6 +244,7 @@ impl ServerFlags {
             is_query_memory_given: false,
             memory_limit_bytes: read.memory_limit("memory.limit")?,
             head_memory_bytes: read.memory_unless_empty("storage.head.max-memory")?,
+            alert_memory_bytes: read.memory_unless_empty("alerts.max-memory")?,
             query_results_cache_bytes: usize::try_from(read.bytes("query.results-cache.bytes")?).unwrap_or(usize::MAX),
             rules_outage: OutageOptions {
                 tolerance_ms: read.milliseconds("rules.alert.for-outage-tolerance")? as i64,

@@ -116,6 +116,7 @@ pub struct Node {
     source: Arc<dyn SeriesSource>,
     worker: Worker,
     stall: parking_lot::Mutex<alerting::health::Stall>,
+    alert_budget: pharos_alerting::budget::AlertBudget,
     /// The tasks that run until the node closes.
     tasks: Tasks,
     eras: Eras,

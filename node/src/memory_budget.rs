@@ -1,6 +1,6 @@
 //! Divides the memory of a node among its uses. Each user enforces its own share.
 //!
-//! Copies of heads and one large request may exceed their shares, and borrow the excess from the queries. What is not
+//! Copies of heads, alerts and one large request may exceed their shares, and borrow the excess from the queries. What is not
 //! assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
@@ -40,6 +40,8 @@ pub struct MemoryShares {
     pub shipping_buffer: usize,
     /// Checkpoints, Raft snapshots and the blocks that are being sealed, and the WAL replay at startup.
     pub head_copies: usize,
+    /// Alerts and the configurations of tenants. They have no share of their own, and borrow from the queries.
+    pub alerts: usize,
 }
 
 /// The sizes that the operator has set, in bytes.
@@ -48,6 +50,7 @@ struct Requested {
     heads: Option<usize>,
     queries: Option<usize>,
     one_query: Option<usize>,
+    alerts: Option<usize>,
 }
 
 impl MemoryShares {
@@ -56,6 +59,7 @@ impl MemoryShares {
         let requested = Requested {
             heads: flags.head_memory_bytes,
             queries: flags.query_total_memory_bytes,
+            alerts: flags.alert_memory_bytes,
             one_query: flags.is_query_memory_given.then_some(flags.query_memory_bytes_max),
         };
         Self::divide(flags.memory_limit_bytes.unwrap_or_else(available::bytes), flags.node.partitions, requested)
@@ -75,6 +79,7 @@ impl MemoryShares {
             wal_cache: (limit / 50).min(usize::from(partitions) * WAL_CACHE_PARTITION_BYTES_MAX),
             shipping_buffer: (limit / 32).min(SHIPPING_BUFFER_BYTES_MAX),
             head_copies: limit / 16,
+            alerts: requested.alerts.unwrap_or(limit / 4),
         };
         let rest = shares.reserve() - limit / 16;
         let heads = limit / 100 * HEADS_PERCENT;
@@ -94,6 +99,11 @@ impl MemoryShares {
     /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.
     pub fn one_request(&self) -> usize {
         self.limit / 5
+    }
+
+    /// Returns the part of the reserve that alerts use before they borrow.
+    pub(super) fn alerts_in_reserve(&self) -> usize {
+        self.reserve() / 2
     }
 
     /// Returns the budget for copies of heads, which borrows from `queries` when they exceed their share.

@@ -210,6 +210,7 @@ impl Node {
             tasks,
             store_monitor,
             stall: Mutex::default(),
+            alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),
             cluster,
             member,
             local,

@@ -36,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 use crate::alerting::alertmanager::OwnAlertmanager;
 use crate::alerting::backfill;
 use crate::alerting::backtest::BacktestGate;
+use crate::alerting::budget::BudgetMonitor;
 use crate::alerting::health::HealthMonitor;
 use crate::alerting::peer_handlers;
 use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
@@ -185,6 +186,7 @@ pub async fn open(
         shared_scans: None,
         origin: None,
         parsed: Arc::default(),
+        alert_account: None,
     };
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
     let alertmanagers = Alertmanagers::start(flags.notifications, finding, supervisor, &registry)?;
@@ -227,6 +229,9 @@ pub async fn open(
         has_rules: !flags.node.is_only_alertmanager && !flags.node.is_query_node(),
     };
     health_monitor.start(&registry)?;
+    let (own, queries) = (alertmanager.clone(), budget.clone());
+    BudgetMonitor { node: node.clone(), alertmanager: own, tenants: tenants.clone(), queries, shares }
+        .start(&registry)?;
     let deletions = DeletionTasks {
         node: node.clone(),
         engine: engine.clone(),

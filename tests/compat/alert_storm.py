@@ -129,7 +129,7 @@ def measure(start: Callable[..., tuple[list[Server], list[Server]]], options: ar
                 if time.monotonic() >= written_at + options.interval:
                     written_at, at_ms = time.monotonic(), now_ms()
                     pods = ({"__name__": "pod_up", "namespace": f"team-{i % 100}", "pod": f"web-5d8f7c9b6-{i:05}"} for i in range(pod_count))
-                    body = bytes(snappy.compress_raw(b"".join(series(labels, at_ms, value) for labels in pods)))
+                    body = bytes(snappy.compress_raw(b"".join(series(labels, at_ms, float(value)) for labels in pods)))
                     eventually("the pods are written", lambda: nodes[0].write(body)[0] == 204)
                 return is_over()
 

@@ -182,6 +182,16 @@ impl Alertmanager {
         self.0.dispatcher.lock().set_alert_limits(limits);
     }
 
+    /// Returns the estimated memory of the posted alerts.
+    pub fn posted_bytes(&self) -> usize {
+        self.0.dispatcher.lock().alerts().posted_bytes()
+    }
+
+    /// Refuses new posted alerts beyond this size, in addition to their limits.
+    pub fn set_posted_ceiling(&self, bytes: usize) {
+        self.0.dispatcher.lock().set_posted_ceiling(bytes);
+    }
+
     pub fn change_silences(&self, change: impl FnOnce(&mut Silences)) {
         change(self.0.dispatcher.lock().silences_mut());
     }

@@ -184,6 +184,10 @@ impl Dispatcher {
         &self.alerts
     }
 
+    pub(crate) fn set_posted_ceiling(&mut self, bytes: usize) {
+        self.alerts.set_ceiling(bytes);
+    }
+
     pub fn set_alert_limits(&mut self, limits: Limits) {
         self.alerts.set_limits(limits);
     }

@@ -12,6 +12,11 @@ use super::group::AlertingRule;
 
 /// How long a resolved alert is kept, so that it can be sent as resolved.
 const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
+/// What an alert is charged besides its texts. It covers the state of its rule, the replicated state and the
+/// Alertmanager.
+const ALERT_OVERHEAD_BYTES: usize = 1024;
+/// How often the texts of an alert are charged. They are copied into messages to peers, notifications and checkpoints.
+const TEXT_COPIES: usize = 3;
 /// The names of the series that record which alerts are active, and since when.
 pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
@@ -198,6 +203,11 @@ pub fn identity<'a>(
     }
     labels.set(ALERT_NAME, &rule.name);
     labels.build()
+}
+
+/// Returns the memory that an alert is charged. Each notification links to the expression of its rule.
+pub(crate) fn charged_bytes(expression: &str, labels: &LabelSet, annotations: &Annotations) -> usize {
+    ALERT_OVERHEAD_BYTES + TEXT_COPIES * (expression.len() + labels.as_bytes().len() + annotations.bytes())
 }
 
 /// Returns the `ALERTS` and `ALERTS_FOR_STATE` samples for the pending and firing alerts.

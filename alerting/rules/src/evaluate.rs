@@ -1,7 +1,9 @@
 //! One evaluation of a rule group. A rule is evaluated only after the results of the earlier rules that it reads have
 //! been written.
 
+mod admission;
 mod expand;
+mod omitted;
 mod outcome;
 mod write;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{Alert, Alerts, RestoredAlert};
+use super::alert::{Alert, Alerts, RestoredAlert, charged_bytes};
 use super::group::Group;
 use super::record::{RecordId, RuleIdentity};
 
@@ -41,6 +41,8 @@ pub struct RuleState {
     pub(crate) failing_since: Option<TimestampMs>,
     /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,
+    /// Which limit kept the last evaluation from adding alerts or from updating their annotations.
+    pub limit_error: Option<String>,
     /// When the rule's last evaluation began.
     pub evaluated_at: Option<TimestampMs>,
     pub took: Duration,
@@ -92,6 +94,13 @@ impl GroupState {
         self.stale_series.extend(other.stale_series);
     }
 
+    /// Returns the memory that the alerts of `group`, whose state this is, are charged.
+    pub(crate) fn charged_bytes(&self, group: &Group) -> usize {
+        let of_rules = group.rules.iter().zip(&self.rules).map(|(rule, state)| state.charged_bytes(rule.query()));
+        let of_orphans = self.orphans.iter().map(|((query, labels), it)| charged_bytes(query, labels, &it.annotations));
+        of_rules.chain(of_orphans).sum()
+    }
+
     /// Returns all series that have not been marked stale.
     pub fn open_series(&self) -> BTreeSet<LabelSet> {
         self.rules.iter().flat_map(|rule| rule.written.iter()).chain(&self.stale_series).cloned().collect()
@@ -99,6 +108,10 @@ impl GroupState {
 }
 
 impl RuleState {
+    pub(crate) fn charged_bytes(&self, expression: &str) -> usize {
+        self.alerts.iter().map(|(labels, alert)| charged_bytes(expression, labels, &alert.annotations)).sum()
+    }
+
     /// Lets the rule's next evaluation resume those of another rule's active alerts that it returns.
     fn offer(&mut self, alerts: &Alerts, now: TimestampMs) {
         let is_own = |labels: &LabelSet| self.alerts.get(labels).is_some_and(Alert::is_active);

@@ -157,14 +157,15 @@ impl RuleStatus {
 
 impl Evaluated {
     fn new(state: &RuleState) -> Self {
-        let health = match (state.evaluated_at, &state.error) {
+        let error = state.error.as_ref().or(state.limit_error.as_ref());
+        let health = match (state.evaluated_at, error) {
             (None, _) => "unknown",
             (Some(_), None) => "ok",
             (Some(_), Some(_)) => "err",
         };
         Self {
             health: health.to_owned(),
-            last_error: state.error.as_ref().or(state.template_error.as_ref()).cloned().unwrap_or_default(),
+            last_error: error.or(state.template_error.as_ref()).cloned().unwrap_or_default(),
             evaluation_time: state.took.as_secs_f64(),
             last_evaluation: time(state.evaluated_at),
         }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use pharos_alerting::budget::Account;
 use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
@@ -44,7 +45,18 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Returns the maximum size of the labels and annotations that one evaluation of a rule may expand.
+    /// Returns the account to which a group's alerts are charged, if this is the view of a group and there is a budget.
+    fn alert_account(&self) -> Option<&Account> {
+        None
+    }
+
+    /// Returns the memory that the alerts of all rules of the tenant may take.
+    fn tenant_alert_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Returns the maximum size of the labels and annotations that one evaluation of a rule may expand, besides those
+    /// that are charged to the account.
     fn expanded_bytes_max(&self) -> usize {
         usize::MAX
     }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use pharos_alerting::budget::Account;
 use pharos_model::matcher::all_match;
 use pharos_model::sample::is_stale;
 use pharos_model::vector::{Element, Point};
@@ -26,6 +27,7 @@ pub(crate) struct Metrics {
     responses: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
     pub(crate) lacks_recent_samples: AtomicBool,
+    pub(crate) alert_account: OnceLock<Account>,
 }
 
 impl Metrics {
@@ -85,6 +87,10 @@ impl Store for Metrics {
 
     fn lacks_recent_samples(&self) -> bool {
         self.lacks_recent_samples.load(Ordering::SeqCst)
+    }
+
+    fn alert_account(&self) -> Option<&Account> {
+        self.alert_account.get()
     }
 
     /// Returns a snapshot of the current series.

@@ -104,4 +104,6 @@ features! {
     ProposeMany = 7,
     /// Lost partitions can be restarted.
     PartitionRestarts = 7,
+    /// Nodes report the memory of their alerts, and know `ruler_max_alerts_size_bytes`.
+    AlertMemory = 8,
 }

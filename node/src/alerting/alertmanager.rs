@@ -67,7 +67,7 @@ pub struct AlertmanagerConfigError {
 pub struct OwnAlertmanager {
     pub(super) host: Host,
     /// A query node sends no notifications, so it never loads a configuration.
-    is_query_node: bool,
+    pub(super) is_query_node: bool,
     config_dir: PathBuf,
     metrics: Metrics,
     /// The version of the document that was tried last, or 0 if there is none.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_replica::off_thread;
-use pharos_replica::peers::{Empty, Handlers, Raw, rejected};
+use pharos_replica::peers::{Empty, Handlers, Message, Raw, rejected};
 use tracing::warn;
 
 use super::alertmanager::OwnAlertmanager;
@@ -58,6 +58,7 @@ pub(super) fn serve_alerting(handlers: &Handlers, own: &Arc<OwnAlertmanager>, st
         let started = started.ok_or_else(|| rejected("it is starting"));
         match request {
             AlertingRequest::Health => return Ok(started?.1),
+            AlertingRequest::Memory => return Ok(Raw(own.host.context.node.alert_budget.report().to_bytes())),
             AlertingRequest::SaveTenant(tenant) => started?.0.save(&tenant).await?,
             AlertingRequest::Save => {
                 own.get().ok_or_else(|| rejected(NOT_CONFIGURED))?.save().await.map_err(rejected)?

@@ -161,6 +161,10 @@ impl Tenants {
         self.alertmanagers.all().iter().for_each(|service| service.set_stale_rules(stale));
     }
 
+    pub(crate) fn charge_posted_alerts(&self) {
+        self.alertmanagers.all().iter().for_each(|service| service.charge_posted_alerts());
+    }
+
     pub(crate) async fn stop_rules(&self) {
         self.rulers.stop().await;
     }

@@ -44,6 +44,8 @@ pub(crate) enum AlertingRequest {
     SaveTenant(String),
     /// Return the report on the health of ingestion and rules.
     Health,
+    /// Return the report on the memory for alerts.
+    Memory,
 }
 peer_request!(AlertingRequest: Call(Alerting) -> Raw);
 

@@ -451,6 +451,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "Maximum number of rules that are evaluated concurrently with other rules of their group, with --enable-feature=concurrent-rule-eval. Each counts towards --query.max-concurrency.",
     ),
     text(
+        "alerts.max-memory",
+        "BYTES",
+        "",
+        "Memory for alerts and for the rules and Alertmanager configurations of tenants, which is taken from the queries as it is used. Beyond it, a rule sends a summary in place of further alerts. Default: 25% of --memory.limit.",
+    ),
+    text(
         "rules.alert.resend-delay",
         "DURATION",
         "1m",

@@ -193,6 +193,11 @@ impl TenantLimits {
 pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     let limits = Limits::read(text, None)?;
     limits.series().tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, protocol))?;
+    if limits.limits_rule_alerts() && !Feature::AlertMemory.is_in(protocol) {
+        return Err(
+            "nodes of an older release do not know ruler_max_alerts_size_bytes: upgrade all nodes first".to_owned()
+        );
+    }
     if limits.has_new_keys && !Feature::ExtendedLimits.is_in(protocol) {
         return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
     }

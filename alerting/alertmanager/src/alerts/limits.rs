@@ -33,6 +33,8 @@ pub enum LimitReached {
     Total { limit: usize },
     #[error("the limit of {limit} posted alerts has been reached")]
     Count { limit: usize },
+    #[error("the memory for alerts is used up (--alerts.max-memory)")]
+    Memory,
 }
 
 /// Returns the size with which an alert counts towards [`Limits::total_bytes`].
@@ -72,6 +74,8 @@ pub(super) struct Usage {
     pub(super) bytes: usize,
     pub(super) count: usize,
     pub(super) firing: FiringCounts,
+    /// The size up to which the node's memory budget lets the alerts grow, if that applies to them.
+    pub(super) ceiling: Option<usize>,
 }
 
 impl Usage {
@@ -84,8 +88,12 @@ impl Usage {
         }
     }
 
-    /// Returns whether `bytes` more fit within the total.
-    pub(super) fn has_room(&self, bytes: usize, limits: Limits) -> bool {
-        bytes == 0 || limits.total_bytes == 0 || self.bytes + bytes <= limits.total_bytes
+    /// Checks that `bytes` more fit within the total and the ceiling.
+    pub(super) fn check_room(&self, bytes: usize, limits: Limits) -> Result<(), LimitReached> {
+        let exceeds = |limit: usize| bytes > 0 && self.bytes + bytes > limit;
+        if limits.total_bytes > 0 && exceeds(limits.total_bytes) {
+            return Err(LimitReached::Total { limit: limits.total_bytes });
+        }
+        if self.ceiling.is_some_and(exceeds) { Err(LimitReached::Memory) } else { Ok(()) }
     }
 }

@@ -122,7 +122,7 @@ impl Store {
         let Some(alert) = alert else { return Ok(versioned.clone()) };
         let mut merged = merge(known, &alert).sharing(known);
         // A known alert must still be renewed and resolved at the limit, so only its longer texts are dropped.
-        if !self.usage.has_room(bytes_of(&merged).saturating_sub(bytes_of(known)), self.limits) {
+        if self.usage.check_room(bytes_of(&merged).saturating_sub(bytes_of(known)), self.limits).is_err() {
             (merged.annotations, merged.generator_url) = (known.annotations.clone(), known.generator_url.clone());
         }
         self.usage.replace(Some(known), Some(&merged));
@@ -329,6 +329,14 @@ impl Store {
         self.limits = limits;
     }
 
+    pub(crate) fn posted_bytes(&self) -> usize {
+        self.usage.bytes
+    }
+
+    pub(crate) fn set_ceiling(&mut self, bytes: usize) {
+        self.usage.ceiling = Some(bytes);
+    }
+
     fn check_limit(&mut self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
         let (name, limit) = (alert.labels.get_or_empty(ALERT_NAME), self.limits.per_alertname);
         let posted = || self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);
@@ -339,10 +347,7 @@ impl Store {
         if (1..=self.usage.count).contains(&self.limits.count) {
             return Err(LimitReached::Count { limit: self.limits.count });
         }
-        if !self.usage.has_room(bytes_of(alert), self.limits) {
-            return Err(LimitReached::Total { limit: self.limits.total_bytes });
-        }
-        Ok(())
+        self.usage.check_room(bytes_of(alert), self.limits)
     }
 
     /// Applies `change` to the sources of an alert, and removes the alert if no source remains.

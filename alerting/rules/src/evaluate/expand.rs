@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use pharos_alerting::annotations::Annotations;
 use pharos_model::vector::Element;
 use pharos_model::{LabelSet, TimestampMs};
 use pharos_template::{Environment, QueryResults, Stop, Template, TemplateData};
+use tokio::task::coop::consume_budget;
 
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert};
 use super::super::group::AlertingRule;
+use super::super::state::RuleState;
 use super::EvaluationContext;
+use super::admission::Admission;
 
 /// Maximum number of queries that templates may run in one evaluation of a rule.
 const QUERIES_MAX: usize = 1000;
@@ -21,7 +25,7 @@ pub(crate) struct TemplateExpander<'a> {
     context: &'a EvaluationContext<'a>,
     at: TimestampMs,
     query_results: QueryResults,
-    /// The size of the texts that have been expanded so far.
+    /// The size of the texts that have been expanded so far, without those that the memory budget covers.
     expanded_bytes: usize,
     /// The first template error.
     pub(crate) template_error: Option<String>,
@@ -38,27 +42,60 @@ impl<'a> TemplateExpander<'a> {
         rule: &AlertingRule,
         result: Vec<Element>,
     ) -> Result<BTreeMap<LabelSet, ActiveAlert>, RuleError> {
+        let before = RuleState::default();
+        self.admitted_alerts(rule, result, &mut Admission::new(self.context.store, &rule.query, &before)).await
+    }
+
+    /// Builds those alerts for a rule's query result that fit into the memory budget.
+    pub(super) async fn admitted_alerts(
+        &mut self,
+        rule: &AlertingRule,
+        result: Vec<Element>,
+        admission: &mut Admission<'_>,
+    ) -> Result<BTreeMap<LabelSet, ActiveAlert>, RuleError> {
         let EvaluationContext { external_labels, external_url, .. } = self.context;
         let mut active_alerts = BTreeMap::new();
         for element in result {
+            consume_budget().await;
+            let expanded_before = self.expanded_bytes;
             let template_data = TemplateData::new(&element, external_labels, external_url);
             let labels = self.expand_all(&rule.labels, &template_data).await?;
-            let labels = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            let identity = alert::identity(rule, &element.labels, labels);
-            let annotations = self.expand_all(&rule.annotations, &template_data).await?;
-            let texts = annotations.iter().map(|(name, text)| name.len() + text.len());
-            let bytes = identity.as_bytes().len() + texts.sum::<usize>();
-            if bytes > ALERT_BYTES_MAX {
-                return Err(RuleError::AlertTooLarge { bytes, limit: ALERT_BYTES_MAX });
+            let pairs = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let identity = alert::identity(rule, &element.labels, pairs);
+            let mut annotations = admission.known(&identity);
+            if annotations.is_some() || admission.refusal.is_none() {
+                let expanded = self.annotations(rule, &identity, &template_data).await?;
+                if admission.admit(&identity, &expanded).await {
+                    annotations = Some(expanded);
+                }
             }
-            if active_alerts
-                .insert(identity, ActiveAlert { annotations: (&annotations).into(), value: element.point.float() })
-                .is_some()
-            {
+            let Some(annotations) = annotations else {
+                admission.omitted.add(labels, &identity);
+                continue;
+            };
+            if admission.has_budget() {
+                self.expanded_bytes = expanded_before;
+            }
+            if active_alerts.insert(identity, ActiveAlert { annotations, value: element.point.float() }).is_some() {
                 return Err(RuleError::SameAlert);
             }
         }
         Ok(active_alerts)
+    }
+
+    async fn annotations(
+        &mut self,
+        rule: &AlertingRule,
+        identity: &LabelSet,
+        template_data: &TemplateData,
+    ) -> Result<Annotations, RuleError> {
+        let annotations = self.expand_all(&rule.annotations, template_data).await?;
+        let texts = annotations.iter().map(|(name, text)| name.len() + text.len());
+        let bytes = identity.as_bytes().len() + texts.sum::<usize>();
+        if bytes > ALERT_BYTES_MAX {
+            return Err(RuleError::AlertTooLarge { bytes, limit: ALERT_BYTES_MAX });
+        }
+        Ok(Annotations::from(&annotations))
     }
 
     async fn expand_all(

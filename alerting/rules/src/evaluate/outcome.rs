@@ -17,6 +17,7 @@ use super::super::group::{AlertingRule, Group, Rule};
 use super::super::recording::recorded;
 use super::super::state::{GroupState, RuleState};
 use super::super::store::Store;
+use super::admission::Admission;
 use super::expand::TemplateExpander;
 use super::{EvaluationContext, EvaluationSlot, Iteration};
 
@@ -82,16 +83,23 @@ impl EvaluationContext<'_> {
             Rule::Recording(rule) => recorded(rule, result, group.limit)?,
             Rule::Alerting(rule) => {
                 let mut texts = TemplateExpander::new(self, slot);
-                let mut active_alerts = texts.active_alerts(rule, result).await?;
+                let (returned, mut admission) = (result.len(), Admission::new(self.store, &rule.query, state));
+                let mut active_alerts = texts.admitted_alerts(rule, result, &mut admission).await?;
                 let mut alerts = (*state.alerts).clone();
+                if let Some(reason) = admission.refusal {
+                    if (1..returned).contains(&group.limit) {
+                        return Err(RuleError::AlertLimit { limit: group.limit, alerts: returned });
+                    }
+                    admission.omitted.summarize(reason, &mut alerts, &mut active_alerts);
+                }
                 next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
                 apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
                 if self.store.lacks_recent_samples() {
                     alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
                 }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
-                next.template_error = texts.template_error;
-                let known = |labels| state.written.get(&labels).cloned().unwrap_or(labels);
+                (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
+                let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
                 let shared = |element: Element| Element { labels: known(element.labels), ..element };
                 alert::series(&next.alerts).into_iter().map(shared).collect()
             }
@@ -116,6 +124,10 @@ pub(super) fn accept(
             Ok(outcome) => {
                 *state = RuleState { failing_since: None, ..outcome.state };
                 series.insert(at, outcome.series);
+                if let Some(err) = &state.limit_error {
+                    warn!(group = group.name, name = group.rules[at].name(), err, "Rule has reached a limit");
+                    iteration.failures += 1;
+                }
             }
             Err(error) => {
                 state.fail(group, &group.rules[at], &error);

@@ -1,4 +1,5 @@
 use futures::executor::block_on;
+use pharos_alerting::budget::{AlertBudget, Peers, Reports, Use};
 use pharos_model::clock::ManualClock;
 use pharos_model::sample::stale_nan;
 use pharos_promql::ParserOptions;
@@ -25,7 +26,7 @@ fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampM
         before(at);
         block_on(context.evaluate(&group, &mut state, at, &|_, _| {})).unwrap();
     }
-    state.rules.into_iter().map(|rule| rule.error.or(rule.template_error)).collect()
+    state.rules.into_iter().map(|rule| rule.error.or(rule.limit_error).or(rule.template_error)).collect()
 }
 
 #[test]
@@ -148,4 +149,50 @@ fn an_alert_with_huge_texts_fails_its_rule_alone() {
     let errors = evaluate(&store, &rules, 1, |_| {});
     let error = errors[0].as_deref().unwrap();
     assert!(error.starts_with("an alert with its labels and annotations has 30") && errors[1].is_none(), "{errors:?}");
+}
+
+#[derive(Debug)]
+struct Alone;
+
+impl Peers for Alone {
+    fn reports(&self) -> Reports<'_> {
+        Box::pin(async { Vec::new() })
+    }
+}
+
+/// Returns a store whose budget holds two small alerts.
+fn with_budget() -> Metrics {
+    let store = Metrics::default();
+    store.alert_account.set(AlertBudget::new(2500, Box::new(Alone)).account("a", Use::Rules)).unwrap();
+    store
+}
+
+#[test]
+fn beyond_the_budget_known_alerts_keep_firing_and_a_summary_fires_for_the_others() {
+    let store = with_budget();
+    ["3", "4"].into_iter().for_each(|label| store.put("up", label, 5, 1.0));
+    let errors = evaluate(&store, "rules: [{alert: A, expr: up, for: 20ms}]", 4, |at| match at {
+        20 => store.put("up", "1", at, 1.0),
+        30 => store.put("up", "2", at, 1.0),
+        _ => {}
+    });
+    let error = errors[0].as_deref().unwrap();
+    assert!(error.starts_with("2 alerts are omitted: ") && error.contains("--alerts.max-memory"), "{error}");
+    let firing: Vec<_> = store.written("ALERTS").into_iter().filter(|series| series.contains("firing")).collect();
+    let expected = [
+        r#"{a="3", alertname="A", alertstate="firing"} 30 1, 40 1"#,
+        r#"{a="4", alertname="A", alertstate="firing"} 30 1, 40 1"#,
+        // Its `for` began with the first omitted alert, although its labels have changed since.
+        r#"{alertname="A", alerts_omitted="true", alertstate="firing"} 40 1"#,
+    ];
+    assert_eq!(firing, expected);
+}
+
+#[test]
+fn a_rule_that_fails_releases_what_it_was_charged() {
+    let store = with_budget();
+    ["1", "2", "3"].into_iter().for_each(|label| store.put("up", label, 5, 1.0));
+    let errors = evaluate(&store, "limit: 1\nrules: [{alert: A, expr: up}]", 1, |_| {});
+    assert_eq!(errors, [Some("exceeded limit of 1 with 3 alerts".to_owned())]);
+    assert_eq!(store.alert_account.get().unwrap().bytes(), 0);
 }

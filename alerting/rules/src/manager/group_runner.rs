@@ -88,20 +88,22 @@ impl GroupRunner {
         let known = state.map(|state| KnownState { state, is_complete: true, at: ports.clock.now_ms() });
         let store = ports.store.of_group(&configured.file, &configured.group).unwrap_or(ports.store);
         let ports = Ports { store, ..ports };
-        let (slots, known) = (configured.slots(), Arc::new(Mutex::new(known)));
+        let slots = configured.slots();
         let batches =
             if ports.permits.is_some() { concurrent(&configured.group) } else { sequential(&configured.group) };
         let batches = Arc::new(batches);
-        Self {
+        let runner = Self {
             configured: Arc::new(configured),
             settings,
             ports,
             all_rules,
             slots,
             batches,
-            known,
+            known: Arc::default(),
             stop: CancellationToken::new(),
-        }
+        };
+        runner.set_known(known);
+        runner
     }
 
     /// Stops the runner after the evaluation in progress.
@@ -120,7 +122,15 @@ impl GroupRunner {
     }
 
     fn remember(&self, state: &GroupState, is_complete: bool) {
-        *self.known.lock() = Some(KnownState { state: state.clone(), is_complete, at: self.now() });
+        self.set_known(Some(KnownState { state: state.clone(), is_complete, at: self.now() }));
+    }
+
+    /// Replaces this node's state of the group, and settles what its alerts are charged.
+    fn set_known(&self, known: Option<KnownState>) {
+        if let Some(account) = self.ports.store.alert_account() {
+            account.set(known.as_ref().map_or(0, |known| known.state.charged_bytes(&self.configured.group)));
+        }
+        *self.known.lock() = known;
     }
 
     pub(super) fn evaluated_group(&self) -> Option<EvaluatedGroup> {
@@ -149,7 +159,7 @@ impl GroupRunner {
             if self.is_leader() {
                 self.run_as_leader(&mut changes).await;
             } else {
-                *self.known.lock() = None;
+                self.set_known(None);
                 self.wait(Duration::MAX, &mut changes).await;
             }
         }
@@ -194,7 +204,7 @@ impl GroupRunner {
                         group = group.name,
                         "the group was evaluated elsewhere meanwhile"
                     );
-                    *self.known.lock() = None;
+                    self.set_known(None);
                     return self.wait(RESTORE_PAUSE, changes).await;
                 }
                 last = slot;
@@ -205,7 +215,7 @@ impl GroupRunner {
                     group = group.name,
                     "the clock was set back: restoring the group's state and continuing from the current time"
                 );
-                *self.known.lock() = None;
+                self.set_known(None);
                 return;
             } else {
                 if now < last && !std::mem::replace(&mut warned_of_clock, true) {

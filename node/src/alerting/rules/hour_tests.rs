@@ -187,6 +187,7 @@ impl Bench {
             shared_scans: None,
             origin: None,
             parsed: Arc::default(),
+            alert_account: None,
         };
         Self { clock, node, store, _threads: threads, _folder: folder }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use pharos_alerting::budget::{Account, Use};
 use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
@@ -19,7 +20,7 @@ use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
 
 use crate::{IndexRequest, Newest, NewestValue, Node};
 
-/// Maximum size of the labels and annotations of all alerts of a rule that a tenant has uploaded.
+/// Maximum size of the texts that a rule of a tenant expands for one alert, and for all alerts that it omits.
 const UPLOADED_EXPANDED_BYTES_MAX: usize = 16 << 20;
 
 /// The rules' view of one tenant's series.
@@ -39,6 +40,8 @@ pub struct ClusterStore {
     /// The expressions of the group's rules by their source, in canonical form and parsed. They are cached because each
     /// is evaluated repeatedly and compiling regular expressions is slow.
     pub parsed: Arc<HashMap<String, (String, Expr)>>,
+    /// The memory of the group's alerts.
+    pub alert_account: Option<Arc<Account>>,
 }
 
 impl Store for ClusterStore {
@@ -78,6 +81,7 @@ impl Store for ClusterStore {
             sources,
             origin: Some(Arc::new(origin)),
             parsed: Arc::new(parsed.collect()),
+            alert_account: Some(Arc::new(self.node.alert_budget.account(self.tenant.as_str(), Use::Rules))),
             ..self.clone()
         }))
     }
@@ -102,6 +106,15 @@ impl Store for ClusterStore {
             };
             Ok(found.into_iter().map(sample).collect())
         })
+    }
+
+    fn alert_account(&self) -> Option<&Account> {
+        self.alert_account.as_deref()
+    }
+
+    fn tenant_alert_bytes_max(&self) -> usize {
+        let limit = self.has_uploaded_rules().then(|| self.node.limits().of(&self.tenant).ruler_max_alerts_size_bytes);
+        limit.flatten().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
     fn expanded_bytes_max(&self) -> usize {

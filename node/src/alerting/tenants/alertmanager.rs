@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use pharos_alerting::budget::{Account, Use};
 use pharos_alertmanager::alertmanager::Alertmanager;
 use pharos_alertmanager::alerts::store::Limits;
 use pharos_alertmanager::dispatch::StaleRules;
@@ -35,6 +36,7 @@ pub(super) struct TenantAlertmanager {
     host: Host,
     /// The revision of the configuration, and the limits, that are in effect.
     built_from: Mutex<Option<(u64, Keys)>>,
+    posted_memory: Account,
 }
 
 /// Parses and validates an upload, which is not trusted.
@@ -56,8 +58,9 @@ impl Service for TenantAlertmanager {
     }
 
     fn new(tenant: TenantId, context: Arc<HostContext>) -> Self {
+        let posted_memory = context.node.alert_budget.account(tenant.as_str(), Use::Posted);
         let host = Host::new(context, Some(tenant.clone()));
-        Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default() }
+        Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default(), posted_memory }
     }
 
     fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {
@@ -84,6 +87,13 @@ impl Service for TenantAlertmanager {
 impl TenantAlertmanager {
     pub(super) fn instance(&self) -> Option<AlertmanagerInstance> {
         self.host.instance()
+    }
+
+    /// Charges the posted alerts to the memory budget, and lets them grow by what is left of it.
+    pub(super) fn charge_posted_alerts(&self) {
+        let Some(AlertmanagerInstance { alertmanager, .. }) = self.instance() else { return };
+        self.posted_memory.set(alertmanager.posted_bytes());
+        alertmanager.set_posted_ceiling(self.posted_memory.bytes() + self.posted_memory.room());
     }
 
     /// Passes on the tenant's part of the stale rules of the cluster.

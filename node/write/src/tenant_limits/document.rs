@@ -61,6 +61,7 @@ pub struct Keys {
     pub max_query_expression_size_bytes: Option<usize>,
     /// Whether rule groups may have `source_tenants` although no `auth.yml` checks their author.
     pub ruler_tenant_federation_enabled: Option<bool>,
+    pub ruler_max_alerts_size_bytes: Option<usize>,
     pub ruler_max_rules_per_rule_group: Option<usize>,
     pub ruler_max_rule_groups_per_tenant: Option<usize>,
     ruler_min_rule_evaluation_interval: Option<PromDuration>,
@@ -178,6 +179,7 @@ impl Keys {
             alertmanager_max_silences_count: self
                 .alertmanager_max_silences_count
                 .or(default.alertmanager_max_silences_count),
+            ruler_max_alerts_size_bytes: self.ruler_max_alerts_size_bytes.or(default.ruler_max_alerts_size_bytes),
             alertmanager_max_alerts_count: self.alertmanager_max_alerts_count.or(default.alertmanager_max_alerts_count),
             alertmanager_max_alerts_size_bytes: self
                 .alertmanager_max_alerts_size_bytes
@@ -231,6 +233,10 @@ impl Limits {
 
     pub(super) fn of(&self, tenant: &TenantId) -> Keys {
         self.tenants.get(tenant).unwrap_or(&self.default).clone()
+    }
+
+    pub(super) fn limits_rule_alerts(&self) -> bool {
+        self.tenants.values().chain([&self.default]).any(|keys| keys.ruler_max_alerts_size_bytes.is_some())
     }
 
     pub(super) fn series(&self) -> SeriesLimits {

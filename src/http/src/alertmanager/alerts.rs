@@ -143,6 +143,7 @@ pub(super) async fn post(
             LimitReached::Total { limit } => {
                 format!("the posted alerts have reached {limit} bytes (alertmanager_max_alerts_size_bytes)")
             }
+            LimitReached::Memory => reached.to_string(),
             LimitReached::Count { .. } => format!("{reached} (alertmanager_max_alerts_count)"),
         };
         return Err(ApiError::temporary(text).into());

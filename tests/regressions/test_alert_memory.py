@@ -1,0 +1,76 @@
+"""The memory budget for alerts and for the configurations of tenants."""
+
+import json
+
+from alerts import PATIENCE, Receiver, serving, webhook
+from samples import ADMIN, ONE_PARTITION, compressed, metric, now, push_document, series
+from servers import WRITE_HEADERS, eventually
+
+# A quarter of this is for alerts.
+SMALL_NODE = ["--memory.limit=256MB", "--web.enable-mimir-api", ADMIN, ONE_PARTITION]
+RULES = "/mimir/prometheus/config/v1/rules/n"
+ALERTMANAGER = "/mimir/api/v1/alerts"
+
+
+def of(tenant):
+    return {"X-Scope-OrgID": tenant}
+
+
+def upload(server, tenant, path, content):
+    return server.ask("POST", path, json.dumps(content).encode(), of(tenant))
+
+
+def write_pods(server, tenant, pods):
+    body = compressed(*(series("pod_up", [now()], 0.0, pod=str(pod)) for pod in pods))
+    assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | of(tenant))[0] == 204
+
+
+def rules_of(server, tenant):
+    return json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", b"", of(tenant))[1])["data"]["groups"][0]["rules"]
+
+
+def start(group, pharos, receiver, **limits):
+    server = group.pharos(pharos, *SMALL_NODE).ready()
+    open_limits = {"ruler_min_rule_evaluation_interval": "1s", "alertmanager_receivers_firewall_block_private_addresses": False}
+    push_document(server, "limits.yml", json.dumps({"default": open_limits | limits}))
+    for tenant in ("storm", "quiet"):
+        assert upload(server, tenant, ALERTMANAGER, {"alertmanager_config": webhook(receiver)})[0] == 201
+    return server
+
+
+def set_rules(server, tenant, *rules):
+    eventually("the group is accepted", lambda: upload(server, tenant, RULES, {"name": "g", "interval": "2s", "rules": rules})[0] == 202)
+
+
+def test_a_storm_beyond_the_budget_is_summarized_and_spares_other_tenants(group, pharos):
+    # Each rule expands to 10 MB.
+    annotations = {"text": '{{ $labels.pod }} {{ printf "%0100000d" 0 }}'}
+    names = ["A", "B", "C", "D"]
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, receiver)
+        write_pods(server, "storm", range(100))
+        set_rules(server, "storm", *({"alert": name, "expr": "pod_up == 0", "annotations": annotations} for name in names))
+        summary = receiver.wait_until_notified("D", "firing")
+        assert summary["labels"] == {"alertname": "D", "alerts_omitted": "true", "job": "j", "instance": "i"}
+        eventually("the last rule has been evaluated", lambda: rules_of(server, "storm")[-1]["health"] == "err", PATIENCE)
+        first, *_, last = rules_of(server, "storm")
+        assert (first["health"], len(first["alerts"])) == ("ok", 100)
+        assert last["lastError"].startswith("100 alerts are omitted") and "--alerts.max-memory" in last["lastError"]
+
+        write_pods(server, "quiet", [0])
+        set_rules(server, "quiet", {"alert": "Quiet", "expr": "pod_up == 0"})
+        assert "alerts_omitted" not in receiver.wait_until_notified("Quiet", "firing")["labels"]
+        assert metric(server, "pharos_alert_memory_bytes") <= metric(server, "pharos_alert_memory_limit_bytes")
+
+
+def test_alerts_that_fire_are_not_resolved_at_the_limit_of_their_tenant(group, pharos):
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, receiver, ruler_max_alerts_size_bytes=5000)
+        write_pods(server, "storm", [9])
+        set_rules(server, "storm", {"alert": "Down", "expr": "pod_up == 0"})
+        receiver.wait_until_notified("Down", "firing")
+        write_pods(server, "storm", range(9))
+        eventually("the summary is sent", lambda: any("alerts_omitted" in it["labels"] for it in receiver.notified("Down", "firing")), PATIENCE)
+        eventually("the limit is named", lambda: "ruler_max_alerts_size_bytes" in rules_of(server, "storm")[0].get("lastError", ""), PATIENCE)
+        assert "9" in [alert["labels"].get("pod") for alert in rules_of(server, "storm")[0]["alerts"]]
+        assert receiver.notified("Down", "resolved") == []

@@ -74,3 +74,25 @@ def test_alerts_that_fire_are_not_resolved_at_the_limit_of_their_tenant(group, p
         eventually("the limit is named", lambda: "ruler_max_alerts_size_bytes" in rules_of(server, "storm")[0].get("lastError", ""), PATIENCE)
         assert "9" in [alert["labels"].get("pod") for alert in rules_of(server, "storm")[0]["alerts"]]
         assert receiver.notified("Down", "resolved") == []
+
+
+def integrations(count, http_config=lambda _: {}):
+    hooks = [{"url": f"http://127.0.0.1:1/{at}", "http_config": http_config(at)} for at in range(count)]
+    return {"alertmanager_config": json.dumps({"route": {"receiver": "r"}, "receivers": [{"name": "r", "webhook_configs": hooks}]})}
+
+
+def test_uploads_are_refused_once_the_configurations_fill_their_budget(group, pharos):
+    server = group.pharos(pharos, *SMALL_NODE).ready()
+    # Each integration needs a client of its own, so the configuration takes more than 3 MB.
+    large = integrations(200, lambda at: {"authorization": {"credentials": str(at)}})
+    responses = [upload(server, f"t{tenant}", ALERTMANAGER, large) for tenant in range(12)]
+    assert responses[0][0] == 201
+    assert responses[-1][0] == 400 and b"--alerts.max-memory" in responses[-1][1]
+    rules = [{"alert": "A", "expr": "up == 0", "annotations": {"a": "{{ 1 }}" * 20}}] * 200
+    status, body = upload(server, "new", RULES, {"name": "g", "rules": rules})
+    assert status == 400 and b"--alerts.max-memory" in body
+
+    # A replacement needs no room, and a deletion frees it.
+    assert upload(server, "t0", ALERTMANAGER, large)[0] == 201
+    assert server.ask("DELETE", ALERTMANAGER, b"", of("t0"))[0] == 200
+    eventually("another tenant fits", lambda: upload(server, "new", ALERTMANAGER, large)[0] == 201, PATIENCE)

@@ -3,6 +3,7 @@
 //! Safety does not rest on the list of forbidden keys, which gives clear errors. The senders get an empty file system,
 //! no proxies and no cloud credentials, and they connect through a firewall.
 
+mod memory;
 mod restrictions;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use pharos_fs::InMemory;
 use pharos_http_client::ClientContext;
 use pharos_http_client::firewall::Firewall;
+use pharos_model::regex;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode, section};
 
@@ -24,6 +26,8 @@ use crate::template::Templates;
 
 /// Maximum size of an upload, and of the configuration in it, once YAML aliases are replaced.
 const EXPANDED_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the compiled regular expressions of a configuration.
+const PATTERN_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of template files, and of patterns that select them.
 const TEMPLATES_MAX: usize = 100;
 
@@ -40,6 +44,8 @@ pub struct Loaded {
     pub config: Config,
     pub templates: Arc<Templates>,
     pub senders: Senders,
+    /// An estimate of the memory that an Alertmanager with this configuration takes, or 0 if it is trusted.
+    pub bytes: usize,
 }
 
 /// Parses and validates an upload. Of the node's options, the senders get only the clock and the metrics.
@@ -49,7 +55,10 @@ pub fn load(upload: &str, grammar: Grammar, node: &SenderOptions, firewall: Fire
     check_expansion(&text, EXPANDED_BYTES_MAX)?;
     let (unresolved, _) = decode::<Value>(&text, Dialect::V2, UnknownKeys::Rejected)?;
     restrictions::check(&unresolved)?;
-    let config = Config::parse(&text, Path::new(""), grammar).map_err(|error| error.to_string())?;
+    let parsed = regex::with_budget(PATTERN_BYTES_MAX, || Config::parse(&text, Path::new(""), grammar));
+    let (config, pattern_bytes) = parsed.map_err(|error| error.to_string())?;
+    let config = config.map_err(|error| error.to_string())?;
+    let bytes = upload.len() + pattern_bytes + memory::of_config(&config) + memory::of_templates(&template_files);
     restrictions::check_sns(&config)?;
     let templates = Arc::new(templates(template_files, &config.templates)?);
     let options = SenderOptions {
@@ -58,7 +67,7 @@ pub fn load(upload: &str, grammar: Grammar, node: &SenderOptions, firewall: Fire
         clouds: Default::default(),
         firewall: Some(firewall),
     };
-    Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates })
+    Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates, bytes })
 }
 
 /// Parses all uploaded files, whether or not a pattern names them.

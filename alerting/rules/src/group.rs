@@ -3,7 +3,14 @@
 use std::collections::BTreeMap;
 
 use pharos_model::{TenantId, TimestampMs};
-use pharos_template::Template;
+use pharos_template::{Template, parsed_bytes};
+
+/// The memory of a running group besides its rules, which is mostly its task and its metrics.
+const GROUP_BYTES: usize = 24 << 10;
+/// The memory of a rule besides its texts, including its state and its replicated state.
+const RULE_BYTES: usize = 6 << 10;
+/// How often the name, expression and labels of a rule are stored.
+const RULE_TEXT_COPIES: usize = 4;
 
 /// A group of rules that are evaluated together, in order.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,6 +60,11 @@ pub struct AlertingRule {
 }
 
 impl Group {
+    /// Estimates the memory that the group takes while it runs, without its series and alerts.
+    pub fn estimated_bytes(&self) -> usize {
+        GROUP_BYTES + self.rules.iter().map(Rule::estimated_bytes).sum::<usize>()
+    }
+
     /// Returns the timestamp at which the evaluation at `slot` reads and writes samples.
     pub fn samples_at(&self, slot: TimestampMs) -> TimestampMs {
         slot - self.query_offset_ms.unwrap_or(0)
@@ -60,6 +72,18 @@ impl Group {
 }
 
 impl Rule {
+    fn estimated_bytes(&self) -> usize {
+        let labels: usize =
+            self.labels().iter().map(|(name, value)| size_of::<String>() + name.len() + value.len()).sum();
+        let templates = match self {
+            Self::Recording(_) => 0,
+            Self::Alerting(rule) => {
+                rule.labels.values().chain(rule.annotations.values()).map(|it| parsed_bytes(it.text())).sum()
+            }
+        };
+        RULE_BYTES + RULE_TEXT_COPIES * (self.name().len() + self.source().len() + labels) + templates
+    }
+
     pub fn name(&self) -> &str {
         match self {
             Self::Recording(rule) => &rule.name,

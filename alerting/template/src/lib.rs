@@ -52,6 +52,13 @@ const VARIABLES: &str =
 /// The limits for expanding one label or annotation.
 const RULE_LIMITS: Limits = Limits { steps: 100_000, printed_bytes: 1 << 20 };
 
+/// Estimates the memory of a template with this text once it is parsed.
+pub fn parsed_bytes(text: &str) -> usize {
+    const TEMPLATE_BYTES: usize = 512;
+    const ACTION_BYTES: usize = 1280;
+    TEMPLATE_BYTES + 2 * text.len() + ACTION_BYTES * text.matches("{{").count()
+}
+
 /// A parsed template of a rule's label or annotation. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Template {

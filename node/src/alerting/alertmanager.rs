@@ -150,7 +150,7 @@ impl OwnAlertmanager {
         config.warnings.iter().for_each(|warning| warn!(file = source.name, "{warning}"));
         let templates = Arc::new(Templates::read(&Disk, &config.templates).map_err(&failed)?);
         let senders = send::senders(&config, &templates, &self.host.context.sending).map_err(&failed)?;
-        Ok(Checked { source, loaded: Loaded { config, templates, senders } })
+        Ok(Checked { source, loaded: Loaded { config, templates, senders, bytes: 0 } })
     }
 
     /// Validates the text of a document. Returns its warnings, or the error.

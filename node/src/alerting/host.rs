@@ -87,7 +87,7 @@ impl Host {
     /// `dir`, and calls `before_start` before it can receive an alert or send a notification.
     pub(super) fn apply(
         &self,
-        Loaded { config, templates, senders }: Loaded,
+        Loaded { config, templates, senders, .. }: Loaded,
         version: u64,
         silences: Arc<ClusterSilences>,
         dir: &Path,

@@ -18,6 +18,7 @@ use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::rejected;
 use pharos_rpc::peers::CallError;
 use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::group::Group;
 use pharos_rules::manager::{EvaluatedGroup, Settings};
 use pharos_rules::status::GroupStatus;
 use prometheus::Registry;
@@ -105,9 +106,20 @@ impl Tenants {
         Ok(self.alertmanagers.current(tenant).await?.and_then(|service| service.instance()))
     }
 
-    /// Validates an uploaded Alertmanager configuration.
+    /// Validates an uploaded Alertmanager configuration, and checks that it fits into the memory budget.
     pub fn check_alertmanager(&self, tenant: &TenantId, upload: &str) -> Result<(), String> {
-        alertmanager::load(&self.alertmanagers.context, upload, &self.node.limits().of(tenant)).map(drop)
+        let loaded = alertmanager::load(&self.alertmanagers.context, upload, &self.node.limits().of(tenant))?;
+        let old_bytes = self.alertmanagers.get(tenant.as_str()).map_or(0, |service| service.config_memory.bytes());
+        self.node.alert_budget.check_config(tenant.as_str(), old_bytes, loaded.bytes).map_err(|it| it.to_string())
+    }
+
+    /// Checks that an uploaded rule group fits into the memory budget.
+    pub fn check_group(&self, tenant: &TenantId, namespace: &str, group: &Group) -> Result<(), String> {
+        let running = self.rulers.get(tenant.as_str()).map(|ruler| ruler.manager.configured()).unwrap_or_default();
+        let file = group_names::file(tenant, namespace);
+        let old = running.iter().find(|old| old.file == file && old.group.name == group.name);
+        let (old_bytes, new_bytes) = (old.map_or(0, |old| old.group.estimated_bytes()), group.estimated_bytes());
+        self.node.alert_budget.check_config(tenant.as_str(), old_bytes, new_bytes).map_err(|it| it.to_string())
     }
 
     pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {

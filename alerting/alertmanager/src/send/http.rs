@@ -33,6 +33,26 @@ pub(super) fn client(config: Option<&HttpClientConfig>, options: &SenderOptions)
         .map_err(|error| error.to_string())
 }
 
+/// The clients of one configuration. Integrations with equal settings share one, because a client is many times as large
+/// as the rest of an integration.
+#[derive(Debug, Default)]
+pub(super) struct Clients<'a>(Vec<(Option<&'a HttpClientConfig>, HttpClient)>);
+
+impl<'a> Clients<'a> {
+    pub(super) fn get(
+        &mut self,
+        config: Option<&'a HttpClientConfig>,
+        options: &SenderOptions,
+    ) -> Result<HttpClient, String> {
+        if let Some((_, known)) = self.0.iter().find(|(known, _)| *known == config) {
+            return Ok(known.clone());
+        }
+        let new = client(config, options)?;
+        self.0.push((config, new.clone()));
+        Ok(new)
+    }
+}
+
 /// Sends the requests of a service over HTTP.
 #[derive(Debug)]
 pub(super) struct HttpSender {

@@ -15,9 +15,10 @@ pub type Senders = BTreeMap<String, Vec<Arc<dyn Sender>>>;
 
 /// Creates the senders of all receivers.
 pub fn senders(config: &Config, templates: &Arc<Templates>, options: &SenderOptions) -> Result<Senders, String> {
-    let mut senders = Senders::new();
+    let (mut senders, mut clients) = (Senders::new(), http::Clients::default());
     for receiver in &config.receivers {
-        let of_receiver: Result<_, _> = receiver.integrations.iter().map(|it| sender(it, templates, options)).collect();
+        let sender = |integration| sender_with(integration, templates, options, &mut clients);
+        let of_receiver: Result<_, _> = receiver.integrations.iter().map(sender).collect();
         let of_receiver = of_receiver.map_err(|reason| format!("receiver {}: {reason}", receiver.name))?;
         senders.insert(receiver.name.clone(), of_receiver);
     }
@@ -31,10 +32,19 @@ pub fn sender(
     templates: &Arc<Templates>,
     options: &SenderOptions,
 ) -> Result<Arc<dyn Sender>, String> {
+    sender_with(integration, templates, options, &mut http::Clients::default())
+}
+
+fn sender_with<'a>(
+    integration: &'a Integration,
+    templates: &Arc<Templates>,
+    options: &SenderOptions,
+    clients: &mut http::Clients<'a>,
+) -> Result<Arc<dyn Sender>, String> {
     let context = SenderContext::new(integration.kind(), templates, options);
     let sender: Box<dyn Sender> = match service(integration, options) {
         Ok((service, timeout)) => {
-            let client = http::client(integration.http(), options)?;
+            let client = clients.get(integration.http(), options)?;
             Box::new(http::HttpSender::new(service, client, timeout, context.clone()))
         }
         Err(mail) => email::sender(mail, context.clone())?,

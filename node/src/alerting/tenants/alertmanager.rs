@@ -36,6 +36,7 @@ pub(super) struct TenantAlertmanager {
     host: Host,
     /// The revision of the configuration, and the limits, that are in effect.
     built_from: Mutex<Option<(u64, Keys)>>,
+    pub config_memory: Account,
     posted_memory: Account,
 }
 
@@ -58,9 +59,10 @@ impl Service for TenantAlertmanager {
     }
 
     fn new(tenant: TenantId, context: Arc<HostContext>) -> Self {
-        let posted_memory = context.node.alert_budget.account(tenant.as_str(), Use::Posted);
+        let [config_memory, posted_memory] =
+            [Use::Configs, Use::Posted].map(|used_for| context.node.alert_budget.account(tenant.as_str(), used_for));
         let host = Host::new(context, Some(tenant.clone()));
-        Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default(), posted_memory }
+        Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default(), config_memory, posted_memory }
     }
 
     fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {
@@ -109,6 +111,7 @@ impl TenantAlertmanager {
     fn build(&self, upload: &str, config: &TenantConfig, limits: &Keys) -> Result<(), String> {
         let (context, dir) = (&*self.host.context, self.state_dir());
         let loaded = load(context, upload, limits)?;
+        self.config_memory.set(loaded.bytes);
         let silences = limits.alertmanager_max_silences_count.unwrap_or(0);
         let silences = self.host.silences(SilenceLimits { silences, ..context.flags.silences });
         let configure = |instance: &AlertmanagerInstance| self.configure(&instance.alertmanager, config, limits);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use pharos_alerting::budget::{Account, Use};
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alertmanager::alertmanager::{Peers, forward};
 use pharos_cluster::meta::TenantConfig;
@@ -36,6 +37,7 @@ pub(super) struct TenantRuler {
     context: Arc<Context>,
     /// The configuration in effect, whose groups need not be parsed again. It is empty after a failure.
     applied: Mutex<Arc<TenantConfig>>,
+    config_memory: Account,
 }
 
 impl Service for TenantRuler {
@@ -64,13 +66,15 @@ impl Service for TenantRuler {
             metrics: context.metrics.clone(),
             permits: None,
         });
-        Self { manager, tenant, context, applied: Mutex::default() }
+        let config_memory = node.alert_budget.account(tenant.as_str(), Use::Configs);
+        Self { manager, tenant, context, applied: Mutex::default(), config_memory }
     }
 
     fn apply(&self, config: Arc<TenantConfig>, _: Keys) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let previous = std::mem::take(&mut *self.applied.lock());
             let (groups, result) = block_in_place(|| self.parse(&config, &previous));
+            self.config_memory.set(groups.iter().map(|configured| configured.group.estimated_bytes()).sum());
             self.manager.apply(groups, &self.context.settings).await;
             result.map(|()| *self.applied.lock() = config)
         })

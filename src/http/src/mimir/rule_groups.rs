@@ -42,11 +42,12 @@ pub(super) async fn set(
     body: Body,
 ) -> HandlerResult {
     let (parsed, content) = store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
-    let (name, interval_ms) = (parsed.name, parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
+    let (name, interval_ms) = (parsed.name.clone(), parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
     source_tenants::check(&store, authorized.caller(), &parsed.source_tenants)?;
     let (limits, tenant) = (store.state.app.node.limits(), &store.tenant);
     limits.check_rule_group(tenant, parsed.rules.len(), interval_ms)?;
+    store.state.app.tenants.check_group(tenant, &namespace, &parsed).map_err(ApiError::bad_data)?;
     let config = store.read().await?;
     if config.group(&namespace, &name).is_none() {
         limits.check_rule_group_count(tenant, config.groups().count() + 1)?;

@@ -7,12 +7,12 @@ pub mod events;
 pub mod periods;
 pub mod summary;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_memory::{Account, MemoryError};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::sample::is_stale;
-use pharos_model::{LabelSet, Sample, TimestampMs};
+use pharos_model::{LabelSet, Matcher, Sample, TimestampMs};
 
 use self::events::{Notification, SilenceVersion};
 use self::periods::{Period, Periods};
@@ -32,12 +32,38 @@ pub struct History {
     periods: BTreeMap<LabelSet, Periods>,
     pub notifications: Vec<Notification>,
     pub silences: Vec<SilenceVersion>,
+    /// The alerts to which the history is restricted, if any.
+    only: Option<BTreeSet<LabelSet>>,
     memory: Account,
 }
 
 impl History {
     pub fn new(memory: Account) -> Self {
-        Self { periods: BTreeMap::new(), notifications: Vec::new(), silences: Vec::new(), memory }
+        Self { periods: BTreeMap::new(), notifications: Vec::new(), silences: Vec::new(), only: None, memory }
+    }
+
+    /// Checks whether `matchers` may have selected only a part of an alert, because its notifications have labels that
+    /// its states lack. If so, restarts the history for the alerts found so far, and returns the matchers with which all
+    /// of their series must be added again.
+    pub fn restart_if_partial(&mut self, matchers: &[Matcher]) -> Option<Vec<Matcher>> {
+        let notified = self.notifications.iter().map(|notification| &notification.alert);
+        let alerts: BTreeSet<LabelSet> = self.periods.keys().chain(notified).cloned().collect();
+        let selects_whole = |matcher: &&Matcher| {
+            alerts.iter().all(|alert| alert.get(&matcher.name).is_some_and(|value| matcher.matches(value)))
+        };
+        let mut whole: Vec<Matcher> = matchers.iter().filter(selects_whole).cloned().collect();
+        if whole.len() == matchers.len() {
+            return None;
+        }
+        let names: BTreeSet<String> = alerts.iter().map(|alert| alert.get_or_empty("alertname").to_owned()).collect();
+        // This only saves reading, so it does not matter if the pattern is too large.
+        whole.extend(Matcher::any_of("alertname", &names).ok());
+        (self.periods, self.notifications, self.only) = (BTreeMap::new(), Vec::new(), Some(alerts));
+        Some(whole)
+    }
+
+    fn includes(&self, alert: &LabelSet) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(alert))
     }
 
     /// Adds a result of [`crate::Engine::samples`]. Series of other metrics are ignored.
@@ -52,10 +78,12 @@ impl History {
         match (series.metric_name(), series.get("alertstate")) {
             (Some(ALERTS), Some(state @ ("pending" | "firing"))) => {
                 let alert = series.filter(|name| name != METRIC_NAME && name != "alertstate");
-                let begun = self.periods.entry(alert).or_default().add(state == "firing", samples);
-                self.memory.try_grow(begun * entry_bytes)?;
+                if self.includes(&alert) {
+                    let begun = self.periods.entry(alert).or_default().add(state == "firing", samples);
+                    self.memory.try_grow(begun * entry_bytes)?;
+                }
             }
-            (Some(NOTIFICATIONS), _) => {
+            (Some(NOTIFICATIONS), _) if self.includes(&Notification::labels_of(series).0) => {
                 self.memory.try_grow(samples.len() * entry_bytes)?;
                 self.notifications.extend(events.map(|sample| Notification::decode(series, sample)));
             }

@@ -1,6 +1,7 @@
 """Rules on data that is missing, across reloads, and in the alert history."""
 
 import json
+from urllib.parse import urlencode
 
 import pytest
 from alerts import PATIENCE, Receiver, serving, webhook
@@ -74,3 +75,27 @@ def test_a_rule_that_is_inserted_above_rules_of_the_same_name_resolves_nothing(g
         wait_for_evaluations(server, 3)
         assert receiver.notified("Hot", "resolved") == []
         assert active_since() == before
+
+
+def test_an_alert_has_one_identity_in_the_history_whatever_labels_it_is_sent_with(group, pharos):
+    def history(**parameters):
+        return sorted(server.data("/api/v1/alert_history", **parameters)["alerts"], key=lambda alert: alert["labels"].get("room", ""))
+
+    # Without `room`, both alerts are sent as one.
+    relabeling = [{"action": "labeldrop", "regex": "replica|room"}, {"target_label": "job", "replacement": "other"}]
+    config = {"global": {"external_labels": {"region": "eu", "replica": "1"}}, "alerting": {"alert_relabel_configs": relabeling}}
+    set_rules(group, {"alert": "Hot", "expr": "temp > 50"})
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, "--alerts.history", receiver=receiver, **config)
+        at = now()
+        write(server, *(series("temp", [at], 90.0, room=room) for room in "ab"))
+        sent = receiver.wait_until_notified("Hot", "firing")["labels"]
+        assert sent == {"alertname": "Hot", "instance": "i", "job": "other", "region": "eu"}
+        eventually("the history is stored", lambda: query(server, "ALERTS") and query(server, 'ALERTS_NOTIFICATIONS{region="eu"}'), PATIENCE)
+
+    for selector, rooms in [("{job!='none'}", "ab"), ("{region='eu'}", "ab"), ("{room='b'}", "b"), ("{room='a',region!='us'}", "a")]:
+        found = [(alert["labels"], len(alert["periods"]), len(alert["notifications"])) for alert in history(match=selector)]
+        assert found == [({"alertname": "Hot", "instance": "i", "job": "j", "room": room}, 1, 1) for room in rooms], selector
+    statement = """SELECT count(*) FROM alert_changes c JOIN alert_notifications n ON c.labels = n.labels
+        WHERE c.ts > now() - INTERVAL '1 hour' AND n.ts > now() - INTERVAL '1 hour'"""
+    assert server.ask("GET", f"/api/v1/sql?{urlencode({'query': statement, 'format': 'csv'})}")[1].split()[-1] == b"2"

@@ -36,7 +36,15 @@ pub struct Alert {
     /// Earlier releases ignore this field, and show the same times in UTC.
     #[serde(default, skip_serializing_if = "UtcOffsets::is_utc")]
     pub offsets: UtcOffsets,
+    /// The labels under which rules know the alert, if they differ from `labels` and the history is recorded.
+    /// Relabeling may have merged several alerts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_labels: Option<Arc<[RuleLabels]>>,
 }
+
+/// The labels of an alert before external labels and relabeling.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RuleLabels(#[serde(with = "wire::labels")] pub LabelSet);
 
 /// The offsets from UTC with which a client wrote the times of an alert. They affect only how the times are shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +118,7 @@ impl Alert {
 
     /// Returns this alert with its labels and URL shared with `other` where they are equal, to save memory.
     pub(crate) fn sharing(self, other: &Self) -> Self {
-        let Self { labels, generator_url, .. } = other;
+        let Self { labels, generator_url, rule_labels, .. } = other;
         Self {
             labels: if self.labels == *labels { labels.clone() } else { self.labels },
             generator_url: if self.generator_url == *generator_url {
@@ -118,6 +126,7 @@ impl Alert {
             } else {
                 self.generator_url
             },
+            rule_labels: if self.rule_labels == *rule_labels { rule_labels.clone() } else { self.rule_labels },
             ..self
         }
     }
@@ -128,8 +137,9 @@ impl Alert {
 pub fn digest(alerts: &[Arc<Alert>]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for alert in alerts {
-        let Alert { labels, annotations, starts_at, end, generator_url, updated_at: _, offsets: _ } = &**alert;
-        (labels, annotations, starts_at, end, generator_url).hash(&mut hasher);
+        let Alert { labels, annotations, starts_at, end, generator_url, rule_labels, updated_at: _, offsets: _ } =
+            &**alert;
+        (labels, annotations, starts_at, end, generator_url, rule_labels).hash(&mut hasher);
     }
     hasher.finish()
 }

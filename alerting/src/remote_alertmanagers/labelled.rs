@@ -18,14 +18,22 @@ pub fn for_all<'a>(
     external: &LabelSet,
     relabel: impl Fn(&mut LabelSetBuilder) -> bool,
 ) -> LabeledAlerts<'a> {
-    let alerts = batch.alerts.iter().map(|alert| {
+    merged(each(batch, external, relabel))
+}
+
+/// Like [`for_all`], but returns alerts with the same labels separately.
+pub fn each<'a>(
+    batch: &'a AlertBatch,
+    external: &LabelSet,
+    relabel: impl Fn(&mut LabelSetBuilder) -> bool,
+) -> impl Iterator<Item = (LabelSet, &'a Alert)> {
+    batch.alerts.iter().filter_map(move |alert| {
         let mut labels = alert.labels.to_builder();
         for label in external.iter().filter(|label| alert.labels.get(label.name).is_none()) {
             labels.set(label.name, label.value);
         }
-        (labels, alert)
-    });
-    relabelled(alerts, relabel)
+        relabelled(labels, alert, &relabel)
+    })
 }
 
 /// Applies the relabeling of one set of Alertmanagers to the result of `for_all`.
@@ -33,22 +41,25 @@ pub(super) fn for_some<'a>(
     alerts: &LabeledAlerts<'a>,
     relabel: impl Fn(&mut LabelSetBuilder) -> bool,
 ) -> LabeledAlerts<'a> {
-    relabelled(alerts.iter().map(|(labels, alert)| (labels.to_builder(), *alert)), relabel)
+    merged(alerts.iter().filter_map(|(labels, alert)| relabelled(labels.to_builder(), alert, &relabel)))
 }
 
-fn relabelled<'a>(
-    alerts: impl Iterator<Item = (LabelSetBuilder, &'a Alert)>,
+fn relabelled(
+    mut labels: LabelSetBuilder,
+    alert: &Alert,
     relabel: impl Fn(&mut LabelSetBuilder) -> bool,
-) -> LabeledAlerts<'a> {
+) -> Option<(LabelSet, &Alert)> {
+    // An Alertmanager rejects alerts without labels.
+    let labels = (relabel(&mut labels) && !labels.is_empty()).then(|| labels.build())?;
+    // Unchanged labels share the allocation of the rule's.
+    Some((if labels == alert.labels { alert.labels.clone() } else { labels }, alert))
+}
+
+/// Keeps one of the alerts with the same labels, which is a firing one if there is any.
+pub fn merged<'a>(alerts: impl Iterator<Item = (LabelSet, &'a Alert)>) -> LabeledAlerts<'a> {
     let mut all = LabeledAlerts::new();
-    for (mut labels, alert) in alerts {
-        // An Alertmanager rejects alerts without labels.
-        if !relabel(&mut labels) || labels.is_empty() {
-            continue;
-        }
-        let labels = Some(labels.build()).filter(|labels| *labels != alert.labels);
-        // Unchanged labels share the allocation of the rule's.
-        match all.entry(labels.unwrap_or_else(|| alert.labels.clone())) {
+    for (labels, alert) in alerts {
+        match all.entry(labels) {
             Entry::Vacant(fresh) => drop(fresh.insert(alert)),
             Entry::Occupied(mut same) if same.get().ends_at.is_some() && alert.ends_at.is_none() => {
                 same.insert(alert);

@@ -106,4 +106,6 @@ features! {
     PartitionRestarts = 7,
     /// Nodes report the memory of their alerts, and know `ruler_max_alerts_size_bytes`.
     AlertMemory = 8,
+    /// Nodes read format 2 of the alert history.
+    AlertIdentities = 8,
 }

@@ -7,13 +7,18 @@ use super::{NOTIFICATIONS, SILENCES};
 
 const NOTIFICATION_LABELS: [&str; 5] =
     ["__notified_receiver", "__notified_integration", "__notified_group", "__notified_node", "__notified_status"];
+/// Lists the names of [`Notification::added`] as a JSON array.
+const ADDED_LABEL: &str = "__notified_added";
 const SILENCE_LABELS: [&str; 5] = ["id", "matchers", "created_by", "comment", "starts_at_ms"];
 
 /// One alert in one attempt to notify a receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
     pub ts: TimestampMs,
+    /// The labels that identify the alert. Those of a rule's alert are the same as in `ALERTS`.
     pub alert: LabelSet,
+    /// The other labels with which it was sent, which come from external labels or relabeling.
+    pub added: LabelSet,
     pub receiver: String,
     /// For example `webhook[0]`.
     pub integration: String,
@@ -40,6 +45,13 @@ pub struct SilenceVersion {
 impl Notification {
     pub fn encode(&self) -> (LabelSet, Sample) {
         let mut series = self.alert.to_builder();
+        for label in self.added.iter() {
+            series.set(label.name, label.value);
+        }
+        if !self.added.is_empty() {
+            let names = serde_json::Value::from_iter(self.added.iter().map(|label| label.name));
+            series.set(ADDED_LABEL, &names.to_string());
+        }
         series.set(METRIC_NAME, NOTIFICATIONS);
         let values = [&self.receiver, &self.integration, &self.group_key, &self.node, &self.status];
         for (name, value) in NOTIFICATION_LABELS.into_iter().zip(values) {
@@ -51,8 +63,17 @@ impl Notification {
     pub(super) fn decode(series: &LabelSet, Sample { ts, value }: Sample) -> Self {
         let [receiver, integration, group_key, node, status] =
             NOTIFICATION_LABELS.map(|name| series.get_or_empty(name).to_owned());
-        let alert = series.filter(|name| name != METRIC_NAME && !NOTIFICATION_LABELS.contains(&name));
-        Self { ts, alert, receiver, integration, group_key, node, status, is_delivered: value == 1.0 }
+        let (alert, added) = Self::labels_of(series);
+        Self { ts, alert, added, receiver, integration, group_key, node, status, is_delivered: value == 1.0 }
+    }
+
+    /// Returns [`Self::alert`] and [`Self::added`] for the notifications of a series.
+    pub(super) fn labels_of(series: &LabelSet) -> (LabelSet, LabelSet) {
+        let added: Vec<String> =
+            series.get(ADDED_LABEL).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let is_added = |name: &str| added.iter().any(|added| added == name);
+        let is_own = |name: &str| name != METRIC_NAME && name != ADDED_LABEL && !NOTIFICATION_LABELS.contains(&name);
+        (series.filter(|name| is_own(name) && !is_added(name)), series.filter(is_added))
     }
 }
 
@@ -77,7 +98,10 @@ mod tests {
     use super::*;
 
     fn kept(line: usize) -> (LabelSet, Sample) {
-        let line = include_str!("../../testdata/alert-history-1.jsonl").lines().nth(line).unwrap();
+        parse(include_str!("../../testdata/alert-history-1.jsonl").lines().nth(line).unwrap())
+    }
+
+    fn parse(line: &str) -> (LabelSet, Sample) {
         let (labels, ts, value): (std::collections::BTreeMap<String, String>, _, _) =
             serde_json::from_str(line).unwrap();
         (LabelSet::from_pairs(labels), Sample { ts, value })
@@ -98,5 +122,14 @@ mod tests {
         let silence = SilenceVersion::decode(&series, sample);
         assert_eq!((&*silence.comment, silence.starts_at, silence.ends_at), ("planned", 2000, 9000));
         assert_eq!(silence.encode(), kept(1));
+    }
+
+    #[test]
+    fn a_notification_of_format_2_has_the_labels_of_its_rule() {
+        let (series, sample) = parse(include_str!("../../testdata/alert-history-2.jsonl"));
+        let notification = Notification::decode(&series, sample);
+        assert_eq!(notification.alert, LabelSet::from_pairs([("alertname", "Down"), ("instance", "a")]));
+        assert_eq!(notification.added, LabelSet::from_pairs([("region", "eu")]));
+        assert_eq!(notification.encode(), (series, sample));
     }
 }

@@ -52,7 +52,7 @@ impl History {
         timelines
     }
 
-    /// Makes notifications refer to the alerts of rules, which get the external labels only when they are sent.
+    /// Ties notifications of format 1, which have only the labels that were sent, to the alerts of rules.
     pub fn remove_external_labels(&mut self, external: &LabelSet) {
         let with_external = |alert: &LabelSet| {
             let mut labels = external.to_builder();
@@ -62,7 +62,7 @@ impl History {
             labels.build()
         };
         let of_rules: BTreeMap<_, _> = self.periods.keys().map(|alert| (with_external(alert), alert)).collect();
-        for notification in &mut self.notifications {
+        for notification in self.notifications.iter_mut().filter(|it| !self.periods.contains_key(&it.alert)) {
             if let Some(alert) = of_rules.get(&notification.alert) {
                 notification.alert = LabelSet::clone(alert);
             }

@@ -205,6 +205,7 @@ mod tests {
             generator_url,
             updated_at: 2,
             offsets: Default::default(),
+            rule_labels: None,
         });
         Record::Alert(VersionedAlert { version: 1, alert })
     }

@@ -1,11 +1,12 @@
 //! Intake of alerts from the cluster's own rules. They arrive by a function call instead of over the network, and are
 //! forwarded to every node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_alerting::notifier::{self, AlertBatch, Notifier};
 use pharos_alerting::remote_alertmanagers::labelled;
 use pharos_config::relabel::{self, RelabelConfig};
 use pharos_config::{self as prometheus, NameValidation};
@@ -14,7 +15,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use super::{Alertmanager, Peers};
 use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::AsOfEvaluation;
-use crate::alerts::{Alert, End, digest};
+use crate::alerts::{Alert, End, RuleLabels, digest};
 use crate::dispatch::{Dispatcher, PeerMessage, StaleRules};
 
 /// The settings of `prometheus.yml` that change the labels of alerts: external labels and relabeling.
@@ -41,9 +42,20 @@ impl AlertLabels {
     }
 
     pub(super) fn alerts(&self, batch: &AlertBatch, now: TimestampMs) -> Arc<[Arc<Alert>]> {
+        self.convert(batch, now, Origins::Dropped)
+    }
+
+    fn convert(&self, batch: &AlertBatch, now: TimestampMs, origins: Origins) -> Arc<[Arc<Alert>]> {
         let relabel = |labels: &mut _| relabel::process(labels, &self.relabel, self.validation);
-        let labelled = labelled::for_all(batch, &self.external_labels, relabel);
-        let alert = |(labels, alert): (LabelSet, &pharos_alerting::notifier::Alert)| {
+        let mut of_rules: BTreeMap<LabelSet, Vec<&notifier::Alert>> = BTreeMap::new();
+        let each = labelled::each(batch, &self.external_labels, relabel).inspect(|(labels, alert)| {
+            if origins == Origins::Kept {
+                of_rules.entry(labels.clone()).or_default().push(*alert);
+            }
+        });
+        let labelled = labelled::merged(each);
+        let alert = |(labels, alert): (LabelSet, &notifier::Alert)| {
+            let rule_labels = of_rules.get(&labels).and_then(|all| rule_labels(&labels, alert, all));
             Arc::new(Alert {
                 labels,
                 annotations: alert.annotations.clone(),
@@ -55,10 +67,27 @@ impl AlertLabels {
                 generator_url: alert.generator_url.clone(),
                 updated_at: batch.slot,
                 offsets: Default::default(),
+                rule_labels,
             })
         };
         labelled.into_iter().map(alert).collect()
     }
+}
+
+/// Whether alerts keep the labels that they have in their rules.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origins {
+    Kept,
+    Dropped,
+}
+
+/// Returns the labels of those of the `merged` alerts that a notification of `sent` is about, or `None` if that is one
+/// alert which is sent with its own labels.
+fn rule_labels(labels: &LabelSet, sent: &notifier::Alert, merged: &[&notifier::Alert]) -> Option<Arc<[RuleLabels]>> {
+    // The merged alert is resolved with the last of them.
+    let end = sent.ends_at.and_then(|_| merged.iter().filter_map(|alert| alert.ends_at).max());
+    let own: BTreeSet<_> = merged.iter().filter(|alert| alert.ends_at == end).map(|alert| &alert.labels).collect();
+    own.iter().any(|own| *own != labels).then(|| own.into_iter().cloned().map(RuleLabels).collect())
 }
 
 impl Alertmanager {
@@ -100,7 +129,9 @@ pub async fn forward(batch: &AlertBatch, peers: &dyn Peers, now: TimestampMs) {
 impl Notifier for Alertmanager {
     fn notify(&self, batch: Arc<AlertBatch>) {
         let ctx = self.0.context();
-        let alerts = self.0.alert_labels.read().alerts(&batch, ctx.now.max(batch.slot));
+        let is_recorded = self.0.observer.as_ref().is_some_and(|observer| observer.needs_rule_labels());
+        let origins = if is_recorded { Origins::Kept } else { Origins::Dropped };
+        let alerts = self.0.alert_labels.read().convert(&batch, ctx.now.max(batch.slot), origins);
         let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
         let commands = {
             let mut dispatcher = self.0.dispatcher.lock();

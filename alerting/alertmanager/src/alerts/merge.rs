@@ -87,6 +87,7 @@ impl PostedAlert {
             generator_url: self.generator_url.into(),
             updated_at: accept_options.now,
             offsets: self.offsets,
+            rule_labels: None,
         })
     }
 

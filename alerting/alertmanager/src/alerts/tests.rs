@@ -49,6 +49,7 @@ fn of_rule(job: &str, start: i64, end: End) -> Arc<Alert> {
         generator_url: Arc::default(),
         updated_at: 0,
         offsets: Default::default(),
+        rule_labels: None,
     })
 }
 

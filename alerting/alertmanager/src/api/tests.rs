@@ -54,6 +54,7 @@ fn alert(text: &str, end: End) -> Alert {
         generator_url,
         updated_at: 950_000,
         offsets: Default::default(),
+        rule_labels: None,
     }
 }
 

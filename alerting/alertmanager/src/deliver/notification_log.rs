@@ -267,6 +267,7 @@ mod tests {
             generator_url,
             updated_at: 0,
             offsets: Default::default(),
+            rule_labels: None,
         };
         (labels, NotifiedAlert { alert: Arc::new(alert), renotify: false })
     }

@@ -342,6 +342,7 @@ fn of_rule(second: i64) -> Arc<Alert> {
         generator_url: Default::default(),
         updated_at: second * 1000,
         offsets: Default::default(),
+        rule_labels: None,
     })
 }
 

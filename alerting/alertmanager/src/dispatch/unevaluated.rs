@@ -124,6 +124,7 @@ impl Dispatcher {
             generator_url: Arc::default(),
             updated_at: ctx.now,
             offsets: Default::default(),
+            rule_labels: None,
         }
     }
 

@@ -124,6 +124,7 @@ mod tests {
             generator_url,
             updated_at: 0,
             offsets: Default::default(),
+            rule_labels: None,
         })
     }
 

@@ -75,6 +75,7 @@ pub(crate) fn message(firing: usize) -> Message {
             generator_url,
             updated_at: 1_000,
             offsets: Default::default(),
+            rule_labels: None,
         })
     };
     let all = ["a", "b"].into_iter().enumerate();

@@ -127,6 +127,7 @@ impl Cluster {
                 generator_url,
                 updated_at: slot,
                 offsets: Default::default(),
+                rule_labels: None,
             }))
         };
         mine.filter_map(of).collect()

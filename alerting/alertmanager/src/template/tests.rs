@@ -15,6 +15,7 @@ fn alert(labels: &[(&str, &str)], end: End) -> Arc<Alert> {
         generator_url: "http://p/graph?g0.expr=up".into(),
         updated_at: 0,
         offsets: Default::default(),
+        rule_labels: None,
     })
 }
 

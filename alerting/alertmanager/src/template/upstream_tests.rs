@@ -89,6 +89,7 @@ impl RecordedAlert {
             generator_url: self.generator_url.as_str().into(),
             updated_at: 0,
             offsets: Default::default(),
+            rule_labels: None,
         })
     }
 }

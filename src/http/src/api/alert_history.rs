@@ -43,11 +43,10 @@ pub(super) async fn alert_history(
     let options = QueryOptions { origin: Some(origin), scope: Some(scope.clone()), ..QueryOptions::default() };
     let mut reader = Reader { app: &app, scope, options, history: History::new(app.memory.account(MemoryKind::Query)) };
     let read = samples_for(range, now_ms);
-    // A day at a time, because there is a sample for each evaluation of each alert.
-    for start_ms in (read.start_ms..=read.end_ms).step_by(DAY_MS as usize) {
-        reader.read(ALERTS, &matchers, TimeRange::new(start_ms, read.end_ms.min(start_ms + DAY_MS - 1))).await?;
+    reader.read_alerts(&matchers, range, read).await?;
+    if let Some(matchers) = reader.history.restart_if_partial(&matchers) {
+        reader.read_alerts(&matchers, range, read).await?;
     }
-    reader.read(NOTIFICATIONS, &matchers, range).await?;
     // A silence may have been created long before the range, and changed after it.
     reader.read(SILENCES, &[], TimeRange::new(range.start_ms - RANGE_DAYS_MAX * DAY_MS, now_ms)).await?;
     let Reader { mut history, scope, .. } = reader;
@@ -88,6 +87,15 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Reads the notifications in `range`, and the states in `read`.
+    async fn read_alerts(&mut self, matchers: &[Matcher], range: TimeRange, read: TimeRange) -> Result<(), QueryError> {
+        // A day at a time, because there is a sample for each evaluation of each alert.
+        for start_ms in (read.start_ms..=read.end_ms).step_by(DAY_MS as usize) {
+            self.read(ALERTS, matchers, TimeRange::new(start_ms, read.end_ms.min(start_ms + DAY_MS - 1))).await?;
+        }
+        self.read(NOTIFICATIONS, matchers, range).await
+    }
+
     async fn read(&mut self, metric: &str, matchers: &[Matcher], range: TimeRange) -> Result<(), QueryError> {
         let matchers = [&[Matcher::equal(METRIC_NAME, metric)], matchers].concat();
         let outcome = self.app.engine.samples(self.scope.first(), matchers, range, self.options.clone()).await?;

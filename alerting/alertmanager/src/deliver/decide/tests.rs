@@ -60,6 +60,7 @@ fn alert(text: &str) -> GroupAlert {
             generator_url,
             updated_at: 0,
             offsets: Default::default(),
+            rule_labels: None,
         }),
         is_muted,
         is_stale: false,

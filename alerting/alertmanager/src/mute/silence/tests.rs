@@ -187,6 +187,7 @@ fn a_preview_has_the_firing_alerts() {
             generator_url,
             updated_at: 0,
             offsets: Default::default(),
+            rule_labels: None,
         })
     };
     let alerts = [alert("a", End::Open), alert("a", End::Resolved(5)), alert("b", End::Open)];

@@ -60,6 +60,9 @@ pub struct ClusterStatus {
     /// The number of partitions to grow to, if there are too few for the nodes.
     #[serde(default)]
     pub recommended_partitions: Option<u16>,
+    /// An announced deletion, and nodes that disagree about the retention. The storage layer fills it in.
+    #[serde(default)]
+    pub retention_problems: Vec<String>,
 }
 
 /// The status of the metadata group.
@@ -236,6 +239,7 @@ impl ClusterStatus {
             eras: topology.eras.to_vec(),
             next_era: topology.next_era.clone(),
             recommended_partitions: recommended_partitions(topology.placement.len(), topology.active().count()),
+            retention_problems: Vec::new(),
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_auth::AUTH_DOCUMENT;
-use pharos_cluster::meta::Documents;
+use pharos_cluster::meta::{Documents, RETENTION_RECORD_DOCUMENT};
 use pharos_cluster::status::NodeName;
 use pharos_cluster::tenant_ids;
 use pharos_config::{ConfigError, Loaded};
@@ -312,6 +312,7 @@ impl App {
             AUTH_DOCUMENT => {
                 self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()).map(|()| Vec::new())
             }
+            RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
             _ => Ok(Vec::new()),
         }
     }

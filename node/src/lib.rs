@@ -46,11 +46,11 @@ use pharos_ingest::ha::Tracker;
 use pharos_ingest::otlp::Settings as OtlpSettings;
 use pharos_ingest::receive::{Receiver, TenantRules};
 use pharos_ingest::scrape::{Ownership, OwnsAll};
+use pharos_maintenance::Admin;
 use pharos_maintenance::eras::Eras;
 use pharos_maintenance::open_error::OpenError;
 use pharos_maintenance::retention::Retention;
 use pharos_maintenance::store_monitor::StoreMonitor;
-use pharos_maintenance::{Admin, retention_rules};
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, LabelSet, NodeId, Opaque, Supervisor, TenantId, TimestampMs};
 use pharos_promql::ParserOptions;
@@ -314,7 +314,6 @@ pub struct Services {
     config_metrics: config::Metrics,
     query_logs: QueryLogs,
     limits: AppliedVersion,
-    retention_rules: AppliedVersion,
 }
 
 impl Deref for App {
@@ -343,17 +342,6 @@ impl App {
     /// Returns the rules for a remote write or OTLP request.
     pub fn tenant_rules(&self, tenant: &TenantId) -> TenantRules {
         self.node.limits.receiver_rules(tenant, &self.ha_tracker)
-    }
-
-    /// Applies the newest version of the retention rules, unless it has already been tried.
-    pub(crate) fn follow_retention(&self) {
-        let documents = self.node.meta().documents().borrow().clone();
-        retention_rules::apply_new_version(
-            &self.retention_rules,
-            &documents,
-            self.node.retention(),
-            &self.parser_options,
-        );
     }
 
     /// Applies the newest version of the limits, unless it has already been tried.

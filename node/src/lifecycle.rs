@@ -18,7 +18,6 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     loop {
         app.apply_document_change().await;
         app.follow_limits();
-        app.follow_retention();
         app.alertmanager.follow(&documents.borrow().clone());
         tokio::select! {
             Ok(()) = documents.changed() => {}

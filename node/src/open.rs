@@ -15,7 +15,7 @@ use pharos_maintenance::adoption::Adopter;
 use pharos_maintenance::eras::Eras;
 use pharos_maintenance::open_error::OpenError;
 use pharos_maintenance::restore::{self, Restore};
-use pharos_maintenance::retention::Retention;
+use pharos_maintenance::retention::{Retention, RetentionCoordinator};
 use pharos_maintenance::snapshot::SnapshotDir;
 use pharos_maintenance::state_backup::StateBackup;
 use pharos_maintenance::store_monitor::{StoreMonitor, open_bucket};
@@ -171,11 +171,14 @@ impl Node {
             downsampling: config.downsampling,
             merges_at_once: merges_at_once(cores, shares.limit as u64),
             idle: Mutex::default(),
-            notice: Mutex::default(),
             clock_file,
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
         };
+        let retention_coordinator = RetentionCoordinator::new(config, retention.clone(), local.clone(), clock.clone());
+        if !config.is_query_node() {
+            tasks.spawn("retention", Need::Optional, retention_coordinator.clone(), RetentionCoordinator::run);
+        }
         maintenance.start(&tasks);
         store_monitor.start(&tasks);
         let eras = Eras {
@@ -197,7 +200,7 @@ impl Node {
             clock: clock.clone(),
             memory: memory.clone(),
             retention,
-            downsampling: config.downsampling,
+            retention_coordinator,
             seal_interval: config.seal_interval,
             snapshots: SnapshotDir::new(host, config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
         };

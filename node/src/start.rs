@@ -16,7 +16,6 @@ use pharos_ingest::receive::{self, MetadataStore, Receiver, ReceiverConfig};
 use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_maintenance::retention::Retention;
-use pharos_maintenance::retention_rules;
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_query::{Engine, EngineOptions};
@@ -124,11 +123,8 @@ pub async fn open(
     };
     cluster_move::resume(&mut flags.node).map_err(StartError::Move)?;
     let node = Node::open(&flags.node, retention, context).await?;
-    let (limits, retention_rules) = (AppliedVersion::default(), AppliedVersion::default());
+    let limits = AppliedVersion::default();
     let documents = node.meta().documents().borrow().clone();
-    // Maintenance is already running, so the exceptions must be in effect before the global retention is.
-    let options = parser_options(|name| flags.feature(name));
-    retention_rules::apply_new_version(&retention_rules, &documents, node.retention(), &options);
     let (config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
@@ -279,7 +275,6 @@ pub async fn open(
         config_metrics,
         query_logs,
         limits,
-        retention_rules,
     });
     backfill::start(&app, led)?;
     Ok(app)

@@ -43,9 +43,9 @@ pub struct StorageMetrics {
     pub late_flushes_failed: IntCounter,
     /// Data files dropped by retention, by time or by size.
     pub files_expired: IntCounter,
-    /// See [`crate::retention::Notice`].
+    /// What an announced change of the retention will delete by size.
     pub notice_bytes: IntGauge,
-    /// The equivalent of `notice_bytes` for per-series retention rules: see [`crate::retention::SeriesExpiry`].
+    /// What it will delete by age.
     pub rules_notice_bytes: IntGauge,
     pub index_cache_hits: IntCounter,
     pub index_cache_misses: IntCounter,
@@ -160,11 +160,11 @@ impl StorageMetrics {
             )?,
             notice_bytes: gauge(
                 "pharos_storage_retention_notice_bytes",
-                "Bytes of data files that far exceed the retention size and will be deleted within a day.",
+                "Bytes of data files that exceed the retention size and will be deleted when their notice ends.",
             )?,
             rules_notice_bytes: gauge(
                 "pharos_storage_retention_rules_notice_bytes",
-                "Bytes that have expired under retention.yml, make up more than half of a partition, and will be deleted within a day.",
+                "Bytes that an announced change of the retention time or of retention.yml will delete when its notice ends.",
             )?,
             index_cache_hits: counter(
                 "pharos_storage_index_cache_hits_total",

@@ -5,7 +5,6 @@
 
 mod by_series;
 mod expiry;
-mod notice;
 mod size;
 
 use std::cmp::Reverse;
@@ -16,9 +15,8 @@ use pharos_model::TimestampMs;
 use crate::downsample::RESOLUTIONS_MS;
 use crate::manifest::{FileEntry, Manifest};
 
-pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention};
-pub use self::expiry::{ExpiryContext, ExpiryPlan, READS_MAX, RetainedFile, SeriesExpiry};
-pub use self::notice::{Notice, Verdict};
+pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention, longer};
+pub use self::expiry::{ExpiryContext, READS_MAX, RetainedFile, SeriesExpiry};
 pub use self::size::{Excess, FileSizes};
 
 /// The retention limits. `None` means no limit.

@@ -38,8 +38,14 @@ fn every_alert_has_a_test_and_something_to_do() {
     let tests = read_to_string(root().join("deploy/pharos-alerts.test.yml")).unwrap();
     let names = found(r"alert: (\w+)", &alerts());
     assert!(names.len() > 20, "{names:?}");
-    let built_in = ["PharosNodeMissing", "PharosIngestionStalled", "PharosMemoryShort", "RuleGroupNotEvaluated"]
-        .map(str::to_owned);
+    let built_in = [
+        "PharosNodeMissing",
+        "PharosIngestionStalled",
+        "PharosMemoryShort",
+        "PharosRetentionWillDeleteData",
+        "RuleGroupNotEvaluated",
+    ]
+    .map(str::to_owned);
     let names: BTreeSet<String> = names.into_iter().chain(built_in).collect();
     assert_eq!(found(r"(?m)^### (\w+)$", &manual), names, "sections of docs/manual/alerts.md, and alerts");
     for rule in alerts().split("- alert: ").skip(1) {

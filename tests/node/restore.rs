@@ -255,6 +255,9 @@ fn the_store_of_a_release_is_restored_and_retention_waits_for_its_rules() {
 
         fs::write(folder.join("retention.yml"), RETENTION).unwrap();
         run(folder, &documented("Retention after a restore", "pharos").replace("localhost:9090", &node.address));
+        eventually("the deletion is announced", || node.get("/api/v1/status/cluster").1.contains("That would delete"));
+        assert_eq!(samples(), stored, "{release}");
+        assert_eq!(node.post("/api/v1/admin/retention/confirm", &[], b"").0, 200);
         eventually("the default retention applies", || samples() == 0);
     }
 }

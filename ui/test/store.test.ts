@@ -66,10 +66,10 @@ test("caches report their hit rate, and pending deletions cause a warning", () =
     sample("pharos_storage_disk_cache_requests_total", 1, { kind: "index", result: "hit" }),
     sample("pharos_storage_disk_cache_requests_total", 2, { kind: "page", result: "hit" }),
     sample("pharos_storage_disk_cache_requests_total", 1, { kind: "page", result: "miss" }),
-    sample("pharos_storage_retention_rules_notice_bytes", 2048),
+    sample("pharos_object_store_pending_retries", 2),
   ];
   assert.equal(readingFields(samples)["Disk cache"], "1 KiB of 4 KiB, 75% hits");
-  assert.deepEqual(warnings(samples), ["2 KiB of data has expired under retention.yml and will be deleted within a day unless you change the rules."]);
+  assert.deepEqual(warnings(samples), ["2 objects could not be deleted, listed or copied. The node keeps retrying. See the process log for the reason."]);
 });
 
 test("shipping shows the age of the oldest unshipped sample, and names a failing partition", () => {

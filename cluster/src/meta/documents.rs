@@ -21,6 +21,8 @@ pub const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 pub const DOCUMENT_VERSIONS_MAX: usize = 10;
 /// Maximum total size of all versions of all documents.
 pub const DOCUMENTS_BYTES_MAX: usize = 8 << 20;
+/// The document in which the nodes record the cluster's retention. Operators neither write it nor see it in lists.
+pub const RETENTION_RECORD_DOCUMENT: &str = "retention-record";
 
 /// One version of a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +97,11 @@ impl Documents {
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Document)> {
         self.by_name.iter().map(|(name, document)| (name.as_str(), document))
+    }
+
+    /// Returns the documents that operators manage.
+    pub fn listed(&self) -> impl Iterator<Item = (&str, &Document)> {
+        self.iter().filter(|(name, _)| *name != RETENTION_RECORD_DOCUMENT)
     }
 
     /// Returns the total size of all retained versions, in bytes.

@@ -142,7 +142,7 @@ impl Survivor {
     }
 
     pub fn document_count(&self) -> usize {
-        self.meta.documents().borrow().iter().count()
+        self.meta.documents().borrow().listed().count()
     }
 
     pub fn silence_count(&self) -> usize {

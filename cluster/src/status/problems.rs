@@ -24,6 +24,7 @@ impl ClusterStatus {
         let (singular, plural) = (format!("has {leaderless}"), format!("have {leaderless}"));
         problems.extend(partitions(PartitionState::NoLeader, &singular, &plural));
         problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
+        problems.extend(self.retention_problems.iter().cloned());
         for node in &self.nodes {
             let name = self.short_name(&node.id);
             problems.extend(node_problems(node).into_iter().map(|problem| format!("Node {name} {problem}.")));

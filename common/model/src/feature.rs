@@ -108,4 +108,6 @@ features! {
     AlertMemory = 8,
     /// Nodes read format 2 of the alert history.
     AlertIdentities = 8,
+    /// Every storage node declares its retention settings in the metadata.
+    RetentionRecord = 8,
 }

@@ -143,12 +143,13 @@ impl Admin {
         newest_ms: TimestampMs,
         bytes: u64,
     ) -> Result<Option<TimestampMs>, CommitError> {
-        let rule = self.retention.rule();
+        let policy = self.retention.expected();
+        let rule = policy.rule();
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
-        let time_ms = self.retention.of_series(tenant).map_or(rule.time_ms, |rules| rules.longest_ms());
+        let time_ms = policy.of_tenant(tenant).longest_ms();
         let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
         let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
         let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness)).await?;

@@ -33,12 +33,11 @@ use std::time::Duration;
 
 use pharos_memory::MemoryBudget;
 use pharos_model::Clock;
-use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::Handlers;
 use pharos_write::router::WriteRouter;
 
-use crate::retention::Retention;
+use crate::retention::{Retention, RetentionCoordinator};
 use crate::snapshot::SnapshotDir;
 
 /// The operations on stored data that an operator can request from any node.
@@ -50,7 +49,7 @@ pub struct Admin {
     /// The budget that the responses of other nodes are charged to.
     pub memory: MemoryBudget,
     pub retention: Retention,
-    pub downsampling: Downsampling,
+    pub retention_coordinator: RetentionCoordinator,
     pub seal_interval: Duration,
     pub snapshots: SnapshotDir,
 }

@@ -1,40 +1,83 @@
-//! The retention limits by time and size. As in Prometheus, the configuration's `storage.tsdb.retention` section
-//! overrides everything else if it is present, and a zero or missing key in it means no limit. Otherwise the flags
-//! apply, and without flags the default.
+//! The retention of the cluster, as this node sees it. `docs/adr/0042-retention-of-the-cluster.md` has the reasons for the design.
 //!
-//! Deleted data cannot be recovered, so a limit that cannot be determined is not enforced, and a warning is logged.
+//! A node's own limits come from the configuration's `storage.tsdb.retention` section if that is present, where a zero
+//! or missing key means no limit, as in Prometheus. Otherwise the flags apply, and without flags the default. They are
+//! only a request: the [`RetentionCoordinator`] records them in the metadata, and leaders enforce what is in force there.
+//!
+//! Deleted data cannot be recovered, so a limit that cannot be determined is not enforced.
 
+mod coordinator;
+mod impact;
+mod policy;
+mod record;
+mod report;
+mod resolved;
 mod rules;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use pharos_cluster::meta::Documents;
 use pharos_config::server::RetentionConfig;
 use pharos_config::{ByteSize, Config, PromDuration};
-use pharos_model::TenantId;
-use pharos_replica::config::NodeConfig;
+use pharos_model::{NodeId, TimestampMs};
+use pharos_replica::config::{Downsampling, NodeConfig};
 use pharos_replica::disk_space::DiskSpace;
-use pharos_storage::retention::{RetentionRule, SeriesRetention};
+use pharos_storage::retention::Excess;
 use prometheus::{IntGauge, Registry};
+use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
+pub use self::coordinator::{RetentionCoordinator, RetentionError, Verdict};
+pub use self::impact::Impact;
+use self::policy::{Limits, Policy, RulesDigest};
+use self::record::{Declaration, Record};
+pub use self::report::{AnnouncedChange, RetentionReport};
+pub use self::resolved::ResolvedPolicy;
+use self::resolved::RulesCache;
 pub use self::rules::RetentionRules;
+use crate::retention_rules::{awaited_documents, current_rules};
 
 /// The retention time if neither a time nor a size is configured.
 const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
 
-/// The retention limits in effect. Clones share the same state.
+/// The node's view of the retention, which follows its replica of the metadata. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Retention {
     flags: RetentionConfig,
+    downsampling: Downsampling,
     /// The directory of the data files, or `None` if they are in a bucket.
     folder: Option<PathBuf>,
-    limits: Arc<Mutex<RetentionConfig>>,
-    rules: Arc<Mutex<RetentionRules>>,
+    is_standalone: bool,
+    is_query_node: bool,
+    state: Arc<Mutex<State>>,
+    /// Notified when the node's declaration has changed.
+    changed: Arc<Notify>,
     /// Nonzero while nothing may be deleted, because a restore could not bring back all retention settings.
     suspended: IntGauge,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The node's own limits, or `None` while it has no valid configuration.
+    own: Option<RetentionConfig>,
+    held_back: Option<Impact>,
+    node: NodeId,
+    cluster: String,
+    source: Option<watch::Receiver<Arc<Documents>>>,
+    /// Whether the node has read the newest record since it started. Its disk may have one that keeps less.
+    is_synced: bool,
+    write_failure: Option<String>,
+    // The remaining fields are derived from the documents.
+    documents: Arc<Documents>,
+    record: Record,
+    read_failure: Option<String>,
+    rules: RulesCache,
+    enforced: Arc<ResolvedPolicy>,
+    expected: Arc<ResolvedPolicy>,
+    wanted: Arc<ResolvedPolicy>,
 }
 
 impl Retention {
@@ -44,7 +87,9 @@ impl Retention {
             Some(url) => url.strip_prefix("file://").map(PathBuf::from),
             None => Some(config.storage_path.clone()),
         };
-        Self::unlimited(default_retention(config), folder)
+        let (downsampling, is_standalone) = (config.downsampling, config.cluster.is_none());
+        let is_query_node = config.is_query_node();
+        Self { downsampling, is_standalone, is_query_node, ..Self::unlimited(default_retention(config), folder) }
     }
 
     fn unlimited(flags: RetentionConfig, folder: Option<PathBuf>) -> Self {
@@ -52,87 +97,190 @@ impl Retention {
             "pharos_retention_suspended",
             "Whether retention deletes nothing, because documents have not been pushed again since a restore.",
         );
-        let suspended = suspended.expect("the name of the metric is valid");
-        Self { flags, folder, limits: Arc::default(), rules: Arc::default(), suspended }
+        Self {
+            flags,
+            downsampling: Downsampling::default(),
+            folder,
+            is_standalone: true,
+            is_query_node: false,
+            state: Arc::default(),
+            changed: Arc::default(),
+            suspended: suspended.expect("the name of the metric is valid"),
+        }
     }
 
     pub fn register(&self, registry: &Registry) -> prometheus::Result<()> {
         registry.register(Box::new(self.suspended.clone()))
     }
 
-    pub fn is_suspended(&self) -> bool {
-        self.suspended.get() != 0
-    }
-
-    pub fn set_suspended(&self, is_suspended: bool) {
-        self.suspended.set(is_suspended.into());
-    }
-
+    /// Returns a retention that is in force without a coordinator.
     #[cfg(test)]
     pub fn of(time: Option<Duration>, bytes: Option<u64>) -> Self {
-        let limits = of_flags(time, bytes);
-        Self { limits: Arc::new(Mutex::new(limits.clone())), ..Self::unlimited(limits, None) }
+        let retention = Self::unlimited(of_flags(time, bytes), None);
+        let limits = Limits::of(&retention.flags, &retention.downsampling);
+        retention.state().record.in_force = Some(Policy { limits, rules: [RulesDigest::of("")].into() });
+        retention.apply(&Config::default());
+        retention.set_synced();
+        retention
     }
 
-    /// Applies the retention settings of a configuration. They take effect at the next check for expired files.
+    /// Makes the retention settings of a configuration the node's request.
     pub fn apply(&self, config: &Config) {
         let file = config.storage.tsdb.as_ref().and_then(|tsdb| tsdb.retention.as_ref());
         let limits = file.unwrap_or(&self.flags).clone();
-        for warning in warnings(&self.flags, &limits, self.capacity().is_some()) {
+        for warning in warnings(&self.flags, &limits, self.disk().is_some()) {
             warn!("{warning}");
         }
-        let old = std::mem::replace(&mut *self.limits.lock(), limits);
-        if old != *self.limits.lock() {
-            info!(retention = self.text(), "TSDB retention updated");
+        let mut state = self.state();
+        if state.own.as_ref() != Some(&limits) {
+            info!(retention = policy::text(&limits), "TSDB retention updated");
+            (state.own, state.held_back) = (Some(limits), None);
+            self.derive(&mut state);
+            self.changed.notify_one();
         }
     }
 
-    pub fn rule(&self) -> RetentionRule {
-        if self.is_suspended() {
-            return RetentionRule::default();
-        }
-        let limits = self.limits.lock().clone();
-        let bytes = if limits.percentage > 0.0 {
-            self.capacity().map(|bytes| (bytes as f64 * limits.percentage / 100.0) as u64)
-        } else {
-            Some(limits.size.0)
-        };
-        let time_ms = Some(limits.time.0);
-        RetentionRule { time_ms: time_ms.filter(|time| *time > 0), bytes: bytes.filter(|bytes| *bytes > 0) }
+    /// Returns the policy by which data may be deleted now.
+    pub fn enforced(&self) -> Arc<ResolvedPolicy> {
+        Arc::clone(&self.state().enforced)
     }
 
-    /// Applies the retention rules for tenants and series.
-    pub fn set_rules(&self, rules: RetentionRules) {
-        *self.rules.lock() = rules;
+    /// Returns the policy in force, even while this node may not enforce it yet.
+    pub fn expected(&self) -> Arc<ResolvedPolicy> {
+        Arc::clone(&self.state().expected)
     }
 
-    /// Returns the retention rules for a tenant's series, or `None` if only the global retention applies.
-    pub fn of_series(&self, tenant: &TenantId) -> Option<Arc<SeriesRetention>> {
-        let otherwise_ms = self.rule().time_ms;
-        self.rules.lock().of(tenant, otherwise_ms).filter(|_| !self.is_suspended())
+    /// Returns the policy that the members and `retention.yml` ask for. It may still wait for the end of its notice.
+    pub fn wanted(&self) -> Arc<ResolvedPolicy> {
+        Arc::clone(&self.state().wanted)
+    }
+
+    /// Returns the excess over the retention size if it may be deleted now. Sealing adds little between two checks, so
+    /// an excess of more than half the limit has another cause, and is announced first.
+    pub fn admit_excess(&self, excess: Option<Excess>, bytes_max: u64, now_ms: TimestampMs) -> Option<Excess> {
+        let mut state = self.state();
+        let is_approved = now_ms < state.record.approved_until_ms;
+        let large = excess.filter(|excess| excess.bytes > bytes_max / 2 && !is_approved);
+        state.held_back = large.map(Impact::of_excess);
+        excess.filter(|_| large.is_none())
     }
 
     /// Returns the usable bytes on the disk that holds the data files, or `None` if that is unknown.
     pub fn available_bytes(&self) -> Option<u64> {
-        self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::available_bytes)
+        self.disk().map(DiskSpace::available_bytes)
     }
 
-    /// Formats the limits as Prometheus does, for example `15d or 10GiB`.
+    /// Formats the limits in force as Prometheus does, for example `15d or 10GiB`.
     pub fn text(&self) -> String {
-        let limits = self.limits.lock().clone();
-        let limits = [
-            (limits.time.0 > 0, limits.time.to_string()),
-            (limits.size.0 > 0, limits.size.to_string()),
-            (limits.percentage > 0.0, format!("{}%", limits.percentage)),
-        ];
-        let given = limits.into_iter().filter_map(|(is_given, text)| is_given.then_some(text));
-        given.collect::<Vec<_>>().join(" or ")
+        let state = self.state();
+        let own = state.own.clone().filter(|own| Limits::of(own, &self.downsampling) == state.expected.limits);
+        policy::text(&own.unwrap_or_else(|| state.expected.limits.as_config()))
     }
 
-    /// Returns the size in bytes of the disk that holds the data files.
-    fn capacity(&self) -> Option<u64> {
-        self.folder.as_deref().and_then(DiskSpace::of).map(|disk| disk.size_bytes)
+    fn disk(&self) -> Option<DiskSpace> {
+        self.folder.as_deref().and_then(DiskSpace::of)
     }
+
+    fn follow(&self, mut documents: watch::Receiver<Arc<Documents>>, node: NodeId, cluster: &str) {
+        documents.mark_changed();
+        let mut state = self.state();
+        (state.source, state.node, state.cluster) = (Some(documents), node, cluster.to_owned());
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        let state = self.state();
+        let limits = Limits::of(state.own.as_ref()?, &self.downsampling);
+        Some(Declaration { limits, held_back: state.held_back.clone() })
+    }
+
+    fn record(&self) -> Record {
+        self.state().record.clone()
+    }
+
+    fn is_synced(&self) -> bool {
+        self.state().is_synced
+    }
+
+    fn set_synced(&self) {
+        let mut state = self.state();
+        state.is_synced = true;
+        self.derive(&mut state);
+    }
+
+    fn failure(&self) -> Option<String> {
+        let state = self.state();
+        state.read_failure.clone().or_else(|| state.write_failure.clone())
+    }
+
+    fn set_failure(&self, failure: Option<String>) {
+        self.state().write_failure = failure;
+    }
+
+    fn resolve(&self, policy: &Policy) -> ResolvedPolicy {
+        self.resolve_in(&mut self.state(), policy)
+    }
+
+    fn resolve_in(&self, state: &mut State, policy: &Policy) -> ResolvedPolicy {
+        let rules = state.rules.resolve(policy, &state.documents);
+        ResolvedPolicy { limits: policy.limits, rules, folder: self.folder.clone() }
+    }
+
+    /// Returns the state, brought up to date with the local replica of the metadata. A leader that has just read a
+    /// manifest therefore knows every change of the retention that came before.
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        if let Some(source) = state.source.as_mut().filter(|source| source.has_changed().unwrap_or(false)) {
+            let documents = source.borrow_and_update().clone();
+            let record = Record::read(&documents, &state.cluster);
+            state.read_failure = record.as_ref().err().cloned();
+            (state.record, state.documents) = (record.unwrap_or_default(), documents);
+            self.show_suspension(&awaited_documents(&state.documents));
+            self.derive(&mut state);
+        }
+        state
+    }
+
+    fn show_suspension(&self, awaited: &[&str]) {
+        match (self.suspended.get() != 0, awaited.is_empty()) {
+            (false, false) => warn!(
+                documents = awaited.join(","),
+                "retention is suspended, because the restore could not bring back documents that may set it: push them with `pharos cluster config push`, or push an empty file if there was none"
+            ),
+            (true, true) => info!("retention is no longer suspended"),
+            _ => {}
+        }
+        self.suspended.set((!awaited.is_empty()).into());
+    }
+
+    /// Derives the policies. Each includes the node's own limits and the current rules, which the record may lack yet.
+    fn derive(&self, state: &mut State) {
+        let mut record = state.record.clone();
+        let limits = state.own.as_ref().map(|own| Limits::of(own, &self.downsampling)).unwrap_or_default();
+        if !self.is_query_node || record.nodes.is_empty() {
+            record.declare(state.node, Declaration { limits, held_back: None });
+        }
+        let wanted = record
+            .wanted(&RulesDigest::of(current_rules(&state.documents)))
+            .expect("some node has declared its limits");
+        let in_force = record.in_force.map(|mut in_force| {
+            in_force.widen(&wanted);
+            Arc::new(self.resolve_in(state, &in_force))
+        });
+        let is_suspended = self.suspended.get() != 0;
+        let may_delete = state.is_synced && state.own.is_some() && !record.is_restored && !is_suspended;
+        state.wanted = Arc::new(self.resolve_in(state, &wanted));
+        state.enforced = in_force.clone().filter(|_| may_delete).unwrap_or_default();
+        let is_immediate = self.is_standalone || (in_force.is_none() && record.announced.is_none());
+        state.expected = match is_immediate && !record.is_restored && !is_suspended {
+            true => Arc::clone(&state.wanted),
+            false => in_force.unwrap_or_default(),
+        };
+    }
+}
+
+/// Returns the record for a restore whose backup has none. Its retention is unknown, so it keeps everything.
+pub(crate) fn unknown_record() -> String {
+    Record::new("").encode()
 }
 
 /// Returns the retention that applies if the configuration has no retention section.
@@ -176,6 +324,7 @@ mod tests {
 
     use pharos_config::load_with;
     use pharos_fs::InMemory;
+    use pharos_storage::retention::RetentionRule;
 
     use super::*;
 
@@ -210,11 +359,15 @@ mod tests {
             ("retention: {time: 3d}", days(3), days(3)),
             ("retention: {size: 5MB}", only_size, only_size),
         ] {
-            let rule = |flags| retention(flags, None, section).rule();
+            let rule = |flags| retention(flags, None, section).wanted().rule();
             let rules = (rule(of_flags(Some(WEEK), Some(1 << 30))), rule(of_flags(None, None)));
             assert_eq!(rules, (with_flags, without), "{section}");
         }
-        assert_eq!(retention(of_flags(None, Some(5 << 20)), None, "").rule(), only_size, "a size replaces the default");
+        assert_eq!(
+            retention(of_flags(None, Some(5 << 20)), None, "").wanted().rule(),
+            only_size,
+            "a size replaces the default"
+        );
     }
 
     #[test]
@@ -224,10 +377,25 @@ mod tests {
         let whole = DiskSpace::of(&folder).unwrap().size_bytes;
         let flags = of_flags(Some(WEEK), None);
         let half = retention(flags.clone(), Some(folder), "retention: {percentage: 50, size: 1MB, time: 1d}");
-        assert_eq!(half.rule(), RetentionRule { time_ms: Some(DAY_MS), bytes: Some(whole / 2) });
+        assert_eq!(half.wanted().rule(), RetentionRule { time_ms: Some(DAY_MS), bytes: Some(whole / 2) });
         assert_eq!(half.text(), "1d or 1MiB or 50%");
         let bucket = retention(flags, None, "retention: {percentage: 50, size: 1MB}");
-        assert_eq!(bucket.rule(), RetentionRule::default(), "what is not known deletes nothing");
+        assert_eq!(bucket.wanted().rule(), RetentionRule::default(), "what is not known deletes nothing");
+    }
+
+    #[test]
+    fn nothing_is_enforced_before_the_cluster_has_decided() {
+        assert_eq!(retention(of_flags(Some(WEEK), None), None, "").enforced().rule(), RetentionRule::default());
+    }
+
+    #[test]
+    fn an_excess_of_more_than_half_the_size_is_held_back_until_it_is_approved() {
+        let retention = Retention::of(None, Some(100));
+        let admits = |bytes| retention.admit_excess(Some(Excess { from_ms: 0, until_ms: 1, bytes }), 100, 5).is_some();
+        assert_eq!([admits(50), admits(51)], [true, false]);
+        assert_eq!(retention.declaration().unwrap().held_back.unwrap().size_bytes, 51);
+        retention.state().record.approved_until_ms = 6;
+        assert!(admits(51) && retention.declaration().unwrap().held_back.is_none());
     }
 
     #[test]

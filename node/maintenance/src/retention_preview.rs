@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::newest_samples::NewestSamples;
 use crate::Admin;
-use crate::retention::RetentionRules;
+use crate::retention::{ResolvedPolicy, RetentionRules};
 
 /// The usage of one rule within one tenant.
 #[derive(Debug, Default, Serialize)]
@@ -29,27 +29,19 @@ pub struct RuleUsage {
 }
 
 impl Admin {
-    /// Returns what `rules`, or by default the rules in effect, would delete now. This reads the indexes of all data
-    /// files.
+    /// Returns what the configured retention would delete now, with `rules` in place of `retention.yml` if they are
+    /// given. This reads the indexes of all data files.
     pub async fn retention_preview(&self, rules: Option<&RetentionRules>) -> Result<Vec<RuleUsage>, CommitError> {
-        let mut all = Vec::new();
+        let (mut all, wanted) = (Vec::new(), self.retention.wanted());
+        let policy = rules.map_or_else(|| Arc::clone(&wanted), |rules| Arc::new(wanted.with_rules(rules.clone())));
         for tenant in self.local.tenants_with_files().await? {
-            let otherwise_ms = self.retention.rule().time_ms;
-            let rules = match rules {
-                Some(rules) => rules.of(&tenant, otherwise_ms),
-                None => self.retention.of_series(&tenant),
-            };
-            let alike = || Arc::new(SeriesRetention { selectors: Vec::new(), default_ms: otherwise_ms });
-            all.extend(self.usage_by_rule(&tenant, rules.unwrap_or_else(alike)).await?);
+            all.extend(self.usage_by_rule(&tenant, &policy).await?);
         }
         Ok(all)
     }
 
-    async fn usage_by_rule(
-        &self,
-        tenant: &TenantId,
-        rules: Arc<SeriesRetention>,
-    ) -> Result<Vec<RuleUsage>, CommitError> {
+    async fn usage_by_rule(&self, tenant: &TenantId, policy: &ResolvedPolicy) -> Result<Vec<RuleUsage>, CommitError> {
+        let rules = policy.of_tenant(tenant);
         let mut found: Vec<RuleUsage> = (0..=rules.selectors.len()).map(|rule| named(tenant, &rules, rule)).collect();
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
@@ -69,7 +61,7 @@ impl Admin {
             let cutoff = SeriesCutoff {
                 rules: Arc::clone(&rules),
                 newest_ms: newest_ms(&manifest, newest),
-                downsampled_ms: self.downsampling.keep_ms,
+                downsampled_ms: policy.downsampled_ms(),
             };
             for retained in expiry.find(&context, tenant, &manifest, &cutoff).await? {
                 for ((rule, share), found) in retained.shares.iter().enumerate().zip(&mut found) {

@@ -24,7 +24,7 @@ use pharos_replica::tasks::Tasks;
 use pharos_replica::{disk_cache, fence, file_sizes};
 use pharos_storage::manifest::PointerError;
 use pharos_storage::metrics::StorageMetrics;
-use pharos_storage::retention::{Notice, SeriesExpiry, Verdict};
+use pharos_storage::retention::SeriesExpiry;
 use pharos_storage::seal::{HeadLog, HeadLogError};
 use pharos_storage::select::PartitionReader;
 use pharos_write::router::WriteRouter;
@@ -67,7 +67,6 @@ pub struct Maintenance {
     pub downsampling: Downsampling,
     pub merges_at_once: usize,
     pub idle: Mutex<IdleTimes>,
-    pub notice: Mutex<Notice>,
     pub clock_file: ClockFile,
     pub damage: Damage,
     pub expiry: SeriesExpiry,
@@ -138,10 +137,8 @@ impl Maintenance {
     /// Returns the time up to which data files must be deleted, because together with the heads and the WAL they exceed
     /// the retention size. Returns `None` if that cannot be determined, so that nothing is deleted.
     async fn expired_by_size_until(&self) -> Option<TimestampMs> {
-        let Some(bytes_max) = self.retention.rule().bytes else {
-            // If a size is set again later, the one-day grace period starts over.
-            *self.notice.lock() = Notice::default();
-            self.metrics.notice_bytes.set(0);
+        let Some(bytes_max) = self.retention.enforced().rule().bytes else {
+            self.retention.admit_excess(None, 0, self.clock.now_ms());
             return None;
         };
         let sizes = file_sizes::collect(&self.local, self.peers.as_ref()).await;
@@ -149,22 +146,7 @@ impl Maintenance {
             .inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused"))
             .ok()?;
         let excess = sizes.excess(bytes_max, self.local.bytes());
-        let bytes = excess.map_or(0, |excess| excess.bytes);
-        let verdict = self.notice.lock().verdict(bytes, bytes_max, self.clock.monotonic());
-        self.metrics.notice_bytes.set(if verdict == Verdict::Delete { 0 } else { bytes as i64 });
-        let excess = excess?;
-        match verdict {
-            Verdict::Delete => return Some(excess.until_ms),
-            Verdict::Keep { is_new: false } => {}
-            Verdict::Keep { is_new: true } => warn!(
-                limit = self.retention.text(),
-                bytes,
-                from_ms = excess.from_ms,
-                until_ms = excess.until_ms,
-                "data files are much larger than the retention size: the oldest are deleted in a day, unless the size is raised"
-            ),
-        }
-        None
+        self.retention.admit_excess(excess, bytes_max, self.clock.now_ms()).map(|excess| excess.until_ms)
     }
 }
 
@@ -231,17 +213,5 @@ mod tests {
         tasks.shutdown().await;
         assert_eq!(began.elapsed().as_secs(), 0);
         assert!(clock_file.load().is_some(), "the final steps have run");
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_size_that_was_taken_back_gives_a_days_notice_again() {
-        let mut cluster = Cluster::of(1).await;
-        cluster.pass(6 * HOUR_MS).await;
-        for bytes in [Some(1), None, Some(1)] {
-            cluster.first.retention = Retention::of(None, bytes);
-            assert_eq!(cluster.first.expired_by_size_until().await, None, "{bytes:?}");
-            cluster.clocks[0].0.advance(Duration::from_secs(24 * 3600));
-        }
-        assert!(cluster.first.expired_by_size_until().await.is_some());
     }
 }

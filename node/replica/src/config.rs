@@ -34,6 +34,8 @@ pub struct NodeConfig {
     pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,
     pub retention_bytes: Option<u64>,
+    /// How long a change of the retention that deletes data is announced.
+    pub retention_notice: Duration,
     pub seal_interval: Duration,
     pub downsampling: Downsampling,
     pub checkpoint_interval: Duration,

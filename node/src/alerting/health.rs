@@ -140,6 +140,7 @@ impl HealthMonitor {
             alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
         }
         alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
+        alerts.extend(built_in::deletion_announced(node.admin().retention_coordinator.report().change));
         self.raise(alerts, previous);
     }
 

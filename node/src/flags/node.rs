@@ -16,6 +16,7 @@ const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
 const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
 /// The default leaves three minutes for retries and a failover before five minutes of samples are at risk.
 const SHIP_INTERVAL_DEFAULT: Duration = Duration::from_secs(120);
+const RETENTION_NOTICE: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<NodeConfig, FlagError> {
     let texts = read.0;
@@ -33,6 +34,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         },
         retention_time: read.duration_unless_zero(RETENTION_TIME)?,
         retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
+        retention_notice: RETENTION_NOTICE,
         seal_interval: read.duration("storage.seal-interval")?,
         downsampling: Downsampling {
             is_on: read.bool(DOWNSAMPLING),

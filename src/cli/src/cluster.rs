@@ -10,6 +10,7 @@ mod eras;
 mod progress;
 mod recover;
 mod restart;
+mod retention;
 mod safety;
 mod table;
 mod uptake;
@@ -116,6 +117,7 @@ pub(crate) fn command() -> Command {
         .subcommands(eras::commands().map(|command| command.arg(timeout())))
         .subcommand(restart::command().arg(timeout()))
         .subcommand(recover::command())
+        .subcommand(retention::command())
         .subcommand(config::command())
         .after_help(
             "Exit codes: 0 success; 1 rejected, failed, not finished within --timeout, or unhealthy with --check; 2 invalid usage.\n\n\
@@ -142,6 +144,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
             "recover" => recover::run(matches).await,
+            "retention" => retention::run(&client, matches).await,
             "config" => config::run(&client, matches).await,
             _ => rebalance(&client, matches).await,
         }

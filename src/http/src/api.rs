@@ -125,6 +125,8 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/admin/cluster/spread", Operator, post(eras::spread).put(eras::spread))
         .route("/admin/cluster/unspread", Operator, post(eras::unspread).put(eras::unspread))
         .route("/admin/cluster/restart_partitions", Operator, post(restart::partitions).put(restart::partitions))
+        .route("/admin/retention/confirm", Operator, post(retention::confirm).put(retention::confirm))
+        .route("/admin/retention/cancel", Operator, post(retention::cancel).put(retention::cancel))
         .route("/admin/store/check", Operator, get(store::check))
         .route("/admin/store/repair", Operator, post(store::repair).put(store::repair))
         .route("/admin/tsdb/delete_series", Tenant(Admin), post(admin::delete_series).put(admin::delete_series))

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use pharos_cluster::meta::{DocumentError, MetaError, ResolveError};
 use pharos_cluster::proposer::ProposeError;
+use pharos_maintenance::retention::RetentionError;
 use pharos_memory::MemoryError;
 use pharos_model::causes::with_causes;
 use pharos_node::ReplayRefused;
@@ -229,6 +230,19 @@ impl From<DocumentError> for ApiError {
             ),
             DocumentError::Overtaken { .. } => Self::temporary(format!("{error}: read it again")),
             DocumentError::Meta(error) => error.into(),
+        }
+    }
+}
+
+impl From<RetentionError> for ApiError {
+    fn from(error: RetentionError) -> Self {
+        match error {
+            RetentionError::NothingAnnounced | RetentionError::OtherChange => {
+                Self::new(ErrorType::Conflict, error.to_string())
+            }
+            RetentionError::InvalidRecord(reason) => Self::new(ErrorType::Internal, reason),
+            RetentionError::Metadata(error) => error.into(),
+            RetentionError::Measure(error) => error.into(),
         }
     }
 }

@@ -300,11 +300,7 @@ impl Replica {
             clock: node.clock.clone(),
             reads_max: READS_MAX,
         };
-        // A large expiry is announced by the first pass and carried out by the second.
-        let expiry = SeriesExpiry::default();
-        expiry.run(&context, &tenant(), owner(self.term), &cutoff).await?;
-        node.clock.advance(PAUSE);
-        let rewrite = expiry.run(&context, &tenant(), owner(self.term), &cutoff).await?.rewrite;
+        let rewrite = SeriesExpiry::default().run(&context, &tenant(), owner(self.term), &cutoff).await?;
         Ok(LeftOut { cutoff, rewrite })
     }
 

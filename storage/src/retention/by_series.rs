@@ -29,6 +29,11 @@ pub struct SelectorRetention {
     pub keep_ms: Option<i64>,
 }
 
+/// Returns the longer of two retention times, where `None` means forever.
+pub fn longer(one_ms: Option<i64>, other_ms: Option<i64>) -> Option<i64> {
+    Some(one_ms?.max(other_ms?))
+}
+
 impl SeriesRetention {
     /// Returns the retention of a rule. Rules are numbered in selector order, followed by the default.
     pub fn keep_ms(&self, rule: usize) -> Option<i64> {
@@ -47,6 +52,29 @@ impl SeriesRetention {
     pub fn longest_ms(&self) -> Option<i64> {
         let keeps = (0..=self.selectors.len()).map(|rule| self.keep_ms(rule));
         keeps.max_by_key(|keep_ms| keep_ms.unwrap_or(i64::MAX)).flatten()
+    }
+
+    /// Returns the shortest retention of any rule, or `None` if that is forever.
+    pub fn shortest_ms(&self) -> Option<i64> {
+        (0..=self.selectors.len()).filter_map(|rule| self.keep_ms(rule)).min()
+    }
+
+    /// Returns rules that keep each series at least as long as either of the two does. Where different selectors
+    /// overlap, they may keep it longer.
+    #[must_use]
+    pub fn or_longer(&self, other: &Self) -> Self {
+        let lengthened = |selector: &SelectorRetention, by: &Self| {
+            let same = by.selectors.iter().filter(|it| it.matchers == selector.matchers).map(|it| it.keep_ms);
+            let keep_ms = longer(selector.keep_ms, same.reduce(longer).unwrap_or(by.default_ms));
+            SelectorRetention { matchers: selector.matchers.clone(), keep_ms }
+        };
+        let keeps_more = |selector: &&SelectorRetention| {
+            self.selectors.iter().all(|own| own.matchers != selector.matchers)
+                && longer(selector.keep_ms, self.shortest_ms()) != self.shortest_ms()
+        };
+        let own = self.selectors.iter().map(|selector| lengthened(selector, other));
+        let others = other.selectors.iter().filter(keeps_more).map(|selector| lengthened(selector, self));
+        Self { selectors: own.chain(others).collect(), default_ms: longer(self.default_ms, other.default_ms) }
     }
 
     fn is_out(&self, rule: usize, last_ms: TimestampMs, newest_ms: TimestampMs) -> bool {
@@ -136,6 +164,28 @@ mod tests {
         let rules = SeriesRetention { selectors, default_ms: Some(15) };
         let keep = |job| rules.keep_ms(rules.rule_of(&LabelSet::from_pairs([("job", job)])));
         assert_eq!([keep("a"), keep("b"), keep("c"), keep("d")], [Some(10), Some(20), None, Some(15)]);
+    }
+
+    #[test]
+    fn combined_rules_keep_every_series_at_least_as_long_as_each() {
+        let keeps = [Some(1), Some(2), Some(3), None];
+        let mut all = Vec::new();
+        for jobs in [&[][..], &["a|b"], &["b|c"], &["a|b", "b|c"]] {
+            for code in 0..keeps.len().pow(jobs.len() as u32 + 1) {
+                let keep = |at: usize| keeps[code / keeps.len().pow(at as u32) % keeps.len()];
+                let selectors = jobs.iter().enumerate().map(|(at, job)| selector(job, keep(at + 1))).collect();
+                all.push(SeriesRetention { selectors, default_ms: keep(0) });
+            }
+        }
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let both = one.or_longer(other);
+            assert!(one != other || both == *one);
+            for job in ["a", "b", "c", "d"] {
+                let keep =
+                    |rules: &SeriesRetention| rules.keep_ms(rules.rule_of(&LabelSet::from_pairs([("job", job)])));
+                assert_eq!(longer(keep(&both), longer(keep(one), keep(other))), keep(&both), "{job} {one:?} {other:?}");
+            }
+        }
     }
 
     #[test]

@@ -4,17 +4,16 @@
 //! Until then queries still return the expired samples, as they do in Prometheus before a block is deleted. Retention
 //! frees space and does not hide data.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
-use tracing::{info, warn};
+use pharos_model::{Clock, PartitionId, TenantId};
+use tracing::info;
 
 use super::Keep;
 use super::by_series::{SeriesCutoff, SeriesRetention};
-use super::notice::{Notice, Verdict};
 use crate::datafile::{FileCache, FileIdentity};
 use crate::inspect::Usage;
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
@@ -55,7 +54,7 @@ impl RetainedFile {
     }
 }
 
-/// The state of per-series retention: the cached breakdown of each data file, and the delay of large deletions.
+/// The state of per-series retention: the cached breakdown of each data file.
 #[derive(Debug, Default)]
 pub struct SeriesExpiry(Mutex<HashMap<(PartitionId, TenantId), TenantExpiry>>);
 
@@ -63,9 +62,6 @@ pub struct SeriesExpiry(Mutex<HashMap<(PartitionId, TenantId), TenantExpiry>>);
 struct TenantExpiry {
     rules: Arc<SeriesRetention>,
     files: HashMap<String, Arc<[Usage]>>,
-    notice: Notice,
-    /// Number of expired bytes whose deletion is delayed by `notice`.
-    notice_bytes: u64,
 }
 
 /// The dependencies and settings of one retention pass.
@@ -79,41 +75,22 @@ pub struct ExpiryContext {
     pub reads_max: usize,
 }
 
-/// The work that remains after a retention pass.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExpiryPlan {
-    /// Keys of the files to rewrite without their expired series.
-    pub rewrite: Vec<String>,
-    /// Whether deletion is delayed because so much has expired that the rules may be a mistake.
-    pub is_on_notice: bool,
-}
-
 impl SeriesExpiry {
-    /// Deletes the fully expired files, unless a large amount has expired suddenly. Returns the files that are worth
-    /// rewriting.
+    /// Deletes the fully expired files. Returns the keys of the files that are worth rewriting without their expired
+    /// series.
     pub async fn run(
         &self,
         context: &ExpiryContext,
         tenant: &TenantId,
         owner: WriterTerm,
         cutoff: &SeriesCutoff,
-    ) -> Result<ExpiryPlan, CommitError> {
+    ) -> Result<Vec<String>, CommitError> {
         let ExpiryContext { catalog, cache, metrics, clock, .. } = context;
         let manifest = catalog.current(tenant).await?;
         let files = self.find(context, tenant, &manifest, cutoff).await?;
         let is_due = |file: &&RetainedFile| file.may_expire() && (file.is_whole() || file.is_worth_rewriting());
-        let due: Vec<_> = files.iter().filter(is_due).collect();
-        if self.is_on_notice(context, tenant, &manifest, &due) {
-            return Ok(ExpiryPlan { is_on_notice: true, ..ExpiryPlan::default() });
-        }
-        let (whole, part): (Vec<_>, Vec<_>) = due.into_iter().partition(|file| file.is_whole());
-        // Downsampled files have their own retention, but are kept at least as long as the longest rule requires.
-        let keep =
-            Keep { time_ms: cutoff.rules.longest_ms(), downsampled_ms: cutoff.downsampled_ms, ..Keep::default() };
-        let is_old = |copy: &&FileEntry| {
-            keep.time_of(copy).is_some_and(|keep_ms| cutoff.newest_ms.saturating_sub(copy.end_ms) >= keep_ms)
-        };
-        let copies = manifest.downsampled.iter().filter(is_old).map(|copy| copy.key.clone());
+        let (whole, part): (Vec<_>, Vec<_>) = files.iter().filter(is_due).partition(|file| file.is_whole());
+        let copies = expired_copies(&manifest, cutoff).into_iter().map(|copy| copy.key.clone());
         let keys: Vec<String> = whole.iter().map(|out| out.file.key.clone()).chain(copies).collect();
         if !keys.is_empty() {
             cache.evict(&keys);
@@ -131,14 +108,30 @@ impl SeriesExpiry {
             !file.is_imported() && manifest.files.iter().filter(is_like).count() == 1
         };
         let rewrite = part.into_iter().filter(|out| is_alone(&out.file)).map(|out| out.file.key.clone());
-        Ok(ExpiryPlan { rewrite: rewrite.collect(), is_on_notice: false })
+        Ok(rewrite.collect())
     }
 
     /// Drops the state of partitions that this node no longer leads.
-    pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool, metrics: &StorageMetrics) {
-        let mut all = self.0.lock();
-        all.retain(|(partition, _), _| is_leader(*partition));
-        metrics.rules_notice_bytes.set(all.values().map(|known| known.notice_bytes as i64).sum());
+    pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool) {
+        self.0.lock().retain(|(partition, _), _| is_leader(*partition));
+    }
+
+    /// Returns the expired part of each file by its key, whether or not it is worth a rewrite. Downsampled files count
+    /// no samples. Only the indexes of files that some rule expires are read.
+    pub async fn expired(
+        context: &ExpiryContext,
+        tenant: &TenantId,
+        manifest: &Manifest,
+        cutoff: &SeriesCutoff,
+    ) -> Result<BTreeMap<String, Usage>, ReadError> {
+        let mut old = manifest.clone();
+        old.files.retain(|file| (0..=cutoff.rules.selectors.len()).any(|rule| cutoff.is_out(rule, file.end_ms)));
+        let raw = Self::default().find(context, tenant, &old, cutoff).await?;
+        let of_copy = |copy: &FileEntry| {
+            (copy.key.clone(), Usage { series: copy.rows, samples: 0, bytes: copy.bytes + copy.index_bytes })
+        };
+        let copies = expired_copies(manifest, cutoff).into_iter().map(of_copy);
+        Ok(raw.into_iter().map(|it| (it.file.key, it.out)).chain(copies).collect())
     }
 
     /// Returns the breakdown of each file by rule. Omits files whose indexes are left for a later pass.
@@ -186,41 +179,16 @@ impl SeriesExpiry {
         };
         Ok(manifest.files.iter().filter_map(of_file).collect())
     }
+}
 
-    fn is_on_notice(
-        &self,
-        ExpiryContext { catalog, metrics, clock, .. }: &ExpiryContext,
-        tenant: &TenantId,
-        manifest: &Manifest,
-        due: &[&RetainedFile],
-    ) -> bool {
-        let bytes: u64 = due.iter().map(|file| file.out.bytes).sum();
-        let partition = catalog.partition();
-        let verdict = {
-            let mut all = self.0.lock();
-            let known = all.entry((partition, tenant.clone())).or_default();
-            let verdict = known.notice.verdict(bytes, manifest.bytes(), clock.monotonic());
-            let notice_bytes = if verdict == Verdict::Delete { 0 } else { bytes };
-            if std::mem::replace(&mut known.notice_bytes, notice_bytes) != notice_bytes {
-                metrics.rules_notice_bytes.set(all.values().map(|known| known.notice_bytes as i64).sum());
-            }
-            verdict
-        };
-        if verdict == (Verdict::Keep { is_new: true }) {
-            let from_ms: Option<TimestampMs> = due.iter().map(|file| file.file.min_ts).min();
-            let until_ms = due.iter().map(|file| file.file.max_ts).max();
-            warn!(
-                %tenant,
-                %partition,
-                bytes,
-                of_bytes = manifest.bytes(),
-                from_ms,
-                until_ms,
-                "more than half of the data is out of retention and will be deleted in a day unless retention.yml is changed"
-            );
-        }
-        verdict != Verdict::Delete
-    }
+/// Returns the expired downsampled files. They have their own retention, but are kept at least as long as the longest
+/// rule requires.
+fn expired_copies<'a>(manifest: &'a Manifest, cutoff: &SeriesCutoff) -> Vec<&'a FileEntry> {
+    let keep = Keep { time_ms: cutoff.rules.longest_ms(), downsampled_ms: cutoff.downsampled_ms, ..Keep::default() };
+    let is_old = |copy: &&FileEntry| {
+        keep.time_of(copy).is_some_and(|keep_ms| cutoff.newest_ms.saturating_sub(copy.end_ms) >= keep_ms)
+    };
+    manifest.downsampled.iter().filter(is_old).collect()
 }
 
 async fn shares(

@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const WINDOW: Duration = Duration::from_secs(72 * 3600);
 /// The flag allows no less than 15 minutes, which no run lasts.
 const DELETE_DELAY: Duration = Duration::from_secs(8);
+/// Takes the place of the 24 hours for which a deletion is announced.
+pub(crate) const RETENTION_NOTICE: Duration = Duration::from_secs(40);
 
 /// A broken promise, which ends the run.
 pub(crate) type Violation = String;
@@ -167,6 +169,7 @@ impl Cluster {
         let matches = flags::command().try_get_matches_from(line.split(' ')).expect("the flags exist");
         let mut flags = ServerFlags::from_matches(&matches).expect("the flags are valid");
         flags.node.object_delete_delay = DELETE_DELAY;
+        flags.node.retention_notice = RETENTION_NOTICE;
         flags
     }
 }

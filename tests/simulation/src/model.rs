@@ -57,6 +57,15 @@ impl Model {
         }
     }
 
+    pub(crate) fn requires_any(&self) -> bool {
+        self.0.values().any(|expected| expected.is_required)
+    }
+
+    pub(crate) fn newest_required_ms(&self, tenant: usize) -> Option<TimestampMs> {
+        let required = self.0.iter().filter(|(key, expected)| key.sender.tenant == tenant && expected.is_required);
+        required.map(|(key, _)| key.ts).max()
+    }
+
     /// Records that every acknowledged sample is in the object store.
     pub(crate) fn mark_shipped(&mut self) {
         self.0.values_mut().for_each(|expected| expected.is_shipped = expected.is_required);

@@ -56,6 +56,17 @@ pub(crate) struct Crash {
     pub loses_power: bool,
 }
 
+/// How the nodes get another retention.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum RetentionChange {
+    /// All nodes restart with it, one after another.
+    Restarts,
+    /// An empty node with it takes the place of a machine.
+    Join { machine: usize },
+    /// All disks are lost, and the nodes of the restored cluster have it.
+    Restore,
+}
+
 /// Fields named `back` choose an earlier write, and 0 is the latest.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
@@ -104,6 +115,12 @@ pub(crate) enum Step {
         machine: usize,
         settings: Settings,
     },
+    ChangeRetention {
+        hours: u16,
+        by: RetentionChange,
+    },
+    ConfirmRetention,
+    CancelRetention,
     /// A machine loses its disk, and starts again with an empty one.
     Replace {
         machine: usize,
@@ -135,6 +152,7 @@ enum Kind {
     Wait,
     Fault,
     Restart,
+    Retention,
     Replace,
     Restore,
     Recover,
@@ -142,9 +160,9 @@ enum Kind {
     OldDisks,
 }
 
-const OPTIONAL_KINDS: [Kind; 12] = {
+const OPTIONAL_KINDS: [Kind; 13] = {
     use Kind::*;
-    [Late, Delete, Tenants, Eras, Wait, Fault, Restart, Replace, Restore, Recover, Snapshot, OldDisks]
+    [Late, Delete, Tenants, Eras, Wait, Fault, Restart, Retention, Replace, Restore, Recover, Snapshot, OldDisks]
 };
 
 impl Plan {
@@ -210,6 +228,15 @@ impl Planner {
                 vec![pick(random, &[&faults[..], &[Step::Blackout, Step::Heal]].concat())]
             }
             Kind::Restart => vec![Step::Restart { machine, settings: Settings::random(random) }],
+            Kind::Retention => {
+                let ways = [RetentionChange::Restarts, RetentionChange::Join { machine }, RetentionChange::Restore];
+                let change = Step::ChangeRetention { hours: pick(random, &[2, 2, 2, 720]), by: pick(random, &ways) };
+                let then = pick(random, &[Step::ConfirmRetention, Step::CancelRetention, Step::Crash(crash), write]);
+                // Two jumps make the earlier samples older than the short retention.
+                let jump = Step::Write { sender, pace: Pace::Jump, samples: 1 };
+                let wait = |seconds| Step::Wait { seconds };
+                vec![jump, jump, Step::Ship, change, wait(3), then, wait(pick(random, &[5, 5, 50]))]
+            }
             Kind::Replace => vec![write, Step::Replace { machine }],
             Kind::Restore => {
                 let crash_after_ms = (random.u8(..4) == 0).then(|| random.u64(..5_000));

@@ -3,11 +3,13 @@
 mod disasters;
 mod operations;
 mod reads;
+mod retention;
 mod writes;
 
 use std::time::Duration;
 
 use pharos_cluster::determinism::Running;
+use pharos_maintenance::retention::Verdict;
 use pharos_model::{Clock, TenantId};
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::LocalSet;
@@ -15,6 +17,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use self::disasters::{DiskCopies, Snapshot};
+use self::retention::Promise;
 use self::writes::Senders;
 use crate::cluster::{Cluster, Violation};
 use crate::model::Model;
@@ -40,8 +43,7 @@ struct Run {
     model: Model,
     senders: Senders,
     has_window: bool,
-    /// The shortest retention time that any node has had.
-    retention_hours: u16,
+    promise: Promise,
     /// Whether a disk was lost since the operator last saw all partitions replicated.
     lacks_replicas: bool,
     snapshot: Option<Snapshot>,
@@ -73,7 +75,7 @@ impl Run {
             model: Model::default(),
             senders: Senders::default(),
             has_window: plan.has_window,
-            retention_hours: plan.settings.retention_hours,
+            promise: Promise::new(plan.settings.retention_hours),
             lacks_replicas: false,
             snapshot: None,
             disk_copies: None,
@@ -93,6 +95,7 @@ impl Run {
         }
         self.cluster.heal().await?;
         sleep(FINAL_WAIT).await;
+        Box::pin(self.await_expiry()).await?;
         for server in self.cluster.servers()? {
             self.check(&server).await.map_err(|violation| format!("at the end: {violation}"))?;
         }
@@ -129,13 +132,10 @@ impl Run {
                 self.cluster.crash_all(true);
                 self.cluster.heal().await?;
             }
-            Step::Restart { machine, settings } => {
-                self.spare(machine).await?;
-                self.cluster.stop(machine).await?;
-                self.cluster.machines[machine].settings = settings;
-                self.retention_hours = self.retention_hours.min(settings.retention_hours);
-                self.cluster.heal().await?;
-            }
+            Step::Restart { machine, settings } => self.restart(machine, settings).await?,
+            Step::ChangeRetention { hours, by } => Box::pin(self.change_retention(hours, by)).await?,
+            Step::ConfirmRetention => self.resolve_retention(Verdict::Confirm).await?,
+            Step::CancelRetention => self.resolve_retention(Verdict::Cancel).await?,
             Step::Replace { machine } => self.replace(machine).await?,
             Step::Restore { crash_after_ms } => self.restore(crash_after_ms.map(Duration::from_millis)).await?,
             Step::Recover { survivor } => self.recover(survivor).await?,

@@ -81,6 +81,7 @@ export interface Cluster {
   eras?: Era[];
   next_era?: { era: Era } | null;
   recommended_partitions?: number | null;
+  retention_problems?: string[];
   config_differences?: (Config & { nodes: string[] })[];
 }
 

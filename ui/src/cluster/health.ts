@@ -7,8 +7,8 @@ import type { Problem } from "./problems";
 /** A full disk also delays writes, but it is reported as full. */
 export const hasSlowDisk = (node: Node) => Boolean(node.disk_slow) && !node.disk_error;
 
-/** Returns one sentence per condition that affects availability, most severe first. The list is empty if the cluster is healthy. */
-export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster): Problem[] {
+/** Returns one sentence per condition that affects availability or stored data, most severe first. The list is empty if the cluster is healthy. */
+export function healthProblems({ cluster, metadata, nodes, partitions, retention_problems = [] }: Cluster): Problem[] {
   if (!cluster) return [{ kind: "warning", text: "The cluster has not been bootstrapped yet." }];
   const inState = (state: PartitionState) => partitions.filter((partition) => partition.state === state).length;
   const nodesWhere = (test: (node: Node) => unknown) => nodes.filter(test).length;
@@ -20,6 +20,7 @@ export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster
     ...sentence("error", inState("no_leader"), "partition", "has no quorum and cannot accept writes", "have no quorum and cannot accept writes"),
     ...(metadata.leader ? [] : [{ kind: "error", text: "The metadata group has no quorum." } as const]),
     ...sentence("error", nodesWhere((node) => node.disk_error), "node", "has a full or unwritable disk", "have a full or unwritable disk"),
+    ...retention_problems.map((text): Problem => ({ kind: "warning", text })),
     ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down"),
     ...sentence("warning", liveNodesWhere((node) => node.unresponsive), "node", "does not report its status", "do not report their status"),
     ...sentence("warning", nodesWhere(hasSlowDisk), "node", "has a slow disk", "have a slow disk"),

@@ -34,11 +34,5 @@ export function readingFields(samples: Sample[]): Record<string, string> {
 
 export function warnings(samples: Sample[]): string[] {
   const retries = sumOf(samples, "pharos_object_store_pending_retries");
-  const bySize = sumOf(samples, "pharos_storage_retention_notice_bytes");
-  const byRules = sumOf(samples, "pharos_storage_retention_rules_notice_bytes");
-  return [
-    retries > 0 && `${many(retries, "object")} could not be deleted, listed or copied. The node keeps retrying. See the process log for the reason.`,
-    bySize > 0 && `${bytes(bySize)} of data is far over --storage.tsdb.retention.size and will be deleted within a day unless you raise the limit.`,
-    byRules > 0 && `${bytes(byRules)} of data has expired under retention.yml and will be deleted within a day unless you change the rules.`,
-  ].filter((text) => text !== false);
+  return retries > 0 ? [`${many(retries, "object")} could not be deleted, listed or copied. The node keeps retrying. See the process log for the reason.`] : [];
 }

@@ -60,6 +60,12 @@ struct Rule {
     keep_ms: Option<i64>,
 }
 
+impl Rule {
+    fn applies_to(&self, tenant: &TenantId) -> bool {
+        self.tenant.as_ref().is_none_or(|of| of == tenant)
+    }
+}
+
 impl RetentionRules {
     /// Parses the document. An empty text has no rules.
     pub fn read(text: &str, options: &ParserOptions) -> Result<Self, String> {
@@ -97,6 +103,15 @@ impl RetentionRules {
         Ok(rules)
     }
 
+    /// Returns the rules that stand in for unknown ones.
+    pub(super) fn keeping_everything() -> Self {
+        Self(vec![Rule { tenant: None, matchers: None, keep_ms: None }])
+    }
+
+    pub(super) fn apply_to(&self, tenant: &TenantId) -> bool {
+        self.0.iter().any(|rule| rule.applies_to(tenant))
+    }
+
     /// Returns the tenants that the rules name.
     pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
         self.0.iter().filter_map(|rule| rule.tenant.as_ref())
@@ -109,8 +124,7 @@ impl RetentionRules {
     /// Returns the retention for a tenant, or `None` if no rule applies to it. Series that no rule covers get
     /// `otherwise_ms`.
     pub fn of(&self, tenant: &TenantId, otherwise_ms: Option<i64>) -> Option<Arc<SeriesRetention>> {
-        let concerns = |rule: &&Rule| rule.tenant.as_ref().is_none_or(|of| of == tenant);
-        let rules: Vec<&Rule> = self.0.iter().filter(concerns).collect();
+        let rules: Vec<&Rule> = self.0.iter().filter(|rule| rule.applies_to(tenant)).collect();
         if rules.is_empty() {
             return None;
         }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use pharos_auth::AUTH_DOCUMENT;
 use pharos_cluster::meta::{
-    Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, NextEra, SILENCE_WRITES_MAX, SilenceWrite, Silences,
-    TenantConfigs, TenantLayouts,
+    Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, NextEra, RETENTION_RECORD_DOCUMENT,
+    SILENCE_WRITES_MAX, SilenceWrite, Silences, TenantConfigs, TenantLayouts,
 };
 use pharos_model::{Era, TimestampMs};
 use pharos_storage::object::Bucket;
@@ -19,10 +19,12 @@ use super::content::Content;
 use super::keys::StateKeys;
 use super::saved_tenants::SavedTenants;
 use crate::restore_error::RestoreError;
+use crate::retention::unknown_record;
 use crate::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
 
 /// The documents whose syntax has no place for a secret. Any other document may hold one.
-const WITHOUT_SECRETS: [&str; 4] = [RETENTION_DOCUMENT, "limits.yml", AUTH_DOCUMENT, AWAITED_DOCUMENT];
+const WITHOUT_SECRETS: [&str; 5] =
+    [RETENTION_DOCUMENT, RETENTION_RECORD_DOCUMENT, "limits.yml", AUTH_DOCUMENT, AWAITED_DOCUMENT];
 /// The documents that can lengthen the retention.
 const WITH_RETENTION: [&str; 2] = [RETENTION_DOCUMENT, "prometheus.yml"];
 
@@ -91,7 +93,7 @@ impl SavedState {
 
     /// Returns the state to restore if the store has no backup. The old cluster may have had retention rules.
     pub(crate) fn unknown() -> Self {
-        Self::default().awaiting([RETENTION_DOCUMENT.to_owned()].into())
+        Self::default().with_retention_record(&StateKeys::default()).awaiting([RETENTION_DOCUMENT.to_owned()].into())
     }
 
     pub(crate) async fn newest(objects: &StateObjects<'_>) -> Result<Option<Self>, RestoreError> {
@@ -142,7 +144,8 @@ impl SavedState {
     }
 
     /// Suspends the retention of the restored cluster until the documents that may set it have been pushed again.
-    pub(crate) fn awaiting_missing_documents(self, keys: &StateKeys) -> Self {
+    pub(crate) fn awaiting_missing_documents(mut self, keys: &StateKeys) -> Self {
+        self = self.with_retention_record(keys);
         let is_missing = |name: &&str| self.documents.contains_key(*name) && self.text(name, keys).is_none();
         let mut awaited: BTreeSet<String> = WITH_RETENTION.into_iter().filter(is_missing).map(str::to_owned).collect();
         if awaited.is_empty() {
@@ -150,6 +153,15 @@ impl SavedState {
         }
         awaited.extend(self.text(AWAITED_DOCUMENT, keys).unwrap_or_default().lines().map(str::to_owned));
         self.awaiting(awaited)
+    }
+
+    /// Adds the record that an older release has not backed up. Without one, a restored cluster would pass for a new one.
+    fn with_retention_record(mut self, keys: &StateKeys) -> Self {
+        if self.text(RETENTION_RECORD_DOCUMENT, keys).is_none() {
+            let record = SavedDocument { version: 1, at_ms: 0, content: Content::Plain(unknown_record()) };
+            self.documents.insert(RETENTION_RECORD_DOCUMENT.to_owned(), record);
+        }
+        self
     }
 
     fn awaiting(mut self, names: BTreeSet<String>) -> Self {

@@ -8,13 +8,12 @@ use pharos_model::{Feature, TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::{CommitError, WriterTerm};
-use pharos_storage::retention::{
-    ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, SeriesRetention, newest_ms,
-};
+use pharos_storage::retention::{ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, newest_ms};
 use pharos_storage::select::PartitionReader;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
+use crate::retention::ResolvedPolicy;
 
 /// A data file is deleted as a whole, so it may cover at most this fraction of the retention. Prometheus has the same
 /// rule for its blocks.
@@ -85,7 +84,7 @@ impl Maintenance {
     /// Compacts until no work is left, round-robin over all partitions and tenants. It sleeps for as long as it works,
     /// because the backlog may span years of data.
     pub(super) async fn compact(&self) {
-        self.expiry.retain(|partition| self.local.owner(partition).is_some(), &self.metrics);
+        self.expiry.retain(|partition| self.local.owner(partition).is_some());
         while self.local.cluster.supports(Feature::Compaction) {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
@@ -98,7 +97,7 @@ impl Maintenance {
     /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
     async fn compact_in_turn(&self) -> usize {
         let (mut large, mut small) = (Vec::new(), Vec::new());
-        let (retention, available_bytes) = (self.retention.rule(), self.retention.available_bytes());
+        let (retention, available_bytes) = (self.retention.wanted().rule(), self.retention.available_bytes());
         for (reader, _) in self.local.led_partitions() {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
             let versions = reader.catalog().versions().await.unwrap_or_default();
@@ -108,8 +107,8 @@ impl Maintenance {
             for (tenant, version) in versions {
                 tokio::task::coop::consume_budget().await;
                 let Ok(manifest) = reader.catalog().listed(&tenant, version).await else { continue };
-                // Retention by series is always evaluated, because it times the notice before a large deletion.
-                if self.retention.of_series(&tenant).is_some()
+                // Retention by series is always evaluated, because the manifest does not show what has expired.
+                if self.retention.enforced().of_series(&tenant).is_some()
                     || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
                 {
                     let is_small = manifest
@@ -135,16 +134,15 @@ impl Maintenance {
         let Candidate { reader, tenant, shares } = &candidate;
         // Check leadership again, because the previous merge may have outlasted it.
         let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
-        let (left_out, default_ms) = match self.retention.of_series(tenant) {
-            None => (None, self.retention.rule().time_ms),
-            Some(rules) => {
-                let default_ms = rules.default_ms;
-                let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
-                let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
-                (self.expire_series(reader, tenant, rules, owner, newest_sample_ms).await, default_ms)
-            }
-        };
-        let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
+        let (enforced, mut left_out) = (self.retention.enforced(), None);
+        if enforced.of_series(tenant).is_some() {
+            let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
+            let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
+            left_out = self.expire_series(reader, tenant, &enforced, owner, newest_sample_ms).await;
+        }
+        // Files are sized for the shortest retention that may come, because a merge cannot be undone.
+        let wanted = self.retention.wanted();
+        let retention = RetentionRule { time_ms: wanted.of_tenant(tenant).default_ms, ..wanted.rule() };
         let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
         compactor.retention = left_out;
         // A failure has already been logged and is retried later.
@@ -160,7 +158,8 @@ impl Maintenance {
     ) -> Compactor {
         let block_ms = self.seal_interval.as_millis() as i64;
         let available_bytes = available_bytes.map(|bytes| bytes / self.merges_at_once as u64);
-        let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some());
+        let makes_copies =
+            self.downsampling.makes_copies(retention.bytes.is_some()) || self.retention.expected().needs_downsampling();
         Compactor {
             catalog: reader.catalog().clone(),
             cache: self.local.cache.clone(),
@@ -181,11 +180,11 @@ impl Maintenance {
         &self,
         reader: &PartitionReader,
         tenant: &TenantId,
-        rules: Arc<SeriesRetention>,
+        policy: &ResolvedPolicy,
         owner: WriterTerm,
         newest_sample_ms: Option<TimestampMs>,
     ) -> Option<LeftOut> {
-        let catalog = reader.catalog();
+        let (catalog, rules) = (reader.catalog(), policy.of_tenant(tenant));
         let context = ExpiryContext {
             catalog: catalog.clone(),
             cache: self.local.cache.clone(),
@@ -197,11 +196,11 @@ impl Maintenance {
             Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
         let expired = async {
             let newest_ms = newest_ms(&*catalog.current(tenant).await?, newest);
-            let cutoff = SeriesCutoff { rules, newest_ms, downsampled_ms: self.downsampling.keep_ms };
+            let cutoff = SeriesCutoff { rules, newest_ms, downsampled_ms: policy.downsampled_ms() };
             Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
         };
         match expired.await {
-            Ok((plan, cutoff)) => (!plan.is_on_notice).then_some(LeftOut { cutoff, rewrite: plan.rewrite }),
+            Ok((rewrite, cutoff)) => Some(LeftOut { cutoff, rewrite }),
             Err(error) => {
                 let (error, partition) = (&error as &dyn std::error::Error, catalog.partition());
                 warn!(error, %tenant, %partition, "cannot delete expired data, retrying");

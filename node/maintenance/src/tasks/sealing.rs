@@ -184,7 +184,7 @@ impl PartitionPass<'_> {
     }
 
     fn sealer(&self, tenant: &TenantId, extent: Option<HeadExtent>) -> Sealer {
-        let Maintenance { local, metrics, router, clock, retention, downsampling, idle, damage, .. } = self.maintenance;
+        let Maintenance { local, metrics, router, clock, retention, idle, damage, .. } = self.maintenance;
         let (block_ms, partition) =
             (self.maintenance.seal_interval.as_millis() as i64, self.reader.catalog().partition());
         let (head, now) = ((partition, tenant.clone()), clock.monotonic());
@@ -198,6 +198,7 @@ impl PartitionPass<'_> {
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();
         // Retention by series is enforced together with compaction, not here.
+        let retention = retention.enforced();
         let time_ms = retention.rule().time_ms.filter(|_| retention.of_series(tenant).is_none());
         Sealer {
             partition: self.reader.partition().clone(),
@@ -209,7 +210,7 @@ impl PartitionPass<'_> {
             retention: Keep {
                 time_ms,
                 after_ms: self.after_ms,
-                downsampled_ms: downsampling.keep_ms,
+                downsampled_ms: retention.downsampled_ms(),
                 tenant_newest_ms: None,
             },
             damage: damage.verdict(&head, now),

@@ -130,7 +130,6 @@ impl Cluster {
             peers: None,
             merges_at_once: 1,
             idle: Mutex::default(),
-            notice: Mutex::default(),
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
             clock_file: ClockFile::new(Arc::new(Disk), dir.path(), clocks[0].1.clone()),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_cluster::majority::is_majority;
 use pharos_cluster::meta::{NodeSpec, Topology};
+use pharos_maintenance::retention::AnnouncedChange;
 use pharos_model::{LabelSet, NodeId};
 use pharos_write::guard::Offender;
 
@@ -58,6 +59,12 @@ pub(super) fn memory_short<'a>(causes: impl Iterator<Item = &'a Offender>) -> Bu
         (labels, format!("New series are refused. The likely cause is the {cause} of tenant {}.", cause.tenant))
     };
     causes.map(alert).collect()
+}
+
+/// Returns an alert unless the change was cancelled. It names no node, so all nodes raise the same alert.
+pub(super) fn deletion_announced(change: Option<AnnouncedChange>) -> BuiltInAlerts {
+    let labels = || LabelSet::from_pairs([("alertname", "PharosRetentionWillDeleteData"), ("severity", "critical")]);
+    change.into_iter().filter(|change| !change.is_cancelled).map(|change| (labels(), change.summary)).collect()
 }
 
 fn labels(name: &str, node: &NodeSpec) -> LabelSet {

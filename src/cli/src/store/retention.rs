@@ -30,7 +30,7 @@ pub(crate) fn command() -> Command {
             Arg::new("file")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("A retention.yml with rules to preview. Default: the rules in effect."),
+                .help("A retention.yml with rules to preview. Default: the cluster's current document."),
         )
         .arg(
             Arg::new("dry-run")

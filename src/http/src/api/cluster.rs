@@ -24,6 +24,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>) -> Response {
     let (status, configs) = tokio::join!(app.node.cluster_status(), app.config_reports());
     let mut response = with_configs(&status, &configs);
     response["node"] = json!(NodeName::from(app.node.id()));
+    response["retention"] = json!(app.node.admin().retention_coordinator.report());
     success(&response)
 }
 

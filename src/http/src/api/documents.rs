@@ -44,7 +44,7 @@ impl From<&DocumentVersion> for VersionInfo {
 pub(crate) async fn list(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     let documents = app.node.meta().read_documents().await?;
     let all: Vec<Value> = documents
-        .iter()
+        .listed()
         .map(|(name, document)| {
             let versions: Vec<VersionInfo> = document.versions().map(VersionInfo::from).collect();
             json!({"name": name, "version": document.current().version, "versions": versions})
@@ -151,7 +151,7 @@ fn with_name(name: &str, version: &DocumentVersion, content: Option<&str>) -> Va
 
 fn document<'a>(documents: &'a Documents, name: &str) -> Result<&'a Document, ApiError> {
     documents.get(name).ok_or_else(|| {
-        let names: Vec<&str> = documents.iter().map(|(name, _)| name).collect();
+        let names: Vec<&str> = documents.listed().map(|(name, _)| name).collect();
         let others = if names.is_empty() {
             "no documents exist".to_owned()
         } else {

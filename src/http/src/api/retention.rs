@@ -1,10 +1,11 @@
-//! `status/retention`: reports the retention rules and the data that they would delete now.
+//! `status/retention`: reports the retention rules and the data that they would delete now. `admin/retention/*`
+//! confirms or cancels an announced change.
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use pharos_maintenance::retention::RetentionRules;
+use pharos_maintenance::retention::{RetentionRules, Verdict};
 use pharos_node::App;
 use serde_json::json;
 
@@ -25,4 +26,25 @@ pub(crate) async fn preview(State(app): State<Arc<App>>, params: Params) -> Resu
     })
     .await?;
     Ok(success(&json!({"rules": app.node.admin().retention_preview(rules.as_ref()).await?})))
+}
+
+pub(crate) async fn confirm(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    resolve(&app, Verdict::Confirm, &params).await
+}
+
+pub(crate) async fn cancel(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    resolve(&app, Verdict::Cancel, &params).await
+}
+
+/// The optional `id` parameter names the change that the operator has seen.
+async fn resolve(app: &App, verdict: Verdict, params: &Params) -> Result<Response, ApiError> {
+    allowed(app)?;
+    let id = params
+        .get("id")
+        .map(str::parse::<i64>)
+        .transpose()
+        .map_err(|error| ApiError::invalid_parameter("id", error))?;
+    let coordinator = &app.node.admin().retention_coordinator;
+    Box::pin(coordinator.resolve(verdict, id)).await?;
+    Ok(success(&coordinator.report()))
 }

@@ -1,6 +1,4 @@
-use std::time::Duration;
-
-use pharos_model::{LabelSet, Matcher, TimeRange};
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::*;
 use crate::compact::{Compactor, LeftOut};
@@ -9,8 +7,6 @@ use crate::downsample::RESOLUTIONS_MS;
 use crate::read::{Aggregate, Downsampling, SampleColumns, SelectRequest};
 use crate::retention::SelectorRetention;
 use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, request, tenant};
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
 
 fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name), ("job", "a")])
@@ -38,36 +34,37 @@ fn cutoff(default_ms: Option<i64>) -> SeriesCutoff {
     SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS, downsampled_ms: Default::default() }
 }
 
-async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> ExpiryPlan {
-    let context = ExpiryContext {
+fn context(node: &TestNode) -> ExpiryContext {
+    ExpiryContext {
         catalog: node.catalog.clone(),
         cache: node.cache.clone(),
         metrics: node.metrics.clone(),
         clock: node.clock.clone(),
         reads_max: READS_MAX,
-    };
-    expiry.run(&context, &tenant(), owner(1), cutoff).await.unwrap()
+    }
+}
+
+async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> Vec<String> {
+    expiry.run(&context(node), &tenant(), owner(1), cutoff).await.unwrap()
 }
 
 #[tokio::test]
 async fn files_are_rewritten_without_expired_series() {
     let (node, mut expected) = filled().await;
     let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(None));
-    let plan = look(&node, &expiry, &cutoff).await;
-    assert_eq!((plan.rewrite.len(), plan.is_on_notice), (3, false));
+    let rewrite = look(&node, &expiry, &cutoff).await;
+    assert_eq!(rewrite.len(), 3);
     assert_eq!(node.dump().await, expected, "until then it is read");
 
-    let compactor = Compactor {
-        retention: Some(LeftOut { cutoff: cutoff.clone(), rewrite: plan.rewrite.clone() }),
-        ..node.compactor()
-    };
-    for _ in &plan.rewrite {
+    let compactor =
+        Compactor { retention: Some(LeftOut { cutoff: cutoff.clone(), rewrite: rewrite.clone() }), ..node.compactor() };
+    for _ in &rewrite {
         assert!(compactor.run(&tenant(), owner(1), TimestampMs::MIN).await.unwrap().is_some());
     }
     assert!(compactor.run(&tenant(), owner(1), TimestampMs::MIN).await.unwrap().is_none());
     expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * BLOCK_MS);
     assert_eq!(node.dump().await, expected);
-    assert_eq!(look(&node, &expiry, &cutoff).await, ExpiryPlan::default());
+    assert_eq!(look(&node, &expiry, &cutoff).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -83,19 +80,13 @@ async fn merged_files_omit_expired_samples() {
 }
 
 #[tokio::test]
-async fn more_than_half_goes_after_a_days_notice() {
+async fn what_is_reported_as_expired_is_deleted_or_rewritten() {
     let (node, _) = filled().await;
-    let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(Some(2 * BLOCK_MS)));
-    for _ in 0..2 {
-        assert!(look(&node, &expiry, &cutoff).await.is_on_notice);
-        assert!(node.metrics.rules_notice_bytes.get() > 0);
-        assert_eq!(node.manifest().await.files.len(), 3);
-    }
-    node.clock.advance(DAY);
-    let plan = look(&node, &expiry, &cutoff).await;
-    assert_eq!((plan.rewrite.len(), plan.is_on_notice), (1, false), "of the newest only `debug` is out");
+    let (cutoff, manifest) = (cutoff(Some(2 * BLOCK_MS)), node.manifest().await);
+    let expired = SeriesExpiry::expired(&context(&node), &tenant(), &manifest, &cutoff).await.unwrap();
+    assert_eq!(Vec::from_iter(manifest.files.iter().map(|file| expired[&file.key].series)), [3, 3, 1]);
+    assert_eq!(look(&node, &SeriesExpiry::default(), &cutoff).await, [manifest.files[2].key.clone()]);
     assert_eq!(node.manifest().await.files.len(), 1);
-    assert_eq!(node.metrics.rules_notice_bytes.get(), 0);
 }
 
 /// The retention of hourly data in the tests below.
@@ -119,12 +110,9 @@ fn with_hourly(bills_ms: Option<i64>, age_ms: i64) -> SeriesCutoff {
     SeriesCutoff { rules, newest_ms: 3 * BLOCK_MS + age_ms, downsampled_ms: [None, Some(HOURLY_MS)] }
 }
 
-/// Applies retention as a node does, waiting out any notice, and then runs all compactions.
+/// Applies retention as a node does, and then runs all compactions.
 async fn maintain(node: &TestNode, cutoff: SeriesCutoff, closed_until_ms: TimestampMs) {
-    let expiry = SeriesExpiry::default();
-    look(node, &expiry, &cutoff).await;
-    node.clock.advance(DAY);
-    let rewrite = look(node, &expiry, &cutoff).await.rewrite;
+    let rewrite = look(node, &SeriesExpiry::default(), &cutoff).await;
     let compactor = Compactor { retention: Some(LeftOut { cutoff, rewrite }), ..node.compactor() };
     while compactor.run(&tenant(), owner(1), closed_until_ms).await.unwrap().is_some() {}
 }
@@ -148,7 +136,7 @@ async fn hourly_count(node: &TestNode, name: &str) -> i64 {
 async fn a_rule_for_one_series_leaves_the_downsampled_data_of_others_for_its_whole_retention() {
     let node = downsampled().await;
     let cutoff = with_hourly(None, HOURLY_MS - 1);
-    assert_eq!(look(&node, &SeriesExpiry::default(), &cutoff).await, ExpiryPlan::default());
+    assert_eq!(look(&node, &SeriesExpiry::default(), &cutoff).await, [""; 0]);
     maintain(&node, cutoff, TimestampMs::MIN).await;
     assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
 

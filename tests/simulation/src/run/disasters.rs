@@ -65,6 +65,7 @@ impl Run {
         (0..machines).filter(|machine| *machine != survivor).for_each(|machine| self.cluster.lose_disk(machine));
         self.cluster.crash(Crash { machine: survivor, loses_power: false });
         (self.lacks_replicas, self.disk_copies) = (true, None);
+        self.restart_notice();
 
         let host = SimHost::new(&self.cluster.world, &self.cluster.machines[survivor].disk);
         let recovering =
@@ -119,6 +120,7 @@ impl Run {
     /// Starts all nodes with the ID of the store's owner in `--object-store.restore-from`.
     async fn take_over_store(&mut self, crash_after: Option<Duration>) -> Result<(), Violation> {
         self.model.allow_loss_of_unshipped();
+        self.restart_notice();
         self.cluster.set_store_down(false);
         let metrics = ObjectMetrics::register(&Registry::new()).expect("the registry is new");
         let claim = Bucket::new(self.cluster.world.stores.objects(STORE_URL), "", metrics).read_claim().await;

@@ -19,8 +19,6 @@ impl Run {
 
     /// A query may fail while the store is down, and for a while after any other fault. It may never be wrong.
     pub(super) async fn check(&mut self, server: &Server) -> Result<(), Violation> {
-        let expired_until_ms = self.senders.newest_ms() - i64::from(self.retention_hours) * 3_600_000;
-        self.model.allow_loss(|key| key.ts < expired_until_ms);
         for tenant in 0..TENANTS.len() {
             let found = if self.cluster.is_store_down() {
                 let Ok(found) = within("a query", self.query(server, tenant)).await? else { continue };
@@ -28,6 +26,7 @@ impl Run {
             } else {
                 retry("a query", async || self.query(server, tenant).await).await?
             };
+            self.allow_expiry(server);
             self.verified_samples += self.model.compare(tenant, &found)?;
         }
         Ok(())

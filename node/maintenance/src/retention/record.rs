@@ -1,0 +1,226 @@
+//! The cluster's record of its retention, and the decisions that change it. No clock, no IO. Layout:
+//! `docs/format/retention.md`.
+//!
+//! Invariant: the policy in force keeps whatever any member asks for. It is narrowed only by a change that deletes
+//! nothing, by an announcement that has ended, or on a standalone node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pharos_cluster::meta::{Documents, RETENTION_RECORD_DOCUMENT};
+use pharos_model::{NodeId, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+use super::impact::{Horizon, Impact, Question};
+use super::policy::{Limits, Policy, RulesDigest};
+
+const FORMAT: u32 = 1;
+/// After an announcement has ended, leaders may delete a large excess over the retention size for this long.
+const APPROVAL_MS: i64 = 3_600_000;
+/// The impact of an announced change is measured again after this time.
+const IMPACT_AGE_MS_MAX: i64 = 3_600_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    format: u32,
+    /// The id of the cluster that wrote the record. Any other cluster has got it through a restore or a recovery.
+    pub cluster: String,
+    pub nodes: BTreeMap<NodeId, Declaration>,
+    /// `None` until the first decision. Nothing is deleted until then.
+    pub in_force: Option<Policy>,
+    /// Set from a restore until the next decision. Nothing is deleted meanwhile.
+    pub is_restored: bool,
+    pub announced: Option<Announcement>,
+    pub approved_until_ms: TimestampMs,
+}
+
+/// What a member asks for. It counts until the member is removed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Declaration {
+    pub limits: Limits,
+    /// The files that the node does not delete yet, because they exceed the retention size by far.
+    pub held_back: Option<Impact>,
+}
+
+/// A change that waits for the end of its notice.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Announcement {
+    pub policy: Policy,
+    /// The start of the notice, which also identifies the announcement.
+    pub since_ms: TimestampMs,
+    pub is_cancelled: bool,
+    impact: Impact,
+    measured_ms: TimestampMs,
+}
+
+/// What the decisions depend on, besides the record.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    pub members: BTreeSet<NodeId>,
+    /// The current version of `retention.yml`.
+    pub rules: RulesDigest,
+    pub is_standalone: bool,
+    /// Whether all members run a release that declares its settings.
+    pub do_all_declare: bool,
+    /// Whether documents that may set the retention are missing since a restore.
+    pub is_suspended: bool,
+    pub now_ms: TimestampMs,
+    /// The time that ends a notice, because it does not follow a clock jump.
+    pub settled_ms: TimestampMs,
+    pub notice_ms: i64,
+}
+
+impl Record {
+    pub(super) fn new(cluster: &str) -> Self {
+        Self { format: FORMAT, cluster: cluster.to_owned(), ..Self::default() }
+    }
+
+    /// Returns the record in the documents, or a new one for `cluster`.
+    pub(super) fn read(documents: &Documents, cluster: &str) -> Result<Self, String> {
+        let Some(document) = documents.get(RETENTION_RECORD_DOCUMENT) else { return Ok(Self::new(cluster)) };
+        let mut record = Self::decode(&document.current().content)?;
+        if record.cluster != cluster {
+            cluster.clone_into(&mut record.cluster);
+            record.nodes.clear();
+            record.mark_restored();
+        }
+        Ok(record)
+    }
+
+    fn decode(text: &str) -> Result<Self, String> {
+        match serde_json::from_str::<Self>(text) {
+            Ok(record) if record.format == FORMAT => Ok(record),
+            Ok(record) => {
+                Err(format!("the document {RETENTION_RECORD_DOCUMENT} has the unknown format {}", record.format))
+            }
+            Err(error) => Err(format!("the document {RETENTION_RECORD_DOCUMENT} is invalid: {error}")),
+        }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        serde_json::to_string(self).expect("the record is plain data")
+    }
+
+    /// Ends a notice that was running, because nobody may have seen it.
+    pub(super) fn mark_restored(&mut self) {
+        (self.is_restored, self.approved_until_ms) = (true, 0);
+        self.announced.take_if(|announced| !announced.is_cancelled);
+    }
+
+    /// Records what a node asks for. Whatever keeps more takes effect at once.
+    pub(super) fn declare(&mut self, node: NodeId, declaration: Declaration) {
+        if let Some(in_force) = &mut self.in_force {
+            in_force.limits = in_force.limits.or_longer(declaration.limits);
+        }
+        self.nodes.insert(node, declaration);
+    }
+
+    /// Returns the policy that the members and `retention.yml` ask for, or `None` if no member has declared one.
+    pub(super) fn wanted(&self, rules: &RulesDigest) -> Option<Policy> {
+        let limits = self.nodes.values().map(|node| node.limits).reduce(Limits::or_longer)?;
+        Some(Policy { limits, rules: [rules.clone()].into() })
+    }
+
+    /// Takes the decisions that need no data. Returns what must be measured for [`Self::decide`], if anything.
+    pub(super) fn reconcile(&mut self, facts: &Facts) -> Option<Question> {
+        self.nodes.retain(|node, _| facts.members.contains(node));
+        let wanted = self.wanted(&facts.rules)?;
+        if facts.is_suspended {
+            self.mark_restored();
+            return None;
+        }
+        if self.acts_as_prometheus(facts) && self.in_force.as_ref().is_none_or(|it| it.limits != wanted.limits) {
+            let rules = self.in_force.take().map_or_else(|| [RulesDigest::of("")].into(), |old| old.rules);
+            (self.in_force, self.approved_until_ms) = (Some(Policy { limits: wanted.limits, rules }), 0);
+        }
+        if let Some(in_force) = &mut self.in_force {
+            in_force.widen(&wanted);
+        }
+        if self.in_force.as_ref() == Some(&wanted) && !self.is_restored && self.held_back(facts.now_ms).is_none() {
+            self.announced = None;
+            return None;
+        }
+        self.announced.take_if(|announced| announced.policy != wanted);
+        match &self.announced {
+            Some(announced) if self.is_due(announced, facts) => {
+                self.confirm(facts.now_ms);
+                None
+            }
+            Some(announced) if facts.now_ms < announced.measured_ms + IMPACT_AGE_MS_MAX => None,
+            // A member that has just started may ask for more.
+            _ if facts.do_all_declare && self.undeclared(&facts.members).next().is_some() => None,
+            _ => Some(self.question(wanted, facts)),
+        }
+    }
+
+    /// Applies or announces the change that `question` was about.
+    pub(super) fn decide(&mut self, question: Question, impact: Impact, facts: &Facts) {
+        // A restore with other limits is probably an accident, even if no sample is old enough yet.
+        let is_suspect =
+            self.is_restored && self.in_force.as_ref().is_some_and(|it| it.limits != question.wanted.limits);
+        let deletes = if self.acts_as_prometheus(facts) { impact.is_large } else { !impact.is_empty() };
+        let (policy, now_ms) = (question.wanted, facts.now_ms);
+        if let Some(announced) = &mut self.announced {
+            (announced.impact, announced.measured_ms) = (impact, now_ms);
+        } else if deletes || is_suspect || self.held_back(now_ms).is_some() {
+            self.announced =
+                Some(Announcement { policy, since_ms: now_ms, is_cancelled: false, impact, measured_ms: now_ms });
+        } else {
+            (self.in_force, self.is_restored, self.approved_until_ms) = (Some(policy), false, 0);
+        }
+    }
+
+    /// Puts the announced change into force.
+    pub(super) fn confirm(&mut self, now_ms: TimestampMs) {
+        let Some(Announcement { mut policy, .. }) = self.announced.take() else { return };
+        for node in self.nodes.values_mut() {
+            // A node may have asked for more since the announcement.
+            policy.limits = policy.limits.or_longer(node.limits);
+            node.held_back = None;
+        }
+        (self.in_force, self.is_restored, self.approved_until_ms) = (Some(policy), false, now_ms + APPROVAL_MS);
+    }
+
+    /// Returns what the announced change will delete.
+    pub(super) fn impact(&self, now_ms: TimestampMs) -> Option<Impact> {
+        let mut impact = self.announced.as_ref()?.impact.clone();
+        if let Some(held_back) = self.held_back(now_ms) {
+            impact.add_excess(held_back);
+        }
+        Some(impact)
+    }
+
+    /// Returns the members that have never declared their settings, because they are new or run an older release.
+    pub(super) fn undeclared<'a>(&'a self, members: &'a BTreeSet<NodeId>) -> impl Iterator<Item = NodeId> + 'a {
+        members.iter().copied().filter(|node| !self.nodes.contains_key(node))
+    }
+
+    fn is_due(&self, announced: &Announcement, facts: &Facts) -> bool {
+        !announced.is_cancelled
+            && facts.settled_ms >= announced.since_ms + facts.notice_ms
+            && self.undeclared(&facts.members).next().is_none()
+    }
+
+    fn acts_as_prometheus(&self, facts: &Facts) -> bool {
+        facts.is_standalone && !self.is_restored
+    }
+
+    fn held_back(&self, now_ms: TimestampMs) -> Option<&Impact> {
+        let all = self.nodes.values().filter_map(|node| node.held_back.as_ref());
+        all.max_by_key(|impact| impact.size_bytes).filter(|_| now_ms >= self.approved_until_ms)
+    }
+
+    fn question(&self, wanted: Policy, facts: &Facts) -> Question {
+        let horizon = if self.is_restored && self.in_force.as_ref() == Some(&wanted) {
+            Horizon::Now
+        } else if self.is_restored || (self.in_force.is_some() && !facts.is_standalone) {
+            Horizon::EndOfNotice
+        } else {
+            // After an upgrade, data expires every day under unchanged settings. That is not worth a notice.
+            Horizon::NewestSample
+        };
+        Question { kept: self.in_force.clone().filter(|_| !self.is_restored), wanted, horizon }
+    }
+}
+
+#[cfg(test)]
+mod tests;

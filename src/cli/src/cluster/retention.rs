@@ -1,0 +1,56 @@
+//! `pharos cluster retention …`: shows the retention of the cluster, and confirms or cancels a change that deletes data.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::{ArgMatches, Command};
+use serde_json::Value;
+
+use super::super::client::Client;
+use super::super::output::Output;
+
+pub(super) fn command() -> Command {
+    Command::new("retention")
+        .about("Show the retention of the cluster, and confirm or cancel a change that deletes data")
+        .subcommand_required(true)
+        .subcommand(
+            Command::new("status").about("Show the retention in force, that of each node, and an announced change"),
+        )
+        .subcommand(Command::new("confirm").about("Apply the announced change now. IT DELETES DATA PERMANENTLY."))
+        .subcommand(Command::new("cancel").about("Keep the data that the announced change would delete"))
+        .after_help(
+            "A change that deletes data is announced for 24 hours. A cancelled change stays a problem in the status \
+             until you correct the settings or confirm it. `confirm` and `cancel` require a node with \
+             --web.enable-admin-api.",
+        )
+}
+
+pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
+    let (output, report) = (Output::of(matches), client.get("status/cluster").await?["data"]["retention"].take());
+    if report.is_null() {
+        bail!("this node runs a release in which each node has its own retention: use the --url of an upgraded node");
+    }
+    if command == "status" {
+        output.result(&report, describe(&report))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let id = report["change"]["id"].as_i64().context("no change of the retention is announced")?;
+    output.note(report["change"]["description"].as_str().unwrap_or_default())?;
+    client.post(&format!("admin/retention/{command}"), &[("id", id.to_string())]).await?;
+    output.success(match command {
+        "confirm" => "the change is confirmed, and the data will be deleted",
+        _ => "the change is cancelled, and the data is kept: now correct the settings",
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe(report: &Value) -> String {
+    let mut lines = vec![format!("in force: {}", report["in_force"].as_str().unwrap_or("nothing is deleted yet"))];
+    for (limits, nodes) in report["requested"].as_object().into_iter().flatten() {
+        let nodes: Vec<&str> = nodes.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        lines.push(format!("{limits} is set on {}", nodes.join(", ")));
+    }
+    lines.push(report["change"]["summary"].as_str().unwrap_or("no change is announced").to_owned());
+    lines.join("\n")
+}

@@ -1,0 +1,110 @@
+"""The retention is a value of the cluster, and a change that deletes data is announced first."""
+
+import json
+
+import pytest
+from samples import ADMIN, HOUR, LIFECYCLE, QUICK_SEALS, SEAL_DELAY, metric, now, output, push_document, reload, run, series, total, url, write
+from servers import eventually, free_port
+
+OLD = now() - 16 * 24 * HOUR
+SERIES = 8
+NAME = "--cluster.name=test"
+ALERT = b"PharosRetentionWillDeleteData"
+ROUTING = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
+
+
+def keeping(duration):
+    return f"storage: {{tsdb: {{retention: {{time: {duration}}}}}}}\n"
+
+
+def start(group, pharos, config, *flags):
+    common = [ADMIN, LIFECYCLE, QUICK_SEALS, "--cluster.partitions=2", f"--object-store=file://{group.folder}/objects"]
+    return group.pharos(pharos, *common, *flags, config=config)
+
+
+def members(group, pharos, *configs):
+    peers = [f"127.0.0.1:{free_port()}" for _ in configs]
+    initial = f"--cluster.initial-nodes={','.join(peers)}"
+    nodes = [start(group, pharos, config, NAME, f"--cluster.listen-address={peer}", initial) for peer, config in zip(peers, configs, strict=True)]
+    return [node.ready() for node in nodes], peers
+
+
+def fill(nodes):
+    """Writes samples that are 16 days old, waits until they are sealed, and writes a current one."""
+    write(nodes[0], *(series("old", [OLD], instance=str(at)) for at in range(SERIES)))
+    write(nodes[0], *(series("later", [OLD + SEAL_DELAY + 120_000], instance=str(at)) for at in range(SERIES)))
+    eventually("the samples are sealed", lambda: sum(metric(node, "pharos_storage_samples_sealed_total") for node in nodes) >= SERIES, 30)
+    write(nodes[0], series("current", [now()]))
+
+
+def kept_after_passes(*nodes):
+    """The old samples that are left once each of these nodes, if it leads, has applied its retention a few times."""
+    passes = "prometheus_tsdb_reloads_total"
+    before = sum(metric(node, passes) for node in nodes)
+    eventually("retention has run", lambda: sum(metric(node, passes) for node in nodes) >= before + 8, 30)
+    return total(nodes[0], "old", OLD)
+
+
+def problems(node):
+    return " ".join(node.data("/api/v1/status/cluster")["problems"])
+
+
+def verdict(pharos, node, command):
+    return output(pharos, "cluster", "retention", command, f"--url={url(node)}")
+
+
+def test_a_node_that_joins_without_the_retention_deletes_nothing(group, pharos):
+    """The release deleted the old files of the partitions that the new node led, and its status said "all well"."""
+    [first], [peer] = members(group, pharos, keeping("1y"))
+    fill([first])
+    joined = [start(group, pharos, "", NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peer}").ready() for _ in range(2)]
+
+    def is_replicated():
+        status = first.data("/api/v1/status/cluster")
+        return len(status["metadata"]["voters"]) == 3 and all(len(it["replicas"]) == 3 and not it["move"] for it in status["partitions"])
+
+    eventually("the new nodes have all replicas", is_replicated, 60)
+    first.kill()
+    assert kept_after_passes(*joined) == SERIES
+    assert "Nodes disagree about the retention" in problems(joined[0])
+    assert joined[0].data("/api/v1/status/runtimeinfo")["storageRetention"] == "1y"
+
+
+@pytest.mark.parametrize("setting", ["time", "size", "rules"])
+def test_a_change_that_deletes_data_is_announced_and_can_be_cancelled_or_confirmed(group, pharos, setting):
+    """The release applied a shorter time at once, and showed a waiting size or rule only in the log of one node."""
+    [node], _ = members(group, pharos, keeping("1y"))
+    push_document(node, "alertmanager.yml", ROUTING)
+    fill([node])
+    if setting == "rules":
+        push_document(node, "retention.yml", "retention: [{match: '{job=\"j\"}', keep: 15d}]")
+    else:
+        reload(node, keeping("15d" if setting == "time" else "1y, size: 1B"))
+    assert kept_after_passes(node) == SERIES
+    eventually("the alert fires", lambda: ALERT in node.ask("GET", "/api/v2/alerts")[1], 15)
+    change = node.data("/api/v1/status/cluster")["retention"]["change"]
+    assert change["due_ms"] - change["id"] == 24 * HOUR and change["deletes"]["from_ms"] <= OLD <= change["deletes"]["until_ms"]
+    assert change["summary"] in run(pharos, "cluster", "status", f"--url={url(node)}").stdout
+    assert node.ask("POST", "/api/v1/admin/retention/confirm?id=1")[0] == 409
+
+    verdict(pharos, node, "cancel")
+    assert "was cancelled" in problems(node)
+    verdict(pharos, node, "confirm")
+    eventually("the old samples are deleted", lambda: total(node, "old", OLD) == 0, 30)
+
+
+def test_a_restore_with_an_incomplete_configuration_deletes_nothing(group, pharos):
+    """The release deleted all samples that were older than the default retention."""
+    old = start(group, pharos, keeping("1y")).ready()
+    fill([old])
+    assert kept_after_passes(old) == SERIES
+    old.kill()
+    cluster = json.loads((group.folder / "objects/v1/cluster.json").read_text())["cluster"]
+
+    new = start(group, pharos, "", f"--object-store.restore-from={cluster}").ready()
+    write(new, series("current", [now()]))
+    assert kept_after_passes(new) == SERIES
+    assert "The retention changes from 1y to 15d" in problems(new)
+    reload(new, keeping("1y"))
+    eventually("the change is withdrawn", lambda: problems(new) == "", 15)
+    assert kept_after_passes(new) == SERIES

@@ -29,6 +29,12 @@ pub trait StateMachine: Send + Sync + 'static {
         true
     }
 
+    /// Returns the test for commands that must stay applied after a crash, even on a node that then has no quorum. Each
+    /// costs a second sync before it is applied.
+    fn irrevocable_commands(&self) -> Option<fn(&[u8]) -> bool> {
+        None
+    }
+
     /// Returns whether to continue without commands that are lost and that no other node has. Otherwise the node does
     /// not start.
     fn tolerates_lost_commands(&self) -> bool {

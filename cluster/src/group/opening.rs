@@ -36,7 +36,7 @@ impl Group {
         context.check_damage(id)?;
         let log = context.log.group(id);
         let machine = replay::replay(context, &log, start, restored).await?;
-        let store = LogStore::new(log.clone()).purge_after(&machine);
+        let store = LogStore::new(log.clone()).purge_after(&machine).sync_commits_for(&machine);
         repair_vote(context, &log, &machine, &store, start).await?;
         let vote = log.hard_state().vote.filter(|vote| vote.committed && vote.node == context.node_id);
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });

@@ -214,3 +214,11 @@ impl CommandResult {
         }
     }
 }
+
+/// Returns whether an encoded command changes what nodes enforce without a quorum: access, limits, silences and the
+/// alerting of tenants.
+pub(super) fn is_irrevocable(command: &[u8]) -> bool {
+    let names = ["put_document", "roll_back_document", "write_silences", "change_tenant", "delete_tenant"];
+    let name = command.split(|byte| *byte == b'"').nth(1);
+    names.iter().any(|known| name == Some(known.as_bytes()))
+}

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::backfills::Backfills;
 use super::checkpoint_file;
-use super::command::{CommandResult, ManifestPointer, ManifestRow};
+use super::command::{CommandResult, ManifestPointer, ManifestRow, is_irrevocable};
 use super::deletions::TenantDeletions;
 use super::documents::Documents;
 use super::eras::EraChange;
@@ -177,7 +177,7 @@ impl MetaStateMachine {
         self.metrics.partitions.set(topology.partitions_in_use().into());
         self.metrics.eras.set(topology.eras.len() as i64 + 1);
         self.metrics.era_pending.set(topology.next_era.is_some().into());
-        self.metrics.documents.set(documents.iter().count() as i64);
+        self.metrics.documents.set(documents.listed().count() as i64);
         self.metrics.document_bytes.set(documents.bytes() as i64);
         let silences = self.silences.borrow();
         self.metrics.silences.set(silences.len() as i64);
@@ -206,6 +206,10 @@ impl StateMachine for MetaStateMachine {
         self.metrics.commands.inc_by(responses.len() as u64);
         self.metrics.commands_rejected.inc_by(responses.iter().filter(|result| result.is_rejection()).count() as u64);
         responses.iter().map(to_json).collect()
+    }
+
+    fn irrevocable_commands(&self) -> Option<fn(&[u8]) -> bool> {
+        Some(is_irrevocable)
     }
 
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {

@@ -31,6 +31,8 @@ const READ_BYTES_MAX: usize = 512 << 10;
 pub(crate) struct LogStore {
     log: GroupLog,
     covered: Option<watch::Receiver<DurableIndex>>,
+    /// See [`crate::state_machine::StateMachine::irrevocable_commands`].
+    is_irrevocable: Option<fn(&[u8]) -> bool>,
 }
 
 /// Reads entries for replication to a peer.
@@ -41,13 +43,30 @@ pub(crate) struct LogReader {
 
 impl LogStore {
     pub(crate) fn new(log: GroupLog) -> Self {
-        Self { log, covered: None }
+        Self { log, covered: None, is_irrevocable: None }
     }
 
     /// Makes purges wait until the state machine has the purged entries on disk. When openraft installs a snapshot, it
     /// purges the log while the snapshot is still being written.
     pub(crate) fn purge_after(self, machine: &StateMachineDriver) -> Self {
         Self { covered: Some(machine.covered()), ..self }
+    }
+
+    /// Makes the committed position durable before an irrevocable command is applied. Otherwise it is written with the
+    /// next append, and a node that restarts without a quorum would not replay the command.
+    pub(crate) fn sync_commits_for(self, machine: &StateMachineDriver) -> Self {
+        Self { is_irrevocable: machine.state_machine().irrevocable_commands(), ..self }
+    }
+
+    /// Returns whether committing the entries up to `upto` commits an irrevocable command.
+    fn commits_irrevocable(&self, upto: u64) -> Result<bool> {
+        let Some(is_irrevocable) = self.is_irrevocable else { return Ok(false) };
+        let from = self.log.hard_state().committed.map_or(0, |committed| committed.index + 1);
+        let entries = self.log.read(from.min(upto + 1), upto + 1).map_err(read_error)?;
+        Ok(entries.iter().any(|entry| match &entry.payload {
+            Payload::Commands(commands) => commands.iter().any(|command| is_irrevocable(command)),
+            _ => false,
+        }))
     }
 
     async fn wait_covered(&mut self, index: u64) -> std::result::Result<(), String> {
@@ -125,8 +144,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
+        let must_sync = committed.map_or(Ok(false), |upto| self.commits_irrevocable(upto.index))?;
         self.log.set_committed(committed.as_ref().map(to_log_id));
-        Ok(())
+        if !must_sync {
+            return Ok(());
+        }
+        let (done, saved) = oneshot::channel();
+        self.log.save_committed(Box::new(|outcome| drop(done.send(outcome))));
+        wait(saved).await.map_err(|error| StorageIOError::write_logs(&error).into())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>> {

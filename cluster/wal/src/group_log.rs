@@ -87,6 +87,11 @@ impl GroupLog {
         self.group.set_committed(committed);
     }
 
+    /// Writes the committed position without waiting for the next append.
+    pub fn save_committed(&self, done: OnDurable) {
+        self.append(Vec::new(), done);
+    }
+
     pub fn hard_state(&self) -> HardState {
         self.group.hard_state()
     }

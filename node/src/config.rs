@@ -1,9 +1,10 @@
 //! The configuration in effect. It is loaded at startup and replaced by a successful reload or a new version of the
 //! document. A failed reload keeps the old configuration.
 
+mod removals;
 mod report;
-mod single_document;
 mod source;
+mod strict;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +27,11 @@ use crate::flags::ServerFlags;
 use crate::write::otlp;
 use crate::write::scraping::Scraping;
 use crate::{App, Node, log};
+pub use removals::{Removal, find_removal};
 pub use report::{ConfigReport, Difference, config_report, differences};
-pub use single_document::check_single_document;
 use source::Source;
 pub use source::{CONFIG_DOCUMENT, Origin};
+pub use strict::check_unambiguous;
 
 /// Reads `--config.file`, as a node does at startup.
 pub(crate) fn read_file(flags: &ServerFlags) -> Result<Loaded, ConfigError> {
@@ -298,7 +300,7 @@ impl App {
     /// that no node applies are not validated.
     pub fn check_document(&self, name: &str, text: &str) -> Result<Vec<String>, String> {
         if [LIMITS_DOCUMENT, RETENTION_DOCUMENT, AUTH_DOCUMENT].contains(&name) {
-            check_single_document(text)?;
+            check_unambiguous(text)?;
         }
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),

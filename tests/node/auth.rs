@@ -109,7 +109,8 @@ fn a_token_selects_its_tenant_and_ends_with_the_next_version() {
     identities.pop();
     assert_eq!(operator.push(&node, 1, &document(&identities)).0, 200);
     assert_eq!(reader.get(&node, names).0, 401);
-    assert_eq!(operator.push(&node, 2, "").0, 200);
+    assert_eq!(operator.push(&node, 2, "").0, 400);
+    assert_eq!(operator.send(&node, "PUT /api/v1/config/documents/auth.yml?expected=2&force=true", &[], b"").0, 200);
     assert_eq!(node.get(names).0, 200);
 }
 

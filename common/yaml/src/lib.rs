@@ -21,7 +21,7 @@ pub use aliases::Work;
 pub use deserialize::{SECTION, deserialize};
 pub use expansion::check_expansion;
 pub use scalar::{Scalar, Value};
-pub use tree::{Content, Edge, Node, first_document};
+pub use tree::{Content, Edge, Node, first_document, has_further_content};
 
 /// A line and a column, both counted from 1.
 pub type Position = (usize, usize);

@@ -102,6 +102,11 @@ impl Scalar<'_> {
         self.tag == Tag::Null || (self.tag == Tag::None && is_null_word(&self.text))
     }
 
+    /// Returns whether nothing is written where the scalar stands. The parser reports that as `~`.
+    pub fn is_omitted(&self) -> bool {
+        self.tag == Tag::None && self.text == "~"
+    }
+
     /// Returns whether this is the merge key `<<`.
     pub fn is_merge(&self) -> bool {
         self.tag == Tag::None && self.text == "<<"

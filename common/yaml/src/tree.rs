@@ -60,6 +60,22 @@ pub fn first_document(text: &str) -> Result<(Option<Edge<'_>>, bool), Problem> {
     document
 }
 
+/// Returns whether a value or a syntax error follows the first document of `text`. Empty documents do not count.
+pub fn has_further_content(text: &str) -> bool {
+    let mut reader = Reader::new(text, LenientInput(StrInput::new(text)));
+    let mut is_past_first = false;
+    loop {
+        match reader.next() {
+            Ok((Event::StreamEnd, _)) => return false,
+            Ok((Event::DocumentEnd, _)) => is_past_first = true,
+            Ok((Event::DocumentStart(..), _)) => {}
+            Ok((Event::Scalar(text, style, _, tag), _)) if scalar(text.clone(), style, tag.as_deref()).is_null() => {}
+            Ok(_) if !is_past_first => {}
+            _ => return is_past_first,
+        }
+    }
+}
+
 fn read_first<'t>(reader: &mut Reader<'t, impl BorrowedInput<'t>>) -> Result<(Option<Edge<'t>>, bool), Problem> {
     let root = loop {
         match reader.next()? {

@@ -99,6 +99,30 @@ impl Policy {
         self.by_token.values().chain(self.by_user.values()).chain(self.by_certificate.values()).map(Arc::as_ref)
     }
 
+    /// Describes what this policy restricts and `new` does not. Added identities and grants are not included.
+    pub fn protections_missing_in(&self, new: Option<&Self>) -> Vec<String> {
+        let Some(new) = new else { return vec!["all authorization".to_owned()] };
+        let mut missing = BTreeSet::new();
+        if (self.mode, new.mode) == (Mode::Enforce, Mode::Report) {
+            missing.insert("the enforcement of all authorization".to_owned());
+        }
+        let by_name: HashMap<&str, &Identity> = new.identities().map(|it| (it.name.as_str(), it)).collect();
+        for (old, new) in self.identities().filter_map(|old| Some((old, *by_name.get(old.name.as_str())?))) {
+            if old.expires_ms.is_some() && new.expires_ms.is_none() {
+                missing.insert(format!("the expiry of identity {:?}", old.name));
+            }
+            let reads_all = |tenant: &Option<TenantId>| {
+                [tenant.clone(), None]
+                    .into_iter()
+                    .any(|tenant| new.grants.contains(&Grant { role: Role::Read, tenant }))
+            };
+            if old.restricted.keys().any(reads_all) {
+                missing.insert(format!("the matchers of identity {:?}", old.name));
+            }
+        }
+        missing.into_iter().collect()
+    }
+
     fn add(&mut self, entry: &IdentityEntry) -> Result<(), String> {
         let expires = entry.expires.as_deref().map(DateTime::parse_from_rfc3339).transpose();
         let expires = expires.map_err(|_| "expires must be a time such as 2030-01-01T00:00:00Z")?;

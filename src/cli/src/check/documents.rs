@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command};
 use pharos_auth::Policy;
 use pharos_fs::{Disk, read_text};
 use pharos_maintenance::retention::RetentionRules;
-use pharos_node::config::check_single_document;
+use pharos_node::config::check_unambiguous;
 use pharos_write::tenant_limits::Limits;
 
 use super::super::{features, files, files_arg, print_line};
@@ -36,7 +36,7 @@ pub(super) fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 fn check_files(matches: &ArgMatches, check: impl Fn(&str) -> Result<(), String>) -> anyhow::Result<ExitCode> {
-    let check = |text: &str| check_single_document(text).and_then(|()| check(text));
+    let check = |text: &str| check_unambiguous(text).and_then(|()| check(text));
     let mut code = ExitCode::SUCCESS;
     for file in files(matches) {
         match read_text(&Disk, file).map_err(|error| error.to_string()).and_then(|text| check(&text)) {

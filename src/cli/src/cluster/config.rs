@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_fs::{Disk, read_text};
 use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
 use pharos_model::text::decode;
@@ -50,6 +50,12 @@ pub(super) fn command() -> Command {
                 .about("Check a file, make it the newest version of a document, and wait until all nodes use it")
                 .arg(name())
                 .arg(Arg::new("file").value_name("FILE").required(true).help("The file to push, or - for standard input."))
+                .arg(
+                    Arg::new("force")
+                        .long("force")
+                        .action(ArgAction::SetTrue)
+                        .help("Push auth.yml, limits.yml or retention.yml even if it looks empty or truncated."),
+                )
                 .arg(expected())
                 .arg(timeout())
                 .after_help(
@@ -150,7 +156,8 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
     if name(matches) == RETENTION_DOCUMENT {
         report_deletions(client, &content).await;
     }
-    let response = client.put(&format!("{}?expected={expected}", path(matches, "", &[])), content).await?;
+    let force = if matches.get_flag("force") { "&force=true" } else { "" };
+    let response = client.put(&format!("{}?expected={expected}{force}", path(matches, "", &[])), content).await?;
     written(client, &response, matches).await
 }
 

@@ -13,6 +13,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Documents};
 use pharos_model::text;
+use pharos_node::config::{Removal, find_removal};
 use pharos_node::{App, parse_patterns};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -76,7 +77,7 @@ pub(crate) async fn put(
 ) -> Result<Response, ApiError> {
     allowed(&app)?;
     // The body is the document regardless of its content type, so parameters come only from the URL.
-    let expected = expected(&params)?;
+    let (expected, force) = (expected(&params)?, params.flag("force")?);
     let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
         let retry_after = error.retry_after();
         let kind = if retry_after.is_some() { ErrorType::Unavailable } else { ErrorType::BadData };
@@ -84,7 +85,7 @@ pub(crate) async fn put(
     })?;
     let content = text::decode(body.bytes.to_vec())
         .map_err(|error| ApiError::bad_data(format!("the document is not valid text: {error}")))?;
-    let warnings = checked(&app, &name, &content).await?;
+    let warnings = checked(&app, &name, &content, expected, force).await?;
     let written = app.node.meta().put_document(&name, expected, content, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
@@ -99,8 +100,10 @@ pub(crate) async fn roll_back(
     let to = number(&params, "to")?
         .ok_or_else(|| ApiError::bad_data("no to parameter provided: specify the version to roll back to"))?;
     let documents = app.node.meta().read_documents().await?;
-    // Validate the old version again, because files that it references may have been deleted since.
-    let warnings = checked(&app, &name, &kept(&name, document(&documents, &name)?, to)?.content).await?;
+    // Validate the old version again, because files that it references may have been deleted since. It was chosen by its
+    // number, so it is not empty or truncated by accident.
+    let old = kept(&name, document(&documents, &name)?, to)?;
+    let warnings = checked(&app, &name, &old.content, expected, true).await?;
     let written = app.node.meta().roll_back_document(&name, expected, to, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
@@ -128,11 +131,33 @@ pub(crate) async fn difference(
     Ok(success(&json!({"name": name, "from": from, "to": to, "lines": lines})))
 }
 
-async fn checked(app: &Arc<App>, name: &str, content: &str) -> Result<Vec<String>, ApiError> {
+/// Validates the text that is to replace version `expected`, and returns its warnings. With `force`, it may look empty
+/// or truncated.
+async fn checked(
+    app: &Arc<App>,
+    name: &str,
+    content: &str,
+    expected: u64,
+    force: bool,
+) -> Result<Vec<String>, ApiError> {
     // The budget is larger than that of a query, because a document holds many rules and some are parsed repeatedly.
     const PATTERN_BYTES_MAX: usize = 256 << 20;
     let (shared, owned_name, content) = (app.clone(), name.to_owned(), content.to_owned());
-    let check = move || shared.check_document(&owned_name, &content).map_err(|error| error.to_string());
+    let documents = app.node.meta().read_documents().await?;
+    let check = move || {
+        let mut warnings = shared.check_document(&owned_name, &content)?;
+        let old = documents.get(&owned_name).and_then(|document| document.version(expected));
+        match old.and_then(|old| find_removal(&owned_name, &old.content, &content)) {
+            Some(Removal::Accident(reason)) if !force => {
+                return Err(format!(
+                    "{reason}. If that is intended, push it with --force, or add the parameter force=true"
+                ));
+            }
+            Some(Removal::Accident(warning) | Removal::Edit(warning)) => warnings.push(warning),
+            None => {}
+        }
+        Ok(warnings)
+    };
     let checked = parse_patterns(app, PATTERN_BYTES_MAX, check).await.map_err(|error| error.to_string());
     checked
         .and_then(|(checked, _)| checked)

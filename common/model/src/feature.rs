@@ -110,4 +110,8 @@ features! {
     AlertIdentities = 8,
     /// Every storage node declares its retention settings in the metadata.
     RetentionRecord = 8,
+    /// Every node knows `claim_grants`, `bearer_token_file` and lists of audiences in `auth.yml`.
+    ClaimGrants = 8,
+    /// Every node knows the evaluation delay, and Mimir's other keys and template functions for tenants.
+    MimirSettings = 8,
 }

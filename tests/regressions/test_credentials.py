@@ -53,6 +53,46 @@ def test_the_bucket_uses_container_credentials_without_a_token_file(group, pharo
     assert not [request.path for request in cloud.requests if request.path.startswith("/latest/")]
 
 
+def without_session_tokens(status, service):
+    """Makes the instance metadata of `service` refuse session tokens with `status`, or too late if that is None."""
+
+    def respond(request):
+        if request.path != "/latest/api/token":
+            return service(request)
+        time.sleep(0 if status else 3)
+        return Response(status or 500)
+
+    return respond
+
+
+@pytest.mark.parametrize("status", [403, 404, 405, None])
+def test_the_bucket_falls_back_to_version_1_of_the_instance_metadata(group, pharos, mock, status):
+    """The release exited with "no AWS credentials"."""
+    cloud = mock(without_session_tokens(status, aws(Store())))
+    assert starts(group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=environment(group.folder, cloud)))
+    assert signers_of_claim(cloud) == {"instance"}
+
+
+@pytest.mark.parametrize("is_disabled", [False, True], ids=["version 2 is required", "version 1 is disabled"])
+def test_instance_metadata_without_version_1_gives_a_reason(group, pharos, mock, is_disabled):
+    """The release did not name the hop limit."""
+    cloud = mock(without_session_tokens(403, lambda _: Response(401)))
+    variables = environment(group.folder, cloud, AWS_EC2_METADATA_V1_DISABLED=is_disabled)
+    server = group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables)
+    assert not starts(server)
+    assert ("hop limit" in (server.folder / "log").read_text()) == (ROLES in {request.path for request in cloud.requests}) != is_disabled
+
+
+def test_a_web_identity_goes_to_the_endpoint_of_the_store(group, pharos, mock):
+    """The release sent the token to Amazon, here through a proxy that forwards nothing."""
+    cloud, token = mock(aws(Store())), group.folder / "token"
+    token.write_text("jwt")
+    variables = environment(group.folder, cloud, AWS_ROLE_ARN="arn:aws:iam::1:role/pod", AWS_WEB_IDENTITY_TOKEN_FILE=token, AWS_PROXY_URL=cloud.url)
+    del variables["AWS_ENDPOINT_URL_STS"]
+    assert starts(group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables))
+    assert signers_of_claim(cloud) == {"pod-for-jwt"}
+
+
 def test_the_keys_of_a_credential_process_are_renewed_when_they_expire(group, pharos, mock):
     """The release ignored Expiration and kept the keys for five minutes, so requests failed with ExpiredToken."""
     store, printed, script = Store(), group.folder / "keys.json", group.folder / "keys.sh"

@@ -25,6 +25,7 @@ use super::{ClientContext, ClientError, HttpClient, RequestError, body_problem};
 /// The environment variables that configure cloud credentials, under the names that the providers' own tools read.
 const VARIABLES: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
+    "AWS_ALLOW_HTTP",
     "AWS_CONFIG_FILE",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
@@ -34,6 +35,7 @@ const VARIABLES: &[&str] = &[
     "AWS_DEFAULT_REGION",
     "AWS_EC2_METADATA_DISABLED",
     "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+    "AWS_EC2_METADATA_V1_DISABLED",
     "AWS_ENDPOINT_URL_STS",
     "AWS_IMDSV1_FALLBACK",
     "AWS_METADATA_ENDPOINT",
@@ -45,6 +47,7 @@ const VARIABLES: &[&str] = &[
     "AWS_SESSION_TOKEN",
     "AWS_SHARED_CREDENTIALS_FILE",
     "AWS_TOKEN",
+    "AWS_USE_FIPS_ENDPOINT",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AZURE_AUTHORITY_HOST",
     "AZURE_CLIENT_ID",

@@ -69,9 +69,26 @@ impl Settings<'_> {
         self.get(&["AWS_CA_BUNDLE"], "ca_bundle")
     }
 
+    /// Returns the endpoint that is set for all services, unless it is one of Amazon S3, which serves no STS.
+    fn shared_endpoint(&self) -> Option<&str> {
+        let is_amazons = |host: &str| [".amazonaws.com", ".amazonaws.com.cn"].iter().any(|it| host.ends_with(it));
+        let endpoint = self.get(&["AWS_ENDPOINT_URL"], "endpoint_url");
+        endpoint.filter(|it| Url::parse(it).is_ok_and(|url| !url.host_str().is_some_and(is_amazons)))
+    }
+
+    fn uses_fips(&self) -> bool {
+        self.configured_endpoint().is_none()
+            && self.get(&["AWS_USE_FIPS_ENDPOINT"], "use_fips_endpoint").is_some_and(is_true)
+    }
+
     fn credentials(&self) -> Result<AwsCredentials, CloudError> {
         let proxy_url = self.environment.get("AWS_PROXY_URL").map(String::as_str);
-        let settings = ChainSettings { region: self.region(), ca_file: self.ca_file(), proxy_url };
+        let settings = ChainSettings {
+            region: self.region(),
+            ca_file: self.ca_file(),
+            proxy_url,
+            shared_endpoint: self.shared_endpoint(),
+        };
         let chain = CredentialChain::of_environment(settings, clouds(self.environment), context(self.environment))?;
         if !self.is_on("AWS_SKIP_SIGNATURE") {
             chain.check_environment()?;
@@ -98,7 +115,9 @@ impl Settings<'_> {
             if endpoint.starts_with("http://") {
                 options = options.with_allow_http(true);
             }
-            let hosted = virtual_hosted(&endpoint, bucket).filter(|_| self.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST"));
+            // The FIPS endpoints do not accept the bucket in the path.
+            let is_hosted = self.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") || self.uses_fips();
+            let hosted = virtual_hosted(&endpoint, bucket).filter(|_| is_hosted);
             builder = builder
                 .with_virtual_hosted_style_request(hosted.is_some())
                 .with_config(AmazonS3ConfigKey::S3Endpoint, hosted.unwrap_or(endpoint));
@@ -109,9 +128,13 @@ impl Settings<'_> {
 
     /// Returns the endpoint, unless it is the one that `object_store` derives from the region.
     fn endpoint(&self) -> Option<String> {
-        let configured = self.get(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url");
+        let fips = || self.uses_fips().then(|| aws::endpoint("s3-fips", self.region()));
         let in_china = || self.region().starts_with("cn-").then(|| aws::endpoint("s3", self.region()));
-        configured.map(str::to_owned).or_else(in_china)
+        self.configured_endpoint().map(str::to_owned).or_else(fips).or_else(in_china)
+    }
+
+    fn configured_endpoint(&self) -> Option<&str> {
+        self.get(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url")
     }
 }
 
@@ -150,6 +173,21 @@ mod tests {
     fn regions_in_china_have_their_own_domain() {
         let endpoint = configured(&[("AWS_REGION", "cn-north-1")], AmazonS3ConfigKey::S3Endpoint);
         assert_eq!(endpoint, "https://s3.cn-north-1.amazonaws.com.cn/");
+    }
+
+    #[test]
+    fn the_fips_endpoint_has_the_bucket_in_its_host_name() {
+        let endpoint = configured(&[("AWS_USE_FIPS_ENDPOINT", "true")], AmazonS3ConfigKey::S3Endpoint);
+        assert_eq!(endpoint, "https://right.s3-fips.us-east-1.amazonaws.com");
+    }
+
+    #[test]
+    fn an_endpoint_of_amazon_s3_is_not_used_for_sts() {
+        for (endpoint, is_shared) in [("https://s3.eu-west-1.amazonaws.com", false), ("https://store.example", true)] {
+            let environment = [("AWS_ENDPOINT_URL".to_owned(), endpoint.to_owned())].into_iter().collect();
+            let settings = Settings { environment: &environment, profile: Profile::default() };
+            assert_eq!(settings.shared_endpoint().is_some(), is_shared, "{endpoint}");
+        }
     }
 
     #[test]

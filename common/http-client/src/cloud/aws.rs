@@ -2,6 +2,7 @@
 
 mod cache;
 mod chain;
+mod instance;
 mod profile;
 mod sign;
 #[cfg(test)]
@@ -40,6 +41,8 @@ pub struct CredentialChain {
     identity: SigV4Config,
     /// The session name of roles for which none is configured.
     session_name: String,
+    /// See [`ChainSettings::shared_endpoint`].
+    shared_endpoint: Option<String>,
     clouds: Clouds,
     context: ClientContext,
     /// The client for STS, which issues the credentials of roles.
@@ -64,6 +67,8 @@ pub struct ChainSettings<'a> {
     pub ca_file: Option<&'a str>,
     /// The proxy for STS, instead of that of the environment.
     pub proxy_url: Option<&'a str>,
+    /// The endpoint of a store that is not Amazon's, and so has its own STS. `AWS_ENDPOINT_URL_STS` takes precedence.
+    pub shared_endpoint: Option<&'a str>,
 }
 
 impl CredentialChain {
@@ -76,7 +81,7 @@ impl CredentialChain {
     ) -> Result<Self, ClientError> {
         let (client, near) = (TokenClient::new(http, &context)?, TokenClient::near(&context)?);
         let (session_name, keys, region) = ("pharos".to_owned(), Mutex::default(), Mutex::default());
-        Ok(Self { identity, session_name, clouds, context, client, near, keys, region })
+        Ok(Self { identity, session_name, shared_endpoint: None, clouds, context, client, near, keys, region })
     }
 
     /// Creates a chain that takes its identity from the environment alone.
@@ -90,7 +95,9 @@ impl CredentialChain {
         let proxy = settings.proxy_url.and_then(|url| RedactedUrl::parse(url).ok());
         http.proxy.proxy_from_environment = proxy.is_none();
         http.proxy.proxy_url = proxy.map(ProxyUrl::Url);
-        Self::new(SigV4Config { region: settings.region.to_owned(), ..SigV4Config::default() }, http, clouds, context)
+        let identity = SigV4Config { region: settings.region.to_owned(), ..SigV4Config::default() };
+        let shared_endpoint = settings.shared_endpoint.map(str::to_owned);
+        Ok(Self { shared_endpoint, ..Self::new(identity, http, clouds, context)? })
     }
 
     /// Sets the session name of roles for which none is configured. A role's trust policy may depend on it.

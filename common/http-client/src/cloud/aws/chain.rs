@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use chrono::DateTime;
+use http::Method;
 use http::header::AUTHORIZATION;
-use http::{HeaderName, HeaderValue, Method, StatusCode};
 use pharos_config::Secret;
 use pharos_fs::read_text;
 use reqwest::Url;
@@ -16,13 +16,10 @@ use super::cache::REFRESHED_BEFORE_MS;
 use super::profile::Profile;
 use super::{CredentialChain, Keys, Scope, endpoint, is_true, sign};
 
-/// The metadata endpoints at which containers and instances on AWS get their credentials.
+/// The metadata endpoint at which containers on AWS get their credentials.
 const CONTAINER_METADATA_URL: &str = "http://169.254.170.2";
-const INSTANCE_METADATA_URL: &str = "http://169.254.169.254";
 /// The hosts other than loopback that may serve credentials without TLS.
 const PLAIN_HTTP_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
-const METADATA_TTL: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
-const METADATA_TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
 /// The maximum length of a chain of `source_profile` references.
 const PROFILES_MAX: usize = 8;
 /// The lifetime that is assumed for keys from a program that names no expiry. It runs again every five minutes.
@@ -90,7 +87,9 @@ impl CredentialChain {
         if !profile.get("region").is_empty() {
             return Ok(profile.get("region").to_owned());
         }
-        let document = self.metadata("/latest/dynamic/instance-identity/document").await.map_err(|error| {
+        let document =
+            async { self.instance_metadata().await?.get("/latest/dynamic/instance-identity/document").await };
+        let document = document.await.map_err(|error| {
             CloudError::Credentials(format!(
                 "no AWS region is configured, and the instance metadata provides none: {error}"
             ))
@@ -241,9 +240,10 @@ impl CredentialChain {
                 "no AWS credentials found in the configuration, the environment, a profile or the instance metadata: {error}"
             ))
         };
-        let role = self.metadata(list).await.map_err(none)?;
+        let metadata = self.instance_metadata().await.map_err(none)?;
+        let role = metadata.get(list).await.map_err(none)?;
         let role = role.lines().next().unwrap_or_default().trim();
-        given("AWS metadata", &self.metadata(&format!("{list}{role}")).await.map_err(none)?)
+        given("AWS metadata", &metadata.get(&format!("{list}{role}")).await.map_err(none)?)
     }
 
     async fn container_keys(&self, url: &Url) -> Result<Keys, CloudError> {
@@ -264,39 +264,6 @@ impl CredentialChain {
         let read = read_text(&*self.context.fs, file.as_ref());
         let failed = |error| CloudError::Credentials(format!("unable to read the AWS token in {file}: {error}"));
         read.map(|text| text.trim().to_owned()).map_err(failed)
-    }
-
-    fn is_metadata_disabled(&self) -> bool {
-        self.clouds.variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true")
-    }
-
-    /// Fetches a document from the instance metadata service.
-    async fn metadata(&self, path: &str) -> Result<String, CloudError> {
-        if self.is_metadata_disabled() {
-            return Err(CloudError::Credentials("AWS_EC2_METADATA_DISABLED is set".into()));
-        }
-        let endpoint = self.clouds.first_variable(&["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"]);
-        let url = |path: &str| match endpoint {
-            "" => self.clouds.url(&format!("{INSTANCE_METADATA_URL}{path}")),
-            own => {
-                Url::parse(&format!("{}{path}", own.trim_end_matches('/'))).map_err(|_| CloudError::Url(own.to_owned()))
-            }
-        };
-        let token_url = url("/latest/api/token")?;
-        let mut request = TokenRequest { method: Method::PUT, ..TokenRequest::get(&token_url).of_metadata() };
-        request.headers.insert(METADATA_TTL, HeaderValue::from_static("300"));
-        let token = match self.near.request_token("AWS metadata", request).await {
-            Err(CloudError::Rejected { status: StatusCode::FORBIDDEN, .. })
-                if is_true(self.clouds.variable("AWS_IMDSV1_FALLBACK")) =>
-            {
-                None
-            }
-            token => Some(secret_header(&token?)?),
-        };
-        let url = url(path)?;
-        let mut request = TokenRequest::get(&url).of_metadata();
-        request.headers.extend(token.map(|token| (METADATA_TOKEN, token)));
-        self.near.request_token("AWS metadata", request).await
     }
 
     async fn assume(&self, keys: &Keys, role: Role<'_>) -> Result<Keys, CloudError> {
@@ -325,16 +292,32 @@ impl CredentialChain {
     }
 
     fn sts_url(&self, region: &str) -> Result<Url, CloudError> {
-        let own = self.clouds.variable("AWS_ENDPOINT_URL_STS");
-        if own.is_empty() {
-            let service = if self.identity.use_fips_sts_endpoint { "sts-fips" } else { "sts" };
-            return self.clouds.url(&endpoint(service, region));
-        }
+        let (name, own) = match (self.clouds.variable("AWS_ENDPOINT_URL_STS"), &self.shared_endpoint) {
+            ("", Some(shared)) => ("AWS_ENDPOINT_URL, which also applies to STS,", shared.as_str()),
+            ("", None) => {
+                // In GovCloud, the regular endpoint of STS is the one for FIPS.
+                let is_fips =
+                    (self.identity.use_fips_sts_endpoint || self.uses_fips()) && !region.starts_with("us-gov-");
+                return self.clouds.url(&endpoint(if is_fips { "sts-fips" } else { "sts" }, region));
+            }
+            (own, _) => ("AWS_ENDPOINT_URL_STS", own),
+        };
         let url = Url::parse(own).map_err(|_| CloudError::Url(own.to_owned()))?;
-        if url.scheme() != "https" && !is_loopback(&url) {
-            return Err(CloudError::Credentials("AWS_ENDPOINT_URL_STS must be an https URL".into()));
+        if url.scheme() != "https" && !is_loopback(&url) && !is_true(self.clouds.variable("AWS_ALLOW_HTTP")) {
+            return Err(CloudError::Credentials(format!("{name} must be an https URL, unless AWS_ALLOW_HTTP is true")));
         }
         self.clouds.url(own)
+    }
+
+    /// Returns whether the environment or the profile asks for endpoints that comply with FIPS 140.
+    fn uses_fips(&self) -> bool {
+        match self.clouds.variable("AWS_USE_FIPS_ENDPOINT") {
+            "" => {
+                let profile = Profile::read(self.profile_name(), &self.clouds, &*self.context.fs);
+                profile.ok().flatten().is_some_and(|profile| is_true(profile.get("use_fips_endpoint")))
+            }
+            value => is_true(value),
+        }
     }
 
     async fn request_role(&self, form: &[(String, String)], keys: Option<&Keys>) -> Result<Keys, CloudError> {

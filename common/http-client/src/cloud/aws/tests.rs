@@ -244,5 +244,17 @@ async fn the_endpoint_of_sts_can_be_set_but_needs_tls() {
     case.id(identity, &[("AWS_ENDPOINT_URL_STS", "https://sts.example/")]).await;
     assert_eq!(case.server.requests()[0].uri.path(), "/sts.example/");
     let refused = case.id(identity, &[("AWS_ENDPOINT_URL_STS", "http://sts.example/")]).await;
-    assert_eq!(refused, "AWS_ENDPOINT_URL_STS must be an https URL");
+    assert_eq!(refused, "AWS_ENDPOINT_URL_STS must be an https URL, unless AWS_ALLOW_HTTP is true");
+}
+
+#[tokio::test]
+async fn the_fips_endpoint_of_sts_is_used_on_request() {
+    for (region, expected) in
+        [("us-east-1", "/sts-fips.us-east-1.amazonaws.com/"), ("us-gov-west-1", "/sts.us-gov-west-1.amazonaws.com/")]
+    {
+        let case = Case::new().await;
+        let identity = format!("{{access_key: ME, secret_key: s, region: {region}, role_arn: x}}");
+        case.id(&identity, &[("AWS_USE_FIPS_ENDPOINT", "true")]).await;
+        assert_eq!(case.server.requests()[0].uri.path(), expected);
+    }
 }

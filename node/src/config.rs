@@ -311,9 +311,7 @@ impl App {
                 rules.tenants().try_for_each(|tenant| tenant_ids::check(tenant, self.node.cluster.protocol()))?;
                 Ok(Vec::new())
             }
-            AUTH_DOCUMENT => {
-                self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()).map(|()| Vec::new())
-            }
+            AUTH_DOCUMENT => self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
             _ => Ok(Vec::new()),
         }

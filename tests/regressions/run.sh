@@ -18,6 +18,7 @@ ignore_without() {
 	ignored+=("--ignore=$2")
 }
 ignore_without helm tests/regressions/test_chart.py
+ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
 
 # The tests spend most of their time waiting for nodes, so more of them run at once than there are cores.

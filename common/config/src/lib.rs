@@ -22,6 +22,7 @@ pub mod label_limits;
 pub mod relabel;
 
 pub mod error;
+mod one_or_many;
 pub mod scalar;
 
 pub mod block;
@@ -50,6 +51,7 @@ pub use error::{ConfigError, ParseError};
 pub use http::HttpClientConfig;
 pub use load::{ConfigText, Defaults, Loaded, load, load_text, load_with};
 pub use name_validation::NameValidation;
+pub use one_or_many::OneOrMany;
 pub use scalar::{ByteSize, PromDuration, RedactedUrl, Secret};
 pub use scrape::{GlobalConfig, ScrapeConfig};
 

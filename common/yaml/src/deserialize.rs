@@ -22,6 +22,9 @@ use crate::{Content, Edge, Node, Position, Problem, Scalar, Value, Work};
 
 /// The struct name by which a type asks to be visited as a unit when its key has no value.
 pub const SECTION: &str = "section";
+/// The newtype name by which a type asks to be visited as a sequence if it is one. Unlike `deserialize_any`, this keeps
+/// the text of a scalar that looks like a number.
+pub const ONE_OR_MANY: &str = "one or many";
 
 /// Deserializes a document or a part of one. Returns `None` if the node is null.
 pub fn deserialize<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>, Problem> {
@@ -242,8 +245,15 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
         if self.node.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, DecodeError> {
-        visitor.visit_newtype_struct(self)
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, DecodeError> {
+        match self.node.content {
+            Content::Sequence(_) if name == ONE_OR_MANY => self.deserialize_seq(visitor),
+            _ => visitor.visit_newtype_struct(self),
+        }
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {

@@ -18,7 +18,7 @@ mod tree;
 pub mod unseen;
 
 pub use aliases::Work;
-pub use deserialize::{SECTION, deserialize};
+pub use deserialize::{ONE_OR_MANY, SECTION, deserialize};
 pub use expansion::check_expansion;
 pub use scalar::{Scalar, Value};
 pub use tree::{Content, Edge, Node, first_document, has_further_content};

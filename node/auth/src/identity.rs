@@ -73,6 +73,9 @@ pub enum Refusal {
     NoRole(Role),
     #[error("this identity may read only some series of the tenant {0}, and this request cannot be limited to them")]
     Restricted(TenantId),
+    /// A role is missing, and the notes say which claims of the JWT gave nothing.
+    #[error("{refusal}; {notes}")]
+    UnusedClaims { refusal: Box<Self>, notes: String },
     #[error("this route serves only the tenant anonymous")]
     OnlyAnonymous,
     #[error("this identity has the role {0} in several tenants: select one with the X-Scope-OrgID header")]
@@ -101,13 +104,15 @@ pub struct Identity {
     /// The read grants that have matchers, by tenant. They are kept apart, so that no other check mistakes one for the
     /// role `read`.
     pub(super) restricted: BTreeMap<Option<TenantId>, Vec<Matcher>>,
+    /// Why parts of a JWT granted nothing.
+    pub(super) notes: Vec<String>,
 }
 
 impl Identity {
     /// Returns an identity that has only the role `operator`.
     pub(super) fn operator(name: &str) -> Self {
         let grants = BTreeSet::from([Grant { role: Role::Operator, tenant: None }]);
-        Self { name: name.to_owned(), expires_ms: None, grants, restricted: BTreeMap::new() }
+        Self { name: name.to_owned(), expires_ms: None, grants, restricted: BTreeMap::new(), notes: Vec::new() }
     }
 
     /// Returns each role with the tenant in which it applies. `None` stands for all tenants.
@@ -129,7 +134,16 @@ impl Identity {
     }
 
     /// Checks a request whose header names the tenants `requested`, which are sorted and distinct.
-    pub fn access(&self, requirement: Requirement, mut requested: Vec<TenantId>) -> Result<Access, Refusal> {
+    pub fn access(&self, requirement: Requirement, requested: Vec<TenantId>) -> Result<Access, Refusal> {
+        self.decide(requirement, requested).map_err(|refusal| match refusal {
+            Refusal::NoGrant { .. } | Refusal::NoRole(_) if !self.notes.is_empty() => {
+                Refusal::UnusedClaims { refusal: Box::new(refusal), notes: self.notes.join("; ") }
+            }
+            refusal => refusal,
+        })
+    }
+
+    fn decide(&self, requirement: Requirement, mut requested: Vec<TenantId>) -> Result<Access, Refusal> {
         if matches!(requirement, Requirement::Tenants | Requirement::Scoped) {
             return self.scope(requirement, requested).map(Access::Scope);
         }
@@ -195,7 +209,7 @@ impl Identity {
 
     /// Returns the enforced matchers, if this identity has the role for only some series of the tenant.
     fn matchers(&self, role: Role, tenant: &TenantId) -> Option<&[Matcher]> {
-        let matchers = self.restricted.get(&None).or_else(|| self.restricted.get(&Some(tenant.clone())))?;
+        let matchers = self.restricted.get(&Some(tenant.clone())).or_else(|| self.restricted.get(&None))?;
         (role == Role::Read && !self.may(role, tenant)).then_some(matchers.as_slice())
     }
 
@@ -233,7 +247,7 @@ mod tests {
 
     fn identity(grants: &[(Role, &str)]) -> Identity {
         let grants = grants.iter().map(|(role, name)| Grant { role: *role, tenant: tenant(name) }).collect();
-        Identity { name: "test".to_owned(), expires_ms: None, grants, restricted: BTreeMap::new() }
+        Identity { name: "test".to_owned(), expires_ms: None, grants, restricted: BTreeMap::new(), notes: Vec::new() }
     }
 
     #[test]

@@ -3,11 +3,14 @@
 //! Invariant: a token only selects among the configured issuers and their published keys. No address or key in a token
 //! is ever used.
 
+mod claim_grants;
+mod claim_values;
 mod claims;
 mod fetch;
 mod jwt;
 mod key_cache;
 mod key_set;
+mod matcher_union;
 #[cfg(test)]
 mod tests;
 mod verified;
@@ -15,16 +18,19 @@ mod verified;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_config::OneOrMany;
 use pharos_model::TimestampMs;
 use serde::Deserialize;
 
+use self::claim_grants::{ClaimGrants, RuleEntry};
 use self::claims::ClaimRules;
 pub(super) use self::fetch::KeyFetcher;
-use self::fetch::KeySource;
+use self::fetch::{Connection, KeySource};
 use self::jwt::Jwt;
 pub use self::jwt::is_jwt;
 use self::key_cache::KeyCache;
 use self::key_set::Algorithm;
+use super::grant_entry::present;
 use super::identity::{Identity, Refusal, Role};
 
 /// An entry of `oidc` in `auth.yml`. It has no place for a secret, because the document is backed up unencrypted.
@@ -32,19 +38,27 @@ use super::identity::{Identity, Refusal, Role};
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ProviderEntry {
     issuer: String,
-    audience: String,
+    audience: Option<OneOrMany>,
     algorithms: Vec<Algorithm>,
     jwks_url: Option<String>,
     ca_file: String,
+    #[serde(deserialize_with = "present")]
+    bearer_token_file: Option<String>,
     proxy_from_environment: bool,
+    #[serde(deserialize_with = "present")]
+    claim_grants: Option<Vec<RuleEntry>>,
     tenants_claim: String,
     roles_claim: String,
     role_mapping: BTreeMap<String, Vec<Role>>,
 }
 
-/// The providers of a policy, by issuer.
+/// The providers of a policy.
 #[derive(Debug, Default)]
-pub(super) struct Providers(BTreeMap<String, Provider>);
+pub(super) struct Providers {
+    by_issuer: BTreeMap<String, Provider>,
+    /// Whether an entry has keys that nodes without `Feature::ClaimGrants` reject.
+    pub needs_claim_grants: bool,
+}
 
 #[derive(Debug)]
 struct Provider {
@@ -56,17 +70,27 @@ struct Provider {
 impl Providers {
     pub(super) fn add(&mut self, entry: ProviderEntry) -> Result<(), String> {
         let issuer = entry.issuer.clone();
-        let provider = Provider::new(entry).map_err(|reason| format!("oidc entry {}: {reason}", self.0.len() + 1))?;
-        match self.0.insert(issuer.clone(), provider) {
+        self.needs_claim_grants |= matches!(entry.audience, Some(OneOrMany::Many(_)))
+            || entry.claim_grants.is_some()
+            || entry.bearer_token_file.is_some();
+        let provider =
+            Provider::new(entry).map_err(|reason| format!("oidc entry {}: {reason}", self.by_issuer.len() + 1))?;
+        match self.by_issuer.insert(issuer.clone(), provider) {
             Some(_) => Err(format!("oidc: the issuer {issuer:?} is listed twice")),
             None => Ok(()),
         }
     }
 
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warning =
+            |(issuer, provider): (&String, &Provider)| Some(format!("oidc {issuer:?}: {}", provider.rules.warning()?));
+        self.by_issuer.iter().filter_map(warning).collect()
+    }
+
     /// Keeps the cached keys of the previous policy, so that a push during a provider's outage locks nobody out.
     pub(super) fn inherit_keys(&mut self, previous: &Self) {
-        for (issuer, provider) in &mut self.0 {
-            if let Some(same) = previous.0.get(issuer).filter(|it| it.keys.source == provider.keys.source) {
+        for (issuer, provider) in &mut self.by_issuer {
+            if let Some(same) = previous.by_issuer.get(issuer).filter(|it| it.keys.source == provider.keys.source) {
                 provider.keys = Arc::clone(&same.keys);
             }
         }
@@ -80,7 +104,7 @@ impl Providers {
     ) -> Result<Identity, Refusal> {
         let invalid = Refusal::InvalidJwt;
         let jwt = Jwt::parse(token).map_err(invalid)?;
-        let provider = jwt.claims["iss"].as_str().and_then(|issuer| self.0.get(issuer));
+        let provider = jwt.claims["iss"].as_str().and_then(|issuer| self.by_issuer.get(issuer));
         let provider = provider.ok_or(invalid("its issuer is not in auth.yml"))?;
         if !provider.algorithms.contains(&jwt.algorithm) {
             return Err(invalid("auth.yml does not allow its algorithm"));
@@ -98,9 +122,22 @@ impl Providers {
 
 impl Provider {
     fn new(entry: ProviderEntry) -> Result<Self, String> {
-        let ProviderEntry { issuer, audience, algorithms, tenants_claim, roles_claim, role_mapping, .. } = entry;
-        let source = KeySource::new(issuer, entry.jwks_url.as_deref(), entry.ca_file, entry.proxy_from_environment)?;
-        let rules = ClaimRules { audience, tenants_claim, roles_claim, role_mapping };
+        let ProviderEntry {
+            issuer,
+            algorithms,
+            ca_file,
+            proxy_from_environment,
+            tenants_claim,
+            roles_claim,
+            role_mapping,
+            ..
+        } = entry;
+        let bearer_token_file = entry.bearer_token_file.unwrap_or_default();
+        let connection = Connection { ca_file, bearer_token_file, proxy_from_environment };
+        let source = KeySource::new(issuer, entry.jwks_url.as_deref(), connection)?;
+        let audiences = entry.audience.map(OneOrMany::into_vec).unwrap_or_default();
+        let claim_grants = ClaimGrants::new(entry.claim_grants.unwrap_or_default())?;
+        let rules = ClaimRules { audiences, claim_grants, tenants_claim, roles_claim, role_mapping };
         rules.validate()?;
         let algorithms = if algorithms.is_empty() { vec![Algorithm::Rs256] } else { algorithms };
         Ok(Self { algorithms, rules, keys: Arc::new(KeyCache::new(source)) })

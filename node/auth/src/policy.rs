@@ -4,19 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use chrono::DateTime;
-use pharos_cluster::tenant_ids;
 use pharos_config::load::parse;
-use pharos_model::scope::TENANT_LABEL;
 use pharos_model::{Matcher, TenantId};
-use pharos_promql::{ParserOptions, parse_metric_selector};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
+use super::grant_entry::GrantEntry;
 use super::identity::{Grant, Identity, Role};
 use super::oidc::{ProviderEntry, Providers};
 use super::token::TokenHash;
-
-/// Stands for every tenant in a grant.
-const ALL_TENANTS: &str = "*";
 
 /// What happens to a request that the policy does not allow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -58,21 +53,6 @@ struct IdentityEntry {
     certificate_san: Option<String>,
     expires: Option<String>,
     grants: Vec<GrantEntry>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct GrantEntry {
-    roles: Vec<Role>,
-    tenants: Vec<String>,
-    /// A series selector.
-    #[serde(deserialize_with = "present")]
-    matchers: Option<String>,
-}
-
-/// Reads a key without a value as an empty string, so that it cannot grant more than intended.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(Some(Option::<String>::deserialize(deserializer)?.unwrap_or_default()))
 }
 
 impl Policy {
@@ -123,6 +103,11 @@ impl Policy {
         missing.into_iter().collect()
     }
 
+    /// Returns what is valid but probably grants more than intended.
+    pub fn warnings(&self) -> Vec<String> {
+        self.oidc.warnings()
+    }
+
     fn add(&mut self, entry: &IdentityEntry) -> Result<(), String> {
         let expires = entry.expires.as_deref().map(DateTime::parse_from_rfc3339).transpose();
         let expires = expires.map_err(|_| "expires must be a time such as 2030-01-01T00:00:00Z")?;
@@ -132,7 +117,8 @@ impl Policy {
         }
         let restricted = restricted_grants(&entry.grants, &grants)?;
         let expires_ms = expires.map(|time| time.timestamp_millis());
-        let identity = Arc::new(Identity { name: entry.name.clone(), expires_ms, grants, restricted });
+        let identity =
+            Arc::new(Identity { name: entry.name.clone(), expires_ms, grants, restricted, notes: Vec::new() });
         let other = match (&entry.token_sha256, &entry.user, &entry.certificate_san) {
             (Some(hex), None, None) => {
                 let hash = TokenHash::parse(hex).ok_or("token_sha256 must be 64 hexadecimal digits, not the token")?;
@@ -165,40 +151,6 @@ fn restricted_grants(
         }
     }
     Ok(restricted)
-}
-
-impl GrantEntry {
-    fn parse_matchers(&self) -> Result<Option<Vec<Matcher>>, String> {
-        let Some(selector) = &self.matchers else { return Ok(None) };
-        if self.roles != [Role::Read] {
-            return Err("a grant with matchers can have only the role read".to_owned());
-        }
-        let matchers = parse_metric_selector(selector, &ParserOptions::default());
-        let matchers = matchers.map_err(|error| format!("matchers must be a series selector: {error}"))?;
-        if matchers.is_empty() || matchers.iter().any(|matcher| matcher.name == TENANT_LABEL) {
-            return Err(format!("matchers needs at least one matcher, and none on {TENANT_LABEL}"));
-        }
-        Ok(Some(matchers))
-    }
-
-    fn expand(&self) -> Result<Vec<Grant>, String> {
-        if self.roles == [Role::Operator] && self.tenants.is_empty() {
-            return Ok(vec![Grant { role: Role::Operator, tenant: None }]);
-        }
-        if self.roles.contains(&Role::Operator) {
-            return Err("the role operator covers the whole cluster, so it needs its own grant without tenants".into());
-        }
-        if self.roles.is_empty() || self.tenants.is_empty() {
-            return Err("a grant needs roles and tenants".to_owned());
-        }
-        let mut grants = Vec::new();
-        for name in &self.tenants {
-            let tenant = (name != ALL_TENANTS).then(|| tenant_ids::in_document(name)).transpose();
-            let tenant = tenant.map_err(|error| format!("tenant {name:?}: {error}"))?;
-            grants.extend(self.roles.iter().map(|role| Grant { role: *role, tenant: tenant.clone() }));
-        }
-        Ok(grants)
-    }
 }
 
 #[cfg(test)]

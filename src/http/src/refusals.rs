@@ -71,7 +71,11 @@ fn reason(refusal: &Refusal) -> &'static str {
     let [credentials, role, tenant, no_policy, no_signing_key] = REASONS;
     match refusal {
         Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired | Refusal::InvalidJwt(_) => credentials,
-        Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous | Refusal::Restricted(_) => role,
+        Refusal::NoGrant { .. }
+        | Refusal::NoRole(_)
+        | Refusal::UnusedClaims { .. }
+        | Refusal::OnlyAnonymous
+        | Refusal::Restricted(_) => role,
         Refusal::AmbiguousTenant(_) | Refusal::InvalidTenant(_) => tenant,
         Refusal::NoPolicy => no_policy,
         Refusal::NoSigningKey => no_signing_key,
@@ -85,9 +89,11 @@ pub(crate) fn response(refusal: &Refusal) -> Response {
             let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];
             (challenge, ApiError::new(ErrorType::Unauthorized, text)).into_response()
         }
-        Refusal::NoGrant { .. } | Refusal::NoRole(_) | Refusal::OnlyAnonymous | Refusal::Restricted(_) => {
-            ApiError::new(ErrorType::Forbidden, text).into_response()
-        }
+        Refusal::NoGrant { .. }
+        | Refusal::NoRole(_)
+        | Refusal::UnusedClaims { .. }
+        | Refusal::OnlyAnonymous
+        | Refusal::Restricted(_) => ApiError::new(ErrorType::Forbidden, text).into_response(),
         Refusal::AmbiguousTenant(_) | Refusal::InvalidTenant(_) => ApiError::bad_data(text).into_response(),
         // Senders drop their samples after a 4xx status, and the fault is not theirs.
         Refusal::NoPolicy | Refusal::NoSigningKey => ApiError::temporary(text).into_response(),

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::{TenantId, TimestampMs};
 use serde_json::Value;
 
+use super::claim_grants::{ClaimGrants, Granted};
+use super::claim_values::{claim, note_on_unused, values};
 use crate::identity::{Grant, Identity, Refusal, Role};
 
 /// How far the clocks of a provider and of the cluster may differ.
 const CLOCK_SKEW_SECS: f64 = 60.0;
-/// The claims in which OAuth 2.0 separates values by spaces. In others, a space may be part of a group's name.
-const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
 #[derive(Debug)]
 pub(super) struct ClaimRules {
-    pub audience: String,
+    pub audiences: Vec<String>,
+    pub claim_grants: ClaimGrants,
     pub tenants_claim: String,
     pub roles_claim: String,
     /// The roles for each value of the roles claim. It is required, because a provider's own `admin` is not ours.
@@ -23,21 +24,35 @@ pub(super) struct ClaimRules {
 
 impl ClaimRules {
     pub(super) fn validate(&self) -> Result<(), &'static str> {
-        if self.audience.is_empty() {
+        if self.audiences.is_empty() || self.audiences.iter().any(String::is_empty) {
             return Err("audience is required, or tokens for other applications would be accepted");
         }
-        if self.roles_claim.is_empty() || self.role_mapping.is_empty() {
-            return Err("roles_claim and role_mapping are required");
+        if self.tenants_claim.is_empty() && self.roles_claim.is_empty() && self.role_mapping.is_empty() {
+            return if self.claim_grants.is_empty() { Err("claim_grants is required") } else { Ok(()) };
         }
-        if self.tenants_claim.is_empty() && self.role_mapping.values().flatten().any(|role| *role != Role::Operator) {
+        if self.roles_claim.is_empty() || self.role_mapping.is_empty() {
+            return Err("roles_claim and role_mapping are required, unless the entry has only claim_grants");
+        }
+        if self.tenants_claim.is_empty() && self.maps_roles_of_tenants() {
             return Err("tenants_claim is required for the roles read, write and admin");
         }
         Ok(())
     }
 
+    pub(super) fn warning(&self) -> Option<&'static str> {
+        (self.tenants_claim == self.roles_claim && self.maps_roles_of_tenants()).then_some(
+            "tenants_claim and roles_claim are the same claim, so a role from one group applies in all groups of a \
+             user: use claim_grants to give each group its own roles",
+        )
+    }
+
+    fn maps_roles_of_tenants(&self) -> bool {
+        self.role_mapping.values().flatten().any(|role| *role != Role::Operator)
+    }
+
     /// Checks that a token is meant for this cluster and for this time.
     pub(super) fn check(&self, claims: &Value, now_ms: TimestampMs) -> Result<(), Refusal> {
-        if !values(claims, "aud").contains(&self.audience.as_str()) {
+        if !values(claims, "aud").iter().any(|it| self.audiences.iter().any(|own| own == it)) {
             return Err(Refusal::InvalidJwt("it is for another audience"));
         }
         let now = now_ms as f64 / 1000.0;
@@ -49,31 +64,36 @@ impl ClaimRules {
         if claims.get("nbf").is_none_or(has_begun) { Ok(()) } else { Err(Refusal::InvalidJwt("it is not valid yet")) }
     }
 
-    /// Returns the identity for one request. Values that are neither mapped roles nor tenant IDs grant nothing.
+    /// Returns the identity for one request.
     pub(super) fn identity(&self, claims: &Value) -> Identity {
+        let mut granted = self.claim_grants.grant(claims);
+        if !self.role_mapping.is_empty() {
+            self.map_roles(claims, &mut granted);
+        }
+        granted.into_identity(format!("oidc:{}", claims["sub"].as_str().unwrap_or_default()))
+    }
+
+    /// Grants each mapped role in each tenant of the token.
+    fn map_roles(&self, claims: &Value, granted: &mut Granted<'_>) {
         let mapped = values(claims, &self.roles_claim).into_iter().filter_map(|value| self.role_mapping.get(value));
         let mut roles: BTreeSet<Role> = mapped.flatten().copied().collect();
-        let mut grants: BTreeSet<_> =
-            roles.take(&Role::Operator).map(|role| Grant { role, tenant: None }).into_iter().collect();
+        granted.whole.extend(roles.take(&Role::Operator).map(|role| Grant { role, tenant: None }));
+        let is_mapped = |value: &str| self.role_mapping.contains_key(value);
+        granted.notes.extend(note(claims, &self.roles_claim, "role", is_mapped));
+        if self.tenants_claim.is_empty() {
+            return;
+        }
         for tenant in values(claims, &self.tenants_claim).into_iter().filter_map(|name| TenantId::new(name).ok()) {
-            grants.extend(roles.iter().map(|role| Grant { role: *role, tenant: Some(tenant.clone()) }));
+            granted.whole.extend(roles.iter().map(|role| Grant { role: *role, tenant: Some(tenant.clone()) }));
         }
-        Identity {
-            name: format!("oidc:{}", claims["sub"].as_str().unwrap_or_default()),
-            expires_ms: None,
-            grants,
-            restricted: Default::default(),
-        }
+        granted.notes.extend(note(claims, &self.tenants_claim, "tenant", |value| TenantId::new(value).is_ok()));
     }
 }
 
-/// Returns the strings of a claim. A name that starts with a slash is a JSON pointer to a nested claim.
-fn values<'a>(claims: &'a Value, name: &str) -> Vec<&'a str> {
-    let claim = if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
-    match claim {
-        Some(Value::String(scopes)) if SCOPE_CLAIMS.contains(&name) => scopes.split(' ').collect(),
-        Some(Value::String(value)) => vec![value.as_str()],
-        Some(Value::Array(values)) => values.iter().filter_map(Value::as_str).collect(),
-        _ => Vec::new(),
+/// Says why `roles_claim` or `tenants_claim` gave nothing for some of its values.
+fn note(claims: &Value, name: &str, outcome: &str, is_used: impl Fn(&str) -> bool) -> Option<String> {
+    if claim(claims, name).is_some_and(Value::is_object) {
+        return Some(format!("the claim {name} gave no {outcome}, because only claim_grants can read an object"));
     }
+    note_on_unused(claims, name, outcome, is_used)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use pharos_config::HttpClientConfig;
+use pharos_config::http::Authorization;
 use pharos_http_client::{ClientContext, HttpClient, body_problem};
 use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
@@ -32,13 +33,18 @@ enum Location {
     Discovery(Url),
 }
 
+/// The keys of a provider's entry that say how to connect to it.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub ca_file: String,
+    /// Kubernetes shows its keys only to service accounts. The file is read for each request, because they rotate.
+    pub bearer_token_file: String,
+    pub proxy_from_environment: bool,
+}
+
 impl KeySource {
-    pub(super) fn new(
-        issuer: String,
-        jwks_url: Option<&str>,
-        ca_file: String,
-        proxy_from_environment: bool,
-    ) -> Result<Self, String> {
+    pub(super) fn new(issuer: String, jwks_url: Option<&str>, connection: Connection) -> Result<Self, String> {
+        let Connection { ca_file, bearer_token_file, proxy_from_environment } = connection;
         if issuer.is_empty() {
             return Err("issuer is required".to_owned());
         }
@@ -51,6 +57,11 @@ impl KeySource {
         let mut http = HttpClientConfig { follow_redirects: false, ..HttpClientConfig::default() };
         http.tls_config.ca_file = ca_file;
         http.proxy.proxy_from_environment = proxy_from_environment;
+        http.authorization = (!bearer_token_file.is_empty()).then(|| Authorization {
+            auth_type: "Bearer".to_owned(),
+            credentials_file: bearer_token_file,
+            ..Authorization::default()
+        });
         Ok(Self { issuer, location, http })
     }
 }

@@ -99,6 +99,7 @@ async fn a_bad_token_is_refused_with_its_reason() {
         (json!({}), json!({"iss": "other"}), "issuer is not in"),
         (json!({}), json!({"aud": "not pharos"}), "another audience"),
         (json!({}), json!({"aud": null}), "another audience"),
+        (json!({}), json!({"aud": {"pharos": true}}), "another audience"),
         (json!({}), json!({"exp": null}), "no expiry"),
         (json!({}), json!({"exp": NOW_SECS - 60}), "expired"),
         (json!({}), json!({"nbf": NOW_SECS + 61}), "not valid yet"),
@@ -147,7 +148,7 @@ async fn a_verified_token_is_remembered_until_it_expires_or_its_key_changes() {
     let token = world.sign(1, json!({}), json!({}));
     let present_at = async |secs: i64| world.providers.identify(&token, &world.fetcher, secs * 1000).await.map(drop);
     assert_eq!(present_at(NOW_SECS).await, Ok(()));
-    let provider = world.providers.0.values().next().unwrap();
+    let provider = world.providers.by_issuer.values().next().unwrap();
     let keys = provider.keys.containing("1", &world.fetcher).await.unwrap();
     assert!(keys.verified.check(&token, || false), "the token is not remembered");
     assert_eq!(present_at(NOW_SECS + 60).await, Err(Refusal::Expired));
@@ -183,6 +184,7 @@ fn a_mistake_is_rejected_with_its_reason() {
         (json!({"issuer": "http://id.example"}), "issuer must use https"),
         (json!({"jwks_url": "https://user:secret@id.example"}), "jwks_url must not hold credentials"),
         (json!({"audience": ""}), "audience is required"),
+        (json!({"audience": []}), "audience is required"),
         (json!({"algorithms": ["HS256"]}), "HS256"),
         (json!({"role_mapping": {}}), "role_mapping are required"),
         (json!({"tenants_claim": ""}), "tenants_claim is required"),
@@ -191,4 +193,22 @@ fn a_mistake_is_rejected_with_its_reason() {
         assert!(error.contains(expected), "{expected}: {error}");
     }
     assert!(providers(&[entry(json!({})), entry(json!({}))]).unwrap_err().contains("listed twice"));
+}
+
+#[test]
+fn a_mistake_in_claim_grants_is_rejected_with_its_reason() {
+    let grant = |role, tenant| json!([{"roles": [role], "tenants": [tenant]}]);
+    for (claims, grants, expected) in [
+        (json!({}), grant("read", "a"), "claim_grants entry 1: it needs claims"),
+        (json!({"groups": null}), grant("read", "a"), "each with a value"),
+        (json!({"groups": "a"}), json!([]), "and grants"),
+        (json!({"groups": "a"}), grant("read", "{tenant}"), "in claims once"),
+        (json!({"groups": "{tenant}"}), grant("read", "*"), "in the tenants of a grant"),
+        (json!({"groups": "{tenant}/{tenant}"}), grant("read", "{tenant}"), "in claims once"),
+        (json!({"groups": "{tenant}"}), grant("operator", "{tenant}"), "whole cluster"),
+        (json!({"groups": "{tenant}"}), grant("read", "team-{tenant}"), "does not match"),
+    ] {
+        let error = providers(&[entry(json!({"claim_grants": [{"claims": claims, "grants": grants}]}))]).unwrap_err();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
 }

@@ -45,7 +45,12 @@ fn routes() -> BTreeSet<String> {
     let alertmanager = of_alertmanager(include_str!("../../src/http/src/alertmanager.rs"));
     let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/src/pushgateway.rs"));
     let mimir = of_chain("/mimir", include_str!("../../src/http/src/mimir.rs"));
-    [api, of_chain("", root), of_pages(), alertmanager, pushgateway, mimir].concat().into_iter().collect()
+    let rules = ["/mimir/prometheus/config/v1", "/mimir/api/v1", "/mimir/api/prom"]
+        .map(|prefix| of_chain(prefix, include_str!("../../src/http/src/mimir/rule_routes.rs")));
+    [api, of_chain("", root), of_pages(), alertmanager, pushgateway, mimir, rules.concat()]
+        .concat()
+        .into_iter()
+        .collect()
 }
 
 /// Returns the page without the rows of removed routes, and with empty rows for undocumented ones.

@@ -10,9 +10,10 @@ use crate::restore::push;
 
 pub const MIMIR_API: &str = "--web.enable-mimir-api";
 pub const RULES: &str = "/prometheus/config/v1/rules";
-/// Limits that allow short intervals, and receivers on loopback.
+/// Limits that allow short intervals, rules without a delay, and receivers on loopback.
 pub const LOOSE_LIMITS: &str = "default:
   ruler_min_rule_evaluation_interval: 1s
+  ruler_evaluation_delay_duration: 0s
   alertmanager_receivers_firewall_block_private_addresses: false
 ";
 

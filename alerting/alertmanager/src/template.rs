@@ -17,6 +17,7 @@ use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use pharos_fs::{ConfigFiles, read_text};
+use pharos_model::TenantId;
 use tracing::warn;
 
 use crate::message::Message;
@@ -92,8 +93,8 @@ impl Templates {
         Ok(Self { library })
     }
 
-    pub(crate) fn untrusted(self) -> Self {
-        Self { library: self.library.untrusted() }
+    pub(crate) fn untrusted(self, tenant: TenantId) -> Self {
+        Self { library: self.library.untrusted(tenant) }
     }
 
     pub fn texts<'a>(self: &Arc<Self>, message: &'a Message) -> Texts<'a> {

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use pharos_fs::InMemory;
 use pharos_http_client::ClientContext;
 use pharos_http_client::firewall::Firewall;
-use pharos_model::regex;
+use pharos_model::{TenantId, regex};
+use pharos_template::notification::mimir_function_in;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode, section};
 
@@ -48,8 +49,30 @@ pub struct Loaded {
     pub bytes: usize,
 }
 
+/// What is checked only when a configuration is uploaded, and not when a stored one is loaded.
+#[derive(Debug)]
+pub struct TemplateSummary {
+    /// The size of each template file.
+    pub sizes: Vec<usize>,
+    /// One of Mimir's functions that the files or the configuration call.
+    pub mimir_function: Option<&'static str>,
+}
+
+/// Describes the templates of an upload that [`load`] has accepted.
+pub fn summarize_templates(upload: &str) -> Result<TemplateSummary, String> {
+    let (Upload { template_files, alertmanager_config }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
+    let mimir_function = template_files.values().chain([&alertmanager_config]).find_map(|text| mimir_function_in(text));
+    Ok(TemplateSummary { sizes: template_files.values().map(String::len).collect(), mimir_function })
+}
+
 /// Parses and validates an upload. Of the node's options, the senders get only the clock and the metrics.
-pub fn load(upload: &str, grammar: Grammar, node: &SenderOptions, firewall: Firewall) -> Result<Loaded, String> {
+pub fn load(
+    tenant: &TenantId,
+    upload: &str,
+    grammar: Grammar,
+    node: &SenderOptions,
+    firewall: Firewall,
+) -> Result<Loaded, String> {
     check_expansion(upload, EXPANDED_BYTES_MAX)?;
     let (Upload { template_files, alertmanager_config: text }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
     check_expansion(&text, EXPANDED_BYTES_MAX)?;
@@ -60,7 +83,7 @@ pub fn load(upload: &str, grammar: Grammar, node: &SenderOptions, firewall: Fire
     let config = config.map_err(|error| error.to_string())?;
     let bytes = upload.len() + pattern_bytes + memory::of_config(&config) + memory::of_templates(&template_files);
     restrictions::check_sns(&config)?;
-    let templates = Arc::new(templates(template_files, &config.templates)?);
+    let templates = Arc::new(templates(template_files, &config.templates)?.untrusted(tenant.clone()));
     let options = SenderOptions {
         http: ClientContext { fs: Arc::new(InMemory::default()), proxies: Default::default(), ..node.http.clone() },
         metrics: node.metrics.clone(),
@@ -78,5 +101,5 @@ fn templates(files: BTreeMap<String, String>, patterns: &[String]) -> Result<Tem
     if let Some(path) = files.keys().chain(patterns).find(|name| name.contains('/')) {
         return Err(format!("template {path:?} is a path: use the plain name of an entry of template_files"));
     }
-    Ok(Templates::new(&Vec::from_iter(files))?.untrusted())
+    Templates::new(&Vec::from_iter(files))
 }

@@ -75,6 +75,7 @@ impl Checker<'_> {
                 limit: usize::try_from(group.limit).unwrap_or(0),
                 rules,
                 source_tenants: Vec::new(),
+                is_aligned: false,
                 name: group.name,
             });
         }

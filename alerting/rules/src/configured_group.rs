@@ -19,6 +19,9 @@ pub struct ConfiguredGroup {
 
 impl ConfiguredGroup {
     pub fn slots(&self) -> Slots {
+        if self.group.is_aligned {
+            return Slots::aligned(self.interval_ms);
+        }
         Slots::new(&self.file_key, &self.group.name, self.interval_ms)
     }
 

@@ -15,7 +15,7 @@ section! {
     /// A rule file that may name its namespace, as mimirtool's do.
     struct NamespacedFile as "rulefmt.RuleGroups" {
         "namespace" namespace: String,
-        "groups" groups: Vec<Located<Group>>,
+        "groups" groups: Vec<Located<UploadedGroup>>,
     }
 }
 
@@ -31,7 +31,7 @@ section! {
 }
 
 section! {
-    /// A group of the ruler API, which has one key more than a group of a rule file.
+    /// A group of the ruler API, which has Mimir's keys in addition to those of a rule file.
     struct UploadedGroup as "rulefmt.RuleGroup" {
         "name" name: String,
         "interval" interval: Milliseconds,
@@ -40,6 +40,8 @@ section! {
         "rules" rules: Vec<Rule>,
         "labels" labels: BTreeMap<String, String>,
         "source_tenants" source_tenants: Vec<String>,
+        "evaluation_delay" evaluation_delay: Option<Milliseconds>,
+        "align_evaluation_time_on_interval" is_aligned: Option<bool>,
     }
 }
 

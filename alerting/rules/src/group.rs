@@ -23,6 +23,8 @@ pub struct Group {
     pub limit: usize,
     /// The tenants that the rules read instead of their own, sorted and distinct. Only an uploaded group can have any.
     pub source_tenants: Vec<TenantId>,
+    /// Whether the slots are multiples of the interval. Only an uploaded group can ask for that.
+    pub is_aligned: bool,
     pub rules: Vec<Rule>,
 }
 

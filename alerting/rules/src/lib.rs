@@ -12,6 +12,7 @@ pub mod check;
 pub mod group;
 pub mod single_group;
 pub mod uploaded_file;
+mod uploaded_group;
 
 mod file;
 

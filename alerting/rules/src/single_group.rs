@@ -4,27 +4,29 @@ use std::collections::BTreeMap;
 
 use pharos_model::duration::format_ms;
 use pharos_model::labels::quote;
-use pharos_model::scope::parse_tenants;
 use pharos_promql::ParserOptions;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, Located, Milliseconds, UnknownKeys, decode};
 
-use super::check::check_groups;
-use super::file;
 use super::group::Group;
+use super::{file, uploaded_group};
 
 /// Maximum size of a group once YAML aliases are replaced and its labels are copied to each rule.
 const EXPANDED_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of errors that are reported.
-const ERRORS_MAX: usize = 10;
 
-/// Validates a group. Also returns it in canonical form, which has the same values and can be indented into a list.
-pub fn read(text: &str, parser: &ParserOptions) -> Result<(Group, String), String> {
+/// A valid group.
+#[derive(Debug, PartialEq)]
+pub struct SingleGroup {
+    pub group: Group,
+    /// The group in a form that has the same values, and can be indented into a list.
+    pub canonical: String,
+    /// Whether it has keys that nodes without `Feature::MimirSettings` reject.
+    pub has_mimir_settings: bool,
+}
+
+pub fn read(text: &str, parser: &ParserOptions) -> Result<SingleGroup, String> {
     check_expansion(text, EXPANDED_BYTES_MAX)?;
-    let (uploaded, has_more): (Located<file::UploadedGroup>, _) = decode(text, Dialect::V3, UnknownKeys::Rejected)?;
-    let file::UploadedGroup { name, interval, query_offset, limit, rules, labels, source_tenants } = uploaded.value;
-    let value = file::Group { name, interval, query_offset, limit, rules, labels };
-    let group = Located { value, position: uploaded.position };
+    let (group, has_more): (Located<file::UploadedGroup>, _) = decode(text, Dialect::V3, UnknownKeys::Rejected)?;
     if has_more || group.value.rules.is_empty() {
         return Err("expected one YAML document with a name and at least one rule".to_owned());
     }
@@ -32,14 +34,10 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<(Group, String), Strin
     if shared_bytes * group.value.rules.len() > EXPANDED_BYTES_MAX {
         return Err(format!("the group's name and labels take more than {EXPANDED_BYTES_MAX} bytes in all its rules"));
     }
-    let canonical = print(&group.value, &source_tenants);
-    let source_tenants =
-        parse_tenants(source_tenants.iter().map(String::as_str)).map_err(|error| format!("source_tenants: {error}"))?;
+    let (canonical, has_mimir_settings) = (print(&group.value), uploaded_group::has_mimir_settings(&group.value));
     // YAML limits the length of a key in this form.
     check_expansion(&canonical, EXPANDED_BYTES_MAX).map_err(|error| format!("a name or value is too long: {error}"))?;
-    let mut groups =
-        check_groups(vec![group], parser).map_err(|errors| errors[..errors.len().min(ERRORS_MAX)].join("; "))?;
-    Ok((Group { source_tenants, ..groups.remove(0) }, canonical))
+    Ok(SingleGroup { group: uploaded_group::check(vec![group], parser)?.remove(0), canonical, has_mimir_settings })
 }
 
 /// Turns a mapping in canonical form into an item of a list.
@@ -47,17 +45,20 @@ pub fn list_item(mapping: &str) -> String {
     format!("- {}\n", mapping.trim_end().replace('\n', "\n  "))
 }
 
-fn print(group: &file::Group, source_tenants: &[String]) -> String {
-    let offset = group.query_offset.map(|offset| format_ms(offset.0)).unwrap_or_default();
+fn print(group: &file::UploadedGroup) -> String {
+    let offset = |offset: Option<Milliseconds>| offset.map(|offset| format_ms(offset.0)).unwrap_or_default();
+    let aligned = group.is_aligned.map(|is_aligned| format!("align_evaluation_time_on_interval: {is_aligned}\n"));
     let limit = if group.limit == 0 { String::new() } else { format!("limit: {}\n", group.limit) };
     let rules: String = group.rules.iter().map(print_rule).collect();
     let keys = [
         text("name", &group.name),
         duration("interval", group.interval),
-        text("query_offset", &offset),
+        text("query_offset", &offset(group.query_offset)),
+        text("evaluation_delay", &offset(group.evaluation_delay)),
+        aligned.unwrap_or_default(),
         limit,
         map("labels", &group.labels),
-        list("source_tenants", source_tenants),
+        list("source_tenants", &group.source_tenants),
     ];
     format!("{}rules:\n{rules}", keys.concat())
 }
@@ -117,9 +118,21 @@ rules:
   annotations: {summary: "é \x7f \u0085 \u2028 {{ $value }}"}
 "#;
         let parser = ParserOptions::default();
-        let (group, canonical) = read(text, &parser).unwrap();
-        let file = format!("groups:\n{}", list_item(&canonical));
-        assert_eq!(read_groups(&file, UnknownKeys::Rejected, &parser).unwrap().groups[0], group);
-        assert_eq!(read(&canonical, &parser).unwrap(), (group, canonical));
+        let single = read(text, &parser).unwrap();
+        let file = format!("groups:\n{}", list_item(&single.canonical));
+        assert_eq!(read_groups(&file, UnknownKeys::Rejected, &parser).unwrap().groups[0], single.group);
+        assert_eq!(read(&single.canonical, &parser).unwrap(), single);
+    }
+
+    #[test]
+    fn the_keys_of_mimir_take_effect_and_are_kept() {
+        let parser = ParserOptions::default();
+        let with = |keys: &str| read(&format!("{{name: g, rules: [{{record: r, expr: up}}], {keys}}}"), &parser);
+        let single = with("evaluation_delay: 2m, align_evaluation_time_on_interval: true").unwrap();
+        assert_eq!((single.group.query_offset_ms, single.group.is_aligned), (Some(120_000), true));
+        assert!(single.has_mimir_settings && !with("query_offset: 2m").unwrap().has_mimir_settings);
+        assert_eq!(read(&single.canonical, &parser).unwrap(), single);
+        assert!(with("evaluation_delay: 2m, query_offset: 120s").is_ok());
+        assert!(with("evaluation_delay: 2m, query_offset: 1m").unwrap_err().contains("they differ"));
     }
 }

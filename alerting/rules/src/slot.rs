@@ -31,6 +31,11 @@ impl Slots {
         Self { interval_ms, phase_ms: (hash % interval_ms.unsigned_abs()) as i64 }
     }
 
+    /// Like [`Self::new`], but the slots are the multiples of the interval.
+    pub fn aligned(interval_ms: i64) -> Self {
+        Self { phase_ms: 0, ..Self::new("", "", interval_ms) }
+    }
+
     /// Returns the newest slot that is not after `now`.
     pub fn newest(&self, now: TimestampMs) -> TimestampMs {
         now - (now - self.phase_ms).rem_euclid(self.interval_ms)

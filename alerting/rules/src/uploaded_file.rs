@@ -4,20 +4,20 @@ use pharos_promql::ParserOptions;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode};
 
-use super::check::check_groups;
 use super::file::{self, NamespacedFile};
 use super::group::Group;
+use super::uploaded_group;
 
 /// Maximum size of a file once YAML aliases are replaced, and of the groups' labels once they are copied to each rule.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of errors that are reported.
-const ERRORS_MAX: usize = 10;
 
 #[derive(Debug)]
 pub struct UploadedFile {
     /// The namespace that a file for mimirtool names.
     pub namespace: Option<String>,
     pub groups: Vec<Group>,
+    /// Whether it has keys that nodes without `Feature::MimirSettings` reject.
+    pub has_mimir_settings: bool,
 }
 
 pub fn read(text: &str, parser: &ParserOptions) -> Result<UploadedFile, String> {
@@ -31,11 +31,15 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<UploadedFile, String> 
             "the groups' names and labels take more than {EXPANDED_BYTES_MAX} bytes in all their rules"
         ));
     }
-    let groups = check_groups(groups, parser).map_err(|errors| errors[..errors.len().min(ERRORS_MAX)].join("; "))?;
-    Ok(UploadedFile { namespace: Some(namespace).filter(|name| !name.is_empty()), groups })
+    if groups.iter().any(|group| !group.value.source_tenants.is_empty()) {
+        return Err("a group with source_tenants cannot be backtested or backfilled".to_owned());
+    }
+    let has_mimir_settings = groups.iter().any(|group| uploaded_group::has_mimir_settings(&group.value));
+    let groups = uploaded_group::check(groups, parser)?;
+    Ok(UploadedFile { namespace: Some(namespace).filter(|name| !name.is_empty()), groups, has_mimir_settings })
 }
 
-fn copied_bytes(group: &file::Group) -> usize {
+fn copied_bytes(group: &file::UploadedGroup) -> usize {
     let labels = group.labels.iter().map(|(name, value)| size_of::<[String; 2]>() + name.len() + value.len());
     (group.name.len() + labels.sum::<usize>()) * group.rules.len()
 }

@@ -3,7 +3,8 @@
 use super::value::Value;
 use super::value::collection::ListKind;
 use super::{
-    Environment, Stop, builtin_functions as go, notification_functions as notifications, rule_functions as rules,
+    Environment, Stop, builtin_functions as go, mimir_functions as mimir, notification_functions as notifications,
+    rule_functions as rules,
 };
 
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(crate) enum Run {
     First(bool),
     /// `routeLabels`: renders a label of the route.
     RouteLabel,
+    /// `tenantID`: returns the tenant that the templates belong to.
+    Tenant,
 }
 
 /// The type of a function parameter.
@@ -74,7 +77,11 @@ pub(crate) fn of_rules(name: &str) -> Option<&'static Function> {
 
 /// Looks up a function that notification templates may call.
 pub(crate) fn of_notifications(name: &str) -> Option<&'static Function> {
-    FUNCTIONS_OF_GO.iter().chain(FUNCTIONS_OF_NOTIFICATIONS).find(|function| function.name == name)
+    FUNCTIONS_OF_GO
+        .iter()
+        .chain(FUNCTIONS_OF_NOTIFICATIONS)
+        .chain(FUNCTIONS_OF_MIMIR)
+        .find(|function| function.name == name)
 }
 
 type Call = fn(&Environment<'_>, &[Value]) -> Result<Value, Stop>;
@@ -173,4 +180,10 @@ const FUNCTIONS_OF_NOTIFICATIONS: &[Function] = &[
     variadic("list", &[], Any, notifications::list),
     variadic("append", &[List], Any, notifications::append),
     variadic("dict", &[], Any, notifications::dict),
+];
+
+pub(crate) const FUNCTIONS_OF_MIMIR: &[Function] = &[
+    Function { name: "tenantID", takes: &[], more: None, run: Run::Tenant },
+    function("grafanaExploreURL", &[Text, Text, Text, Text, Text], mimir::grafana_explore_url),
+    function("queryFromGeneratorURL", &[Text], mimir::query_from_generator_url),
 ];

@@ -22,6 +22,7 @@ mod builtin_functions;
 mod functions;
 mod html;
 pub mod json;
+mod mimir_functions;
 mod notification_functions;
 mod print;
 mod rule_functions;
@@ -179,6 +180,7 @@ impl Template {
             nesting: 0,
             limits: RULE_LIMITS,
             is_html: false,
+            tenant: "",
         };
         run::run(job).map_err(|stop| match stop {
             Stop::Failed(message) => Stop::Failed(format!("error executing template {}: {message}", template.name)),

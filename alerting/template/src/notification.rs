@@ -1,5 +1,8 @@
 //! Templates with the Alertmanager's functions. The caller supplies the data and the default templates.
 
+use pharos_model::TenantId;
+use pharos_model::tenant::ANONYMOUS;
+
 use crate::library::{Library, Source};
 use crate::run::{Job, Limits};
 use crate::value::Value;
@@ -14,7 +17,8 @@ const UNTRUSTED_LIMITS: Limits = Limits { steps: 200_000, printed_bytes: 1 << 20
 #[derive(Clone, Debug, Default)]
 pub struct TemplateSet {
     library: Library,
-    is_untrusted: bool,
+    /// The tenant that has uploaded the templates, which are then not trusted.
+    tenant: Option<TenantId>,
 }
 
 /// Everything that rendering depends on besides the template and its data.
@@ -36,9 +40,9 @@ impl std::fmt::Debug for RenderOptions<'_> {
 }
 
 impl TemplateSet {
-    /// Lowers the limits on the work and the output of rendering.
-    pub fn untrusted(self) -> Self {
-        Self { is_untrusted: true, ..self }
+    /// Marks the templates as those of a tenant, which lowers the limits on the work and the output of rendering.
+    pub fn untrusted(self, tenant: TenantId) -> Self {
+        Self { tenant: Some(tenant), ..self }
     }
 
     /// Adds the definitions in `text`. A syntax error names `file_name` and the line.
@@ -63,8 +67,9 @@ impl TemplateSet {
             },
             route_label: options.route_label,
             nesting: options.nesting,
-            limits: if self.is_untrusted { UNTRUSTED_LIMITS } else { LIMITS },
+            limits: if self.tenant.is_some() { UNTRUSTED_LIMITS } else { LIMITS },
             is_html: options.is_html,
+            tenant: self.tenant.as_ref().map_or(ANONYMOUS, TenantId::as_str),
         })
     }
 }
@@ -72,4 +77,11 @@ impl TemplateSet {
 /// Checks the syntax of a notification template. The error names the template and the line.
 pub fn check(name: &str, text: &str) -> Result<(), String> {
     TemplateSet::default().add(name, text)
+}
+
+/// Returns one of Mimir's functions that an action in `text` names. The text need not be a template as a whole.
+pub fn mimir_function_in(text: &str) -> Option<&'static str> {
+    let actions = text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
+    let mut words = actions.flat_map(|action| action.split(|c: char| !c.is_alphanumeric() && !"._$\"".contains(c)));
+    words.find_map(|word| functions::FUNCTIONS_OF_MIMIR.iter().map(|function| function.name).find(|name| *name == word))
 }

@@ -43,6 +43,8 @@ pub(crate) struct Job<'a> {
     pub(crate) limits: Limits,
     /// Whether values are escaped for their context in HTML.
     pub(crate) is_html: bool,
+    /// The result of `tenantID`.
+    pub(crate) tenant: &'a str,
 }
 
 /// Runs a template and returns its output. An error gives the position of the failing part, followed by

@@ -30,6 +30,13 @@ impl Settings {
         self
     }
 
+    /// Applies the settings of a tenant.
+    pub fn overridden(mut self, change: impl FnOnce(&mut OtlpConfig), takes_deltas: Option<bool>) -> Self {
+        change(&mut self.config);
+        self.takes_deltas = takes_deltas.unwrap_or(self.takes_deltas);
+        self
+    }
+
     pub(super) fn namer(&self) -> Namer {
         let strategy = self.config.translation_strategy;
         Namer {

@@ -132,6 +132,7 @@ mod tests {
             query_offset_ms: None,
             limit: 0,
             source_tenants: Vec::new(),
+            is_aligned: false,
             rules: Vec::new(),
         };
         Arc::new(ConfiguredGroup { file: format!("/here/{file}"), file_key: file.to_owned(), group, interval_ms: 1000 })

@@ -12,8 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_alertmanager::alertmanager::Alertmanager;
 use pharos_alertmanager::dispatch::StaleRules;
+use pharos_alertmanager::untrusted;
+use pharos_cluster::meta::TenantConfig;
 use pharos_memory::Account;
-use pharos_model::{LabelSet, NodeId, TenantId};
+use pharos_model::{Feature, LabelSet, NodeId, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::rejected;
 use pharos_rpc::peers::CallError;
@@ -37,6 +39,10 @@ use crate::flags::ServerFlags;
 
 /// The interval of a group that sets none. It is Mimir's, and does not depend on a node's configuration file.
 pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
+/// The query offset of a new group that sets none. As in Mimir, it leaves time for remote write to deliver the samples.
+pub const DELAY_MS_DEFAULT: i64 = 60_000;
+/// The keys of a group that need `Feature::MimirSettings`.
+pub const MIMIR_GROUP_KEYS: &str = "evaluation_delay and align_evaluation_time_on_interval";
 /// Maximum size of the names of tenants' stale rules in a health report, which must fit into one response.
 const STALE_NAMES_BYTES_MAX: usize = 128 << 10;
 
@@ -108,7 +114,11 @@ impl Tenants {
 
     /// Validates an uploaded Alertmanager configuration, and checks that it fits into the memory budget.
     pub fn check_alertmanager(&self, tenant: &TenantId, upload: &str) -> Result<(), String> {
-        let loaded = alertmanager::load(&self.alertmanagers.context, upload, &self.node.limits().of(tenant))?;
+        let limits = self.node.limits();
+        let loaded = alertmanager::load(&self.alertmanagers.context, tenant, upload, &limits.of(tenant))?;
+        let templates = untrusted::summarize_templates(upload)?;
+        limits.check_templates(tenant, &templates.sizes).map_err(|error| error.to_string())?;
+        templates.mimir_function.map_or(Ok(()), |name| self.require_mimir_settings(&format!("the function {name}")))?;
         let old_bytes = self.alertmanagers.get(tenant.as_str()).map_or(0, |service| service.config_memory.bytes());
         self.node.alert_budget.check_config(tenant.as_str(), old_bytes, loaded.bytes).map_err(|it| it.to_string())
     }
@@ -120,6 +130,31 @@ impl Tenants {
         let old = running.iter().find(|old| old.file == file && old.group.name == group.name);
         let (old_bytes, new_bytes) = (old.map_or(0, |old| old.group.estimated_bytes()), group.estimated_bytes());
         self.node.alert_budget.check_config(tenant.as_str(), old_bytes, new_bytes).map_err(|it| it.to_string())
+    }
+
+    /// Fails if the cluster has nodes of an older release, which would reject `what`.
+    pub fn require_mimir_settings(&self, what: &str) -> Result<(), String> {
+        if self.node.cluster.supports(Feature::MimirSettings) {
+            return Ok(());
+        }
+        Err(format!("nodes of an older release do not know {what}: upgrade all nodes first"))
+    }
+
+    /// Returns the default delay to store with a group. One that replaces another keeps its timing.
+    pub fn default_delay_ms(&self, config: &TenantConfig, namespace: &str, name: &str) -> i64 {
+        match config.group(namespace, name) {
+            Some(stored) => stored.default_delay_ms,
+            None if self.node.cluster.supports(Feature::MimirSettings) => DELAY_MS_DEFAULT,
+            None => 0,
+        }
+    }
+
+    /// Returns the query offset of a group that sets none, once it is uploaded. `file` is a [`namespace_file`].
+    pub(super) fn delay_ms(&self, tenant: &TenantId, file: &str, name: &str) -> i64 {
+        let config =
+            self.node.meta().tenant_configs().borrow().tenants.get(tenant.as_str()).cloned().unwrap_or_default();
+        let namespace = file.strip_prefix(&namespace_file(tenant, "")).unwrap_or(file);
+        self.node.limits().of(tenant).evaluation_delay_ms(self.default_delay_ms(&config, namespace, name))
     }
 
     pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {

@@ -2,6 +2,7 @@
 
 mod alerting;
 mod document;
+mod otlp;
 mod rates;
 mod reads;
 mod receiving;
@@ -201,6 +202,9 @@ pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     if limits.has_new_keys && !Feature::ExtendedLimits.is_in(protocol) {
         return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
     }
+    if limits.has_mimir_settings() && !Feature::MimirSettings.is_in(protocol) {
+        return Err("it has keys that nodes of an older release do not know: upgrade all nodes first".to_owned());
+    }
     Ok(())
 }
 
@@ -238,6 +242,9 @@ mod tests {
 
     #[test]
     fn new_keys_are_rejected_during_an_upgrade() {
+        let delay = "tenants: {a: {ruler_evaluation_delay_duration: 0s}}";
+        assert!(check(delay, Feature::MimirSettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
+        assert_eq!(check(delay, Feature::MimirSettings.since()), Ok(()));
         let new = "default: {ingestion_rate: 1}";
         assert!(check(new, Feature::ExtendedLimits.since() - 1).unwrap_err().contains("upgrade all nodes"));
         assert_eq!(

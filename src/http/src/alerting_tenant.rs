@@ -11,6 +11,9 @@ use super::authorization::Authorized;
 use super::error::ApiError;
 use super::read_scope::Scope;
 
+/// The lines of the Alertmanager configuration that is shown to a tenant that has none.
+pub(crate) const PLACEHOLDER_CONFIG: [&str; 2] = ["route: {receiver: nobody}", "receivers: [{name: nobody}]"];
+
 /// A request extension that marks the requests below `/mimir`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BelowMimir;

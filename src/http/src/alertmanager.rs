@@ -10,6 +10,7 @@ mod response;
 mod silences;
 mod status;
 mod time;
+mod unconfigured;
 
 use std::sync::Arc;
 
@@ -66,7 +67,7 @@ async fn guard(State(app): State<Arc<App>>, tenant: AlertingTenant, mut request:
             request.extensions_mut().insert(instance);
             next.run(request).await
         }
-        Ok(None) if tenant.0.is_some() => Rejection::tenant_not_configured().into_response(),
+        Ok(None) if tenant.0.is_some() => unconfigured::respond(&app, request.method(), request.uri().path()),
         Ok(None) => Rejection::not_configured().into_response(),
         Err(error) => Rejection::from(error).into_response(),
     };

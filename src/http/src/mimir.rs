@@ -3,6 +3,7 @@
 
 mod alertmanager_config;
 mod rule_groups;
+mod rule_routes;
 mod source_tenants;
 mod upload;
 
@@ -14,34 +15,27 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
 use pharos_auth::Requirement::{Identity, Tenant};
-use pharos_auth::Role::{Admin, Read};
+use pharos_auth::Role::Admin;
 use pharos_node::App;
 
 use self::{alertmanager_config as config, rule_groups as groups};
 use super::alerting_tenant::BelowMimir;
-use super::route_table::{Mount, RouteTable, by_method};
+use super::route_table::{Mount, RouteTable};
 use super::{HttpState, alertmanager, api, metrics, trace};
 
 /// Returns the routes below `/mimir`.
 pub(crate) fn routes(state: &HttpState) -> RouteTable {
-    let read_or_admin = by_method(Tenant(Read), Tenant(Admin));
     RouteTable::default()
-        .route("/prometheus/config/v1/rules", read_or_admin, get(groups::all))
-        .route(
-            "/prometheus/config/v1/rules/{namespace}",
-            read_or_admin,
-            get(groups::list).post(groups::set).delete(groups::clear),
-        )
-        .route(
-            "/prometheus/config/v1/rules/{namespace}/{group}",
-            read_or_admin,
-            get(groups::show).delete(groups::remove),
-        )
+        .nest("/prometheus/config/v1", rule_routes::routes())
+        // These are the prefixes of Cortex, which cortextool uses.
+        .nest("/api/v1", rule_routes::routes())
+        .nest("/api/prom", rule_routes::routes())
         .route("/ruler/delete_tenant_config", Tenant(Admin), post(groups::remove_all))
         // Reading the Alertmanager configuration needs the role `admin` too, because it holds secrets.
         .route("/api/v1/alerts", Tenant(Admin), get(config::show).post(config::set).delete(config::remove))
         .route("/multitenant_alertmanager/delete_tenant_config", Tenant(Admin), post(config::remove))
         .route("/api/v1/status/buildinfo", Identity, get(api::status::build_info))
+        .route("/alertmanager/api/v1/status/buildinfo", Identity, get(api::status::build_info))
         .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)))
         .nest("/alertmanager/api/v2", alertmanager::routes(state, Mount::Mimir))
         .layered(|router| router.route_layer(middleware::from_fn(trace::request)))

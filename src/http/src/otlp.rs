@@ -61,7 +61,8 @@ async fn store(
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, &tenant, about, app.otlp_settings()).map_err(Rejection::Export)?;
+    let admission =
+        Admission::new(&app.receiver, &tenant, about, app.otlp_settings(&tenant)).map_err(Rejection::Export)?;
     app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
     let admission = admission.with_rules(app.tenant_rules(&tenant));
     let format = admission.format();

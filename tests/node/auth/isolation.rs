@@ -20,10 +20,10 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
     GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|tenants|alerts|alert-history|rules|backtest|\
     notifications|silences|runbooks|docs|targets|service-discovery|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\
-    GET /mimir/api/v1/status/buildinfo|\
+    GET /mimir(/alertmanager)?/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
 const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
-    GET /distributor/ha_tracker|GET /mimir/(prometheus|alertmanager)/.*|\
+    GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries))";
@@ -34,7 +34,7 @@ const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1
 const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = "(POST|DELETE) /api/v1/rules/backfills.*|\
-    (POST|DELETE) /mimir/(prometheus/config/.*|.*/silence.*|.*/delete_tenant_config)|\
+    (POST|DELETE) /mimir/(prometheus/config/.*|api/(v1|prom)/rules.*|.*/silence.*|.*/delete_tenant_config)|\
     .* /mimir/api/v1/alerts|.* /compactor/.*|\
     .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\

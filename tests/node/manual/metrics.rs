@@ -18,13 +18,16 @@ Every node exposes its metrics at `/metrics`. [Monitor Pharos](monitoring.md) de
 ";
 
 /// A crate that has its own log level, a feature of Mimir's API, and keys of `limits.yml`.
-const NOT_METRICS: [&str; 6] = [
+const NOT_METRICS: [&str; 9] = [
     "pharos_http_client",
     "alertmanager_config_api",
     "alertmanager_max_alerts_count",
     "alertmanager_max_alerts_size_bytes",
     "alertmanager_max_config_size_bytes",
+    "alertmanager_max_silence_size_bytes",
     "alertmanager_max_silences_count",
+    "alertmanager_max_template_size_bytes",
+    "alertmanager_max_templates_count",
 ];
 
 /// The documentation of one metric.

@@ -51,8 +51,8 @@ export function SilencesPage() {
   const [draft, setDraft] = useState<Draft & { key: number }>({ ...NEW_DRAFT, matchers: prefilled, isOpen: prefilled !== "", key: 0 });
   const [saved, setSaved] = useState<string>();
   const linked = location.hash.slice(1);
-  const isThere = polled.data !== undefined;
   const isUnavailable = state.data?.isConfigured === false;
+  const isThere = polled.data !== undefined && !isUnavailable;
   useEffect(() => {
     if (isThere && linked) document.getElementById(linked)?.scrollIntoView();
   }, [isThere, linked]);
@@ -89,12 +89,12 @@ export function SilencesPage() {
     </PageHead>
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
     {saved && !draft.isOpen && <Note kind="info">{saved}</Note>}
-    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={onSaved} />}
+    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error ?? "This tenant has no Alertmanager configuration."}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={onSaved} />}
     {isThere && !may("admin") && <Note kind="info">Creating and changing silences needs the role admin.</Note>}
     {[...shown].map((silence) => <SilenceCard key={silence.id} silence={silence} muted={isCurrent(state) ? mutedBy(silence) : undefined}
       isLinked={silence.id === linked} onEdit={() => edit(silence)} onChanged={refresh} />)}
     {more}
-    {polled.data && !polled.error && !shown.size && <Empty title={search ? "No matching silences" : "No silences"}>{may("admin") && "To silence an alert, click Silence next to it on the Alerts page."}</Empty>}
+    {isThere && !polled.error && !shown.size && <Empty title={search ? "No matching silences" : "No silences"}>{may("admin") && "To silence an alert, click Silence next to it on the Alerts page."}</Empty>}
   </>;
 }
 

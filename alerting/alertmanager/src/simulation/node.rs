@@ -58,7 +58,7 @@ pub(super) fn active_config(plan: &Plan, receiver: usize, version: u64) -> Arc<A
     if plan.is_of_tenant {
         let upload = serde_json::json!({"alertmanager_config": text}).to_string();
         let firewall = Firewall { blocks_private_addresses: true, blocked_networks: Default::default() };
-        let loaded = untrusted::load(&upload, Grammar::Either, &test_context().options, firewall);
+        let loaded = untrusted::load(&Default::default(), &upload, Grammar::Either, &test_context().options, firewall);
         return ActiveConfig::new(loaded.expect("the upload is valid").config, version);
     }
     ActiveConfig::new(Config::parse(&text, Path::new(""), Grammar::Either).expect("it is right"), version)

@@ -91,6 +91,7 @@ impl<'a> Runner<'a> {
         let result = match function.run {
             Run::First(_) => return Ok(values.pop().expect("one is required")),
             Run::Call(call) => call(self.job.environment, &values),
+            Run::Tenant => Ok(Value::text(self.job.tenant)),
             Run::RouteLabel => (self.job.route_label)(&values[0].to_string(), self.nesting).map(Value::text),
         };
         let result = result.and_then(|value| {

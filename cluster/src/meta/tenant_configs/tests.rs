@@ -3,7 +3,7 @@ use crate::meta::command::CommandResult;
 use crate::meta::state::State;
 
 fn put(configs: &mut TenantConfigs, tenant: usize, name: &str, bytes: usize, groups_max: Option<usize>) -> bool {
-    let group = StoredGroup { interval_ms: 1, content: "x".repeat(bytes).into() };
+    let group = StoredGroup { interval_ms: 1, content: "x".repeat(bytes).into(), default_delay_ms: 0 };
     let change = TenantChange::PutGroup { namespace: "n".to_owned(), name: name.to_owned(), group, groups_max };
     configs.change(tenant.to_string(), change, 1).is_ok()
 }
@@ -44,4 +44,16 @@ fn the_revision_counts_each_silence_of_a_batch() {
         ["a", "b"].map(|id| (id.to_owned(), SilenceWrite { expected: 0, keep_until_ms: 1, content: id.into() }));
     configs.change("t".into(), TenantChange::WriteSilences { writes: writes.into(), forget_before_ms: 0 }, 1).unwrap();
     assert_eq!(configs.revision, 2);
+}
+
+#[test]
+fn a_group_of_version_7_has_no_default_delay() {
+    for (json, default_delay_ms) in [
+        (r#"{"interval_ms":1,"content":"x"}"#, 0),
+        (r#"{"interval_ms":1,"content":"x","default_delay_ms":60000}"#, 60_000),
+    ] {
+        let group = StoredGroup { interval_ms: 1, content: "x".into(), default_delay_ms };
+        assert_eq!(serde_json::from_str::<StoredGroup>(json).unwrap(), group);
+        assert_eq!(serde_json::to_string(&group).unwrap(), json);
+    }
 }

@@ -11,7 +11,7 @@ use pharos_rules::replay::ReplayError;
 use pharos_rules::uploaded_file::{self, UploadedFile};
 
 use super::error::ReplayRefused;
-use crate::alerting::tenants::{INTERVAL_MS_DEFAULT, namespace_file};
+use crate::alerting::tenants::{INTERVAL_MS_DEFAULT, MIMIR_GROUP_KEYS, namespace_file};
 use crate::{App, parse_patterns};
 
 /// Maximum size of a rule file, which a backfill stores in one Raft entry.
@@ -38,18 +38,22 @@ impl RuleSet {
 
     /// Parses a rule file with the name `file`.
     pub async fn uploaded(app: &App, tenant: &TenantId, file: &str, text: Arc<str>) -> Result<Self, ReplayRefused> {
-        let UploadedFile { namespace, groups } = parse(app, text).await.map_err(ReplayRefused::Invalid)?;
+        let UploadedFile { namespace, groups, has_mimir_settings } =
+            parse(app, text).await.map_err(ReplayRefused::Invalid)?;
+        if has_mimir_settings {
+            app.tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ReplayRefused::Invalid)?;
+        }
         if file.len().max(namespace.as_ref().map_or(0, String::len)) > FILE_NAME_BYTES_MAX {
             return Err(ReplayRefused::Invalid(format!("a file's name can have at most {FILE_NAME_BYTES_MAX} bytes")));
         }
         let config = app.config();
         let global = &config.loaded.config.global;
         let (key, interval_ms, offset_ms) = if tenant.as_str() == ANONYMOUS {
-            (file.to_owned(), global.evaluation_interval.0, global.rule_query_offset.0)
+            (file.to_owned(), global.evaluation_interval.0, Some(global.rule_query_offset.0))
         } else {
             // As in mimirtool, the namespace defaults to the file's name without its extension.
             let stem = file.trim_end_matches(".yml").trim_end_matches(".yaml");
-            (namespace_file(tenant, namespace.as_deref().unwrap_or(stem)), INTERVAL_MS_DEFAULT, 0)
+            (namespace_file(tenant, namespace.as_deref().unwrap_or(stem)), INTERVAL_MS_DEFAULT, None)
         };
         let (loaded, mut set) = (loaded_groups(app, tenant).await?, Self::default());
         for mut group in groups {
@@ -57,8 +61,9 @@ impl RuleSet {
                 loaded.iter().filter(|it| it.group.name == group.name).map(|it| &*it.file_key).collect();
             let found = loaded_file(&files, &key);
             set.not_loaded.extend(found.is_none().then(|| group.name.clone()));
-            group.query_offset_ms.get_or_insert(offset_ms);
             let (file_key, interval_ms) = (found.unwrap_or(&key).to_owned(), group.interval_ms.unwrap_or(interval_ms));
+            let offset_ms = offset_ms.unwrap_or_else(|| app.tenants.delay_ms(tenant, &file_key, &group.name));
+            group.query_offset_ms.get_or_insert(offset_ms);
             set.groups.push(Arc::new(ConfiguredGroup { file: file.to_owned(), file_key, group, interval_ms }));
         }
         Ok(set)

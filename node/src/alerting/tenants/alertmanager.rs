@@ -41,8 +41,8 @@ pub(super) struct TenantAlertmanager {
 }
 
 /// Parses and validates an upload, which is not trusted.
-pub(super) fn load(context: &HostContext, upload: &str, limits: &Keys) -> Result<Loaded, String> {
-    untrusted::load(upload, context.flags.grammar, &context.sending, limits.firewall())
+pub(super) fn load(context: &HostContext, tenant: &TenantId, upload: &str, limits: &Keys) -> Result<Loaded, String> {
+    untrusted::load(tenant, upload, context.flags.grammar, &context.sending, limits.firewall())
 }
 
 pub(super) fn tenants_on_disk(storage_path: &Path) -> Vec<TenantId> {
@@ -110,10 +110,11 @@ impl TenantAlertmanager {
     /// Reconfigures the running Alertmanager, or opens one.
     fn build(&self, upload: &str, config: &TenantConfig, limits: &Keys) -> Result<(), String> {
         let (context, dir) = (&*self.host.context, self.state_dir());
-        let loaded = load(context, upload, limits)?;
+        let loaded = load(context, &self.tenant, upload, limits)?;
         self.config_memory.set(loaded.bytes);
         let silences = limits.alertmanager_max_silences_count.unwrap_or(0);
-        let silences = self.host.silences(SilenceLimits { silences, ..context.flags.silences });
+        let silence_bytes = limits.alertmanager_max_silence_size_bytes.unwrap_or(context.flags.silences.silence_bytes);
+        let silences = self.host.silences(SilenceLimits { silences, silence_bytes, ..context.flags.silences });
         let configure = |instance: &AlertmanagerInstance| self.configure(&instance.alertmanager, config, limits);
         let created = if self.instance().is_none() { self.create_dir(&dir) } else { Ok(()) };
         created

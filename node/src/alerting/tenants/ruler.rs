@@ -12,6 +12,7 @@ use pharos_cluster::meta::TenantConfig;
 use pharos_model::{Clock, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::group::{Group, Rule};
 use pharos_rules::manager::{Ports, RuleManager, Settings};
 use pharos_rules::metrics::RuleMetrics;
 use pharos_rules::single_group;
@@ -35,8 +36,8 @@ pub(super) struct TenantRuler {
     pub manager: RuleManager,
     tenant: TenantId,
     context: Arc<Context>,
-    /// The configuration in effect, whose groups need not be parsed again. It is empty after a failure.
-    applied: Mutex<Arc<TenantConfig>>,
+    /// The configuration and the limits in effect, whose groups need not be parsed again. It is empty after a failure.
+    applied: Mutex<(Arc<TenantConfig>, Keys)>,
     config_memory: Account,
 }
 
@@ -70,13 +71,14 @@ impl Service for TenantRuler {
         Self { manager, tenant, context, applied: Mutex::default(), config_memory }
     }
 
-    fn apply(&self, config: Arc<TenantConfig>, _: Keys) -> BoxFuture<'_, Result<(), String>> {
+    fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let previous = std::mem::take(&mut *self.applied.lock());
-            let (groups, result) = block_in_place(|| self.parse(&config, &previous));
+            let (previous, previous_limits) = std::mem::take(&mut *self.applied.lock());
+            let previous = if previous_limits == limits { previous } else { Arc::default() };
+            let (groups, result) = block_in_place(|| self.parse(&config, &previous, &limits));
             self.config_memory.set(groups.iter().map(|configured| configured.group.estimated_bytes()).sum());
             self.manager.apply(groups, &self.context.settings).await;
-            result.map(|()| *self.applied.lock() = config)
+            result.map(|()| *self.applied.lock() = (config, limits))
         })
     }
 
@@ -88,7 +90,12 @@ impl Service for TenantRuler {
 impl TenantRuler {
     /// Returns the groups to run, and an error if this node cannot parse one, for example because it lacks a feature
     /// flag. Such a group keeps its previous version.
-    fn parse(&self, config: &TenantConfig, previous: &TenantConfig) -> (Vec<ConfiguredGroup>, Result<(), String>) {
+    fn parse(
+        &self,
+        config: &TenantConfig,
+        previous: &TenantConfig,
+        limits: &Keys,
+    ) -> (Vec<ConfiguredGroup>, Result<(), String>) {
         let running = self.manager.configured();
         let running: BTreeMap<_, _> = running.iter().map(|it| ((&*it.file, &*it.group.name), &it.group)).collect();
         let (mut groups, mut result) = (Vec::new(), Ok(()));
@@ -97,7 +104,7 @@ impl TenantRuler {
             let mut group = running.get(&(&*file, name)).copied().cloned();
             if previous.group(namespace, name) != Some(stored) {
                 match single_group::read(&stored.content, &self.context.store.engine.options().parser) {
-                    Ok((parsed, _)) => group = Some(parsed),
+                    Ok(parsed) => group = within_limits(parsed.group, stored.default_delay_ms, limits),
                     Err(error) => result = Err(format!("namespace {namespace:?}: {error}")),
                 }
             }
@@ -106,6 +113,18 @@ impl TenantRuler {
         }
         (groups, result)
     }
+}
+
+/// Applies a tenant's limits to one of its groups. Returns `None` if they disable all of its rules.
+fn within_limits(mut group: Group, default_delay_ms: i64, limits: &Keys) -> Option<Group> {
+    group.query_offset_ms.get_or_insert(limits.evaluation_delay_ms(default_delay_ms));
+    let results_max = [group.limit, limits.ruler_max_rule_evaluation_results.unwrap_or(0)];
+    group.limit = results_max.into_iter().filter(|max| *max > 0).min().unwrap_or(0);
+    group.rules.retain(|rule| match rule {
+        Rule::Recording(_) => limits.ruler_recording_rules_evaluation_enabled.unwrap_or(true),
+        Rule::Alerting(_) => limits.ruler_alerting_rules_evaluation_enabled.unwrap_or(true),
+    });
+    (!group.rules.is_empty()).then_some(group)
 }
 
 #[derive(Debug)]

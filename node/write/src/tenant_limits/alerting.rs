@@ -9,7 +9,9 @@ const RULES: &str = "ruler_max_rules_per_rule_group";
 const GROUPS: &str = "ruler_max_rule_groups_per_tenant";
 const INTERVAL: &str = "ruler_min_rule_evaluation_interval";
 const CONFIG_SIZE: &str = "alertmanager_max_config_size_bytes";
-pub(super) const KEYS: [&str; 4] = [RULES, GROUPS, INTERVAL, CONFIG_SIZE];
+const TEMPLATES: &str = "alertmanager_max_templates_count";
+const TEMPLATE_SIZE: &str = "alertmanager_max_template_size_bytes";
+pub(super) const KEYS: [&str; 6] = [RULES, GROUPS, INTERVAL, CONFIG_SIZE, TEMPLATES, TEMPLATE_SIZE];
 
 impl TenantLimits {
     pub fn check_rule_group(&self, tenant: &TenantId, rules: usize, interval_ms: i64) -> Result<(), LimitError> {
@@ -28,6 +30,13 @@ impl TenantLimits {
 
     pub fn check_alertmanager_config(&self, tenant: &TenantId, bytes: usize) -> Result<(), LimitError> {
         self.check_count(tenant, CONFIG_SIZE, self.of(tenant).alertmanager_max_config_size_bytes, bytes)
+    }
+
+    /// Checks the template files of an Alertmanager configuration, given the size of each.
+    pub fn check_templates(&self, tenant: &TenantId, sizes: &[usize]) -> Result<(), LimitError> {
+        let (keys, largest) = (self.of(tenant), sizes.iter().copied().max().unwrap_or(0));
+        self.check_count(tenant, TEMPLATES, keys.alertmanager_max_templates_count, sizes.len())?;
+        self.check_count(tenant, TEMPLATE_SIZE, keys.alertmanager_max_template_size_bytes, largest)
     }
 
     fn check_count(

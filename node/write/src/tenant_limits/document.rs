@@ -1,10 +1,12 @@
 //! Parses the document `limits.yml`, and finds the limits of a tenant in it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
 use pharos_config::load::parse;
+use pharos_config::server::TranslationStrategy;
 use pharos_http_client::firewall::{Firewall, Networks};
 use pharos_ingest::ha;
 use pharos_model::TenantId;
@@ -30,10 +32,33 @@ struct Document {
     overrides: Option<BTreeMap<String, Keys>>,
 }
 
-/// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Keys {
+/// Declares [`Keys`], so that no key can be left out of the fallback to the default.
+macro_rules! keys {
+    (
+        { $($(#[$doc:meta])* $vis:vis $key:ident: $type:ty,)* }
+        since MimirSettings { $($(#[$later_doc:meta])* $later_vis:vis $later:ident: $later_type:ty,)* }
+    ) => {
+        /// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
+        #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub struct Keys {
+            $($(#[$doc])* $vis $key: $type,)*
+            $($(#[$later_doc])* $later_vis $later: $later_type,)*
+        }
+
+        impl Keys {
+            fn or(self, default: Self) -> Self {
+                Self { $($key: self.$key.or(default.$key),)* $($later: self.$later.or(default.$later),)* }
+            }
+
+            fn has_mimir_settings(&self) -> bool {
+                [$(self.$later.is_some()),*].contains(&true)
+            }
+        }
+    };
+}
+
+keys! {{
     /// Maximum number of active series in one partition.
     pub series_limit: Option<u32>,
     pub max_global_series_per_user: Option<u64>,
@@ -71,7 +96,26 @@ pub struct Keys {
     alertmanager_max_alerts_size_bytes: Option<usize>,
     alertmanager_receivers_firewall_block_private_addresses: Option<bool>,
     alertmanager_receivers_firewall_block_cidr_networks: Option<Networks>,
-}
+} since MimirSettings {
+    /// The `query_offset` of the uploaded groups that have none.
+    ruler_evaluation_delay_duration: Option<PromDuration>,
+    pub ruler_recording_rules_evaluation_enabled: Option<bool>,
+    pub ruler_alerting_rules_evaluation_enabled: Option<bool>,
+    pub ruler_max_rule_evaluation_results: Option<usize>,
+    pub alertmanager_max_templates_count: Option<usize>,
+    pub alertmanager_max_template_size_bytes: Option<usize>,
+    pub alertmanager_max_silence_size_bytes: Option<usize>,
+    pub(super) otel_metric_suffixes_enabled: Option<bool>,
+    pub(super) otel_translation_strategy: Option<TranslationStrategy>,
+    /// The names are separated by commas.
+    pub(super) promote_otel_resource_attributes: Option<Arc<str>>,
+    pub(super) otel_keep_identifying_resource_attributes: Option<bool>,
+    pub(super) otel_convert_histograms_to_nhcb: Option<bool>,
+    pub(super) otel_promote_scope_metadata: Option<bool>,
+    pub(super) otel_label_name_underscore_sanitization: Option<bool>,
+    pub(super) otel_label_name_preserve_multiple_underscores: Option<bool>,
+    pub otel_native_delta_ingestion: Option<bool>,
+}}
 
 /// A valid `limits.yml`, with the defaults filled in.
 #[derive(Debug, Default)]
@@ -110,6 +154,11 @@ impl Keys {
         PromDuration(ms.max(RULE_INTERVAL_MS_MIN))
     }
 
+    /// Returns the `query_offset` of a group that has none, given the default that it was stored with.
+    pub fn evaluation_delay_ms(&self, default_ms: i64) -> i64 {
+        self.ruler_evaluation_delay_duration.map_or(default_ms, |delay| delay.0)
+    }
+
     pub fn alerts_bytes_max(&self) -> usize {
         self.alertmanager_max_alerts_size_bytes.unwrap_or(ALERTS_BYTES_MAX_DEFAULT)
     }
@@ -130,66 +179,6 @@ impl Keys {
             shard_size: self.ingestion_tenant_shard_size.unwrap_or(0),
             global,
             out_of_order_window_ms: self.out_of_order_time_window.map(|window| window.0),
-        }
-    }
-
-    fn or(self, default: Self) -> Self {
-        Self {
-            series_limit: self.series_limit.or(default.series_limit),
-            max_global_series_per_user: self.max_global_series_per_user.or(default.max_global_series_per_user),
-            max_global_series_per_metric: self.max_global_series_per_metric.or(default.max_global_series_per_metric),
-            out_of_order_time_window: self.out_of_order_time_window.or(default.out_of_order_time_window),
-            ingestion_rate: self.ingestion_rate.or(default.ingestion_rate),
-            ingestion_burst_size: self.ingestion_burst_size.or(default.ingestion_burst_size),
-            ingestion_tenant_shard_size: self.ingestion_tenant_shard_size.or(default.ingestion_tenant_shard_size),
-            request_rate: self.request_rate.or(default.request_rate),
-            request_burst_size: self.request_burst_size.or(default.request_burst_size),
-            max_fetched_series_per_query: self.max_fetched_series_per_query.or(default.max_fetched_series_per_query),
-            max_fetched_chunk_bytes_per_query: self
-                .max_fetched_chunk_bytes_per_query
-                .or(default.max_fetched_chunk_bytes_per_query),
-            max_query_lookback: self.max_query_lookback.or(default.max_query_lookback),
-            max_label_names_per_series: self.max_label_names_per_series.or(default.max_label_names_per_series),
-            max_label_name_length: self.max_label_name_length.or(default.max_label_name_length),
-            max_label_value_length: self.max_label_value_length.or(default.max_label_value_length),
-            accept_ha_samples: self.accept_ha_samples.or(default.accept_ha_samples),
-            ha_cluster_label: self.ha_cluster_label.or(default.ha_cluster_label),
-            ha_replica_label: self.ha_replica_label.or(default.ha_replica_label),
-            ha_max_clusters: self.ha_max_clusters.or(default.ha_max_clusters),
-            ha_tracker_failover_timeout: self.ha_tracker_failover_timeout.or(default.ha_tracker_failover_timeout),
-            ruler_tenant_federation_enabled: self
-                .ruler_tenant_federation_enabled
-                .or(default.ruler_tenant_federation_enabled),
-            max_total_query_length: self.max_total_query_length.or(default.max_total_query_length),
-            max_query_expression_size_bytes: self
-                .max_query_expression_size_bytes
-                .or(default.max_query_expression_size_bytes),
-            ruler_max_rules_per_rule_group: self
-                .ruler_max_rules_per_rule_group
-                .or(default.ruler_max_rules_per_rule_group),
-            ruler_max_rule_groups_per_tenant: self
-                .ruler_max_rule_groups_per_tenant
-                .or(default.ruler_max_rule_groups_per_tenant),
-            ruler_min_rule_evaluation_interval: self
-                .ruler_min_rule_evaluation_interval
-                .or(default.ruler_min_rule_evaluation_interval),
-            alertmanager_max_config_size_bytes: self
-                .alertmanager_max_config_size_bytes
-                .or(default.alertmanager_max_config_size_bytes),
-            alertmanager_max_silences_count: self
-                .alertmanager_max_silences_count
-                .or(default.alertmanager_max_silences_count),
-            ruler_max_alerts_size_bytes: self.ruler_max_alerts_size_bytes.or(default.ruler_max_alerts_size_bytes),
-            alertmanager_max_alerts_count: self.alertmanager_max_alerts_count.or(default.alertmanager_max_alerts_count),
-            alertmanager_max_alerts_size_bytes: self
-                .alertmanager_max_alerts_size_bytes
-                .or(default.alertmanager_max_alerts_size_bytes),
-            alertmanager_receivers_firewall_block_private_addresses: self
-                .alertmanager_receivers_firewall_block_private_addresses
-                .or(default.alertmanager_receivers_firewall_block_private_addresses),
-            alertmanager_receivers_firewall_block_cidr_networks: self
-                .alertmanager_receivers_firewall_block_cidr_networks
-                .or(default.alertmanager_receivers_firewall_block_cidr_networks),
         }
     }
 
@@ -229,6 +218,11 @@ impl Limits {
         };
         let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
         Ok(Self { default, tenants, has_new_keys })
+    }
+
+    /// Returns whether it has keys that nodes without `Feature::MimirSettings` reject.
+    pub(super) fn has_mimir_settings(&self) -> bool {
+        self.tenants.values().chain([&self.default]).any(Keys::has_mimir_settings)
     }
 
     pub(super) fn of(&self, tenant: &TenantId) -> Keys {

@@ -25,9 +25,13 @@ pub(super) async fn status(
     let alertmanager = &instance.alertmanager;
     let (config, cluster) =
         alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view, &tenant)));
-    Ok(response::json(&json!({
+    Ok(shown(&app, &cluster, &config.config.to_yaml()))
+}
+
+pub(super) fn shown(app: &App, cluster: &Value, config: &str) -> Response {
+    response::json(&json!({
         "cluster": cluster,
-        "config": {"original": config.config.to_yaml()},
+        "config": {"original": config},
         "uptime": api::shown(app.started_ms),
         "versionInfo": {
             "branch": build_info::BRANCH,
@@ -37,7 +41,7 @@ pub(super) async fn status(
             "revision": build_info::REVISION,
             "version": build_info::ALERTMANAGER_VERSION,
         },
-    })))
+    }))
 }
 
 /// Returns the cluster status with the live nodes. A node that does not listen for others lists no peers, like an

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use pharos_memory::Account;
@@ -23,15 +24,19 @@ use super::super::guarded_body::until_sent;
 use super::super::params::{Params, UrlParams};
 use super::super::patterns::parse_params;
 use super::success;
-use crate::alerting_tenant::AlertingTenants;
+use crate::alerting_tenant::{AlertingTenants, BelowMimir};
 
 pub(crate) async fn rules(
     State(app): State<Arc<App>>,
     AlertingTenants(scope): AlertingTenants,
+    below_mimir: Option<Extension<BelowMimir>>,
     UrlParams(params): UrlParams,
 ) -> Result<Response, ApiError> {
-    let (choice, _patterns) =
+    let (mut choice, _patterns) =
         parse_params(&app, &params, |app, params| Choice::read(params, &app.parser_options)).await?;
+    if below_mimir.is_some() {
+        choice.add_filters_of_mimir(&params);
+    }
     let (groups, memory) = groups(&app, &scope).await?;
     let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
     Ok(until_sent(page, memory))
@@ -151,6 +156,17 @@ impl Choice {
             groups_max,
             token,
         })
+    }
+
+    /// Mimir also accepts the names of filters without brackets.
+    fn add_filters_of_mimir(&mut self, params: &Params) {
+        for (name, values) in
+            [("rule_name", &mut self.names), ("rule_group", &mut self.groups), ("file", &mut self.files)]
+        {
+            if values.is_empty() {
+                values.extend(params.all(name).map(str::to_owned));
+            }
+        }
     }
 
     /// Returns the requested page. `groups` must already be in order.

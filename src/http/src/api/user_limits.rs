@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_config::PromDuration;
 use pharos_node::App;
+use pharos_node::tenants::DELAY_MS_DEFAULT;
 use serde_json::json;
 
 use super::super::error::ApiError;
@@ -45,6 +46,7 @@ pub(super) async fn user_limits(State(app): State<Arc<App>>, authorized: Authori
         "alertmanager_max_silences_count": keys.alertmanager_max_silences_count.unwrap_or(0),
         "alertmanager_max_alerts_count": keys.alertmanager_max_alerts_count.unwrap_or(0),
         "alertmanager_max_alerts_size_bytes": keys.alerts_bytes_max(),
+        "ruler_evaluation_delay_duration": PromDuration(keys.evaluation_delay_ms(DELAY_MS_DEFAULT)).to_string(),
         "ruler_min_rule_evaluation_interval": keys.rule_interval_min().to_string(),
     });
     Ok(json_response(limits.to_string()))

@@ -6,16 +6,13 @@ use http::StatusCode;
 use pharos_cluster::meta::TenantChange;
 
 use super::upload::{ConfigStore, PlainError, yaml};
+use crate::alerting_tenant::PLACEHOLDER_CONFIG;
 
-/// What a tenant without a configuration is shown. Grafana's editor would take a 404 for a failure.
-const UNCONFIGURED: &str = "template_files: {}
-alertmanager_config: |
-  route: {receiver: nobody}
-  receivers: [{name: nobody}]
-";
-
+/// Shows a placeholder to a tenant without a configuration, because Grafana's editor would take a 404 for a failure.
 pub(super) async fn show(store: ConfigStore) -> Result<Response, PlainError> {
-    Ok(yaml(store.read().await?.alertmanager.as_deref().unwrap_or(UNCONFIGURED).to_owned()))
+    let placeholder =
+        || format!("template_files: {{}}\nalertmanager_config: |\n  {}\n", PLACEHOLDER_CONFIG.join("\n  "));
+    Ok(yaml(store.read().await?.alertmanager.as_deref().map_or_else(placeholder, str::to_owned)))
 }
 
 pub(super) async fn set(store: ConfigStore, body: Body) -> Result<StatusCode, PlainError> {

@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use pharos_cluster::meta::{StoredGroup, TenantChange};
 use pharos_model::labels::quote;
-use pharos_node::tenants::{INTERVAL_MS_DEFAULT, check_names};
-use pharos_rules::single_group;
+use pharos_node::tenants::{INTERVAL_MS_DEFAULT, MIMIR_GROUP_KEYS, check_names};
+use pharos_rules::single_group::{self, SingleGroup};
 
 use super::source_tenants;
 use super::upload::{ConfigStore, PlainError, not_found, yaml};
@@ -41,7 +41,12 @@ pub(super) async fn set(
     authorized: Authorized,
     body: Body,
 ) -> HandlerResult {
-    let (parsed, content) = store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
+    let SingleGroup { group: parsed, canonical, has_mimir_settings } =
+        store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
+    let tenants = &store.state.app.tenants;
+    if has_mimir_settings {
+        tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ApiError::bad_data)?;
+    }
     let (name, interval_ms) = (parsed.name.clone(), parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
     source_tenants::check(&store, authorized.caller(), &parsed.source_tenants)?;
@@ -54,7 +59,8 @@ pub(super) async fn set(
     }
     // The metadata checks the count again, because requests may be concurrent.
     let groups_max = limits.of(tenant).ruler_max_rule_groups_per_tenant.filter(|max| *max > 0);
-    let group = StoredGroup { interval_ms, content: content.into() };
+    let default_delay_ms = tenants.default_delay_ms(&config, &namespace, &name);
+    let group = StoredGroup { interval_ms, content: canonical.into(), default_delay_ms };
     accept(&store, TenantChange::PutGroup { namespace, name, group, groups_max }).await
 }
 

@@ -7,7 +7,10 @@ import pytest
 from adbc_driver_flightsql import dbapi
 from cramjam import snappy
 from dataset import NEW_MS, PHAROS, ask, encode, expected_table, rows, start
+from jdbc import start as start_with_logins
+from pyarrow import Table, flight
 from servers import WRITE_HEADERS, Server, Servers, eventually
+from wire import field
 
 
 def connect(node: Server, headers: dict[str, str] = {}) -> dbapi.Connection:
@@ -40,6 +43,49 @@ def test_adbc_reports_errors_also_after_the_first_rows(node: Server) -> None:
         fetch(node, "SELECT nope FROM cpu")
     with pytest.raises(Exception, match="Divide by zero"):
         fetch(node, "SELECT 1 / (40000 - CAST(row_number() OVER () AS INT)) FROM cpu a, cpu b")
+
+
+def test_a_login_returns_credentials_that_work_as_a_bearer_token(group: Servers) -> None:
+    """`tests/compat/jdbc.py` does the same with the JDBC driver."""
+    node, token = start_with_logins(group, PHAROS)
+    # ADBC sends Base64 without padding, so the names have each length.
+    for user, password in [("ann", "secret"), ("a", token), ("ab", token), ("abc", token)]:
+        login = {"username": user, "password": password, "adbc.flight.sql.rpc.call_header.x-scope-orgid": "a"}
+        with dbapi.connect(f"grpc://127.0.0.1:{node.port}", db_kwargs=login, autocommit=True) as connection, connection.cursor() as cursor:
+            cursor.execute("SELECT count(*) FROM up")
+            assert cursor.fetchall() == [(2,)]
+    with flight.connect(f"grpc://127.0.0.1:{node.port}") as client:
+        of_a = flight.FlightCallOptions(headers=[(b"x-scope-orgid", b"a")])
+        assert client.authenticate_basic_token("any", token, of_a) == (b"authorization", f"Bearer {token}".encode())
+        bearer = client.authenticate_basic_token("ann", "secret")
+        with pytest.raises(flight.FlightUnauthenticatedError):
+            client.authenticate_basic_token("ann", "wrong")
+        assert list(client.do_action("CloseSession", flight.FlightCallOptions(headers=[bearer])))
+        assert ask(node, "SELECT 1", {"authorization": bearer[1].decode()})[0] == 401
+        (group.folder / "web.yml").write_text("")
+        with pytest.raises(flight.FlightUnauthenticatedError):
+            list(client.do_action("CloseSession", flight.FlightCallOptions(headers=[bearer])))
+
+
+def test_the_metadata_calls_of_the_jdbc_driver_succeed(node: Server) -> None:
+    def command(name: str, fields: bytes = b"") -> Table:
+        message = field(1, f"type.googleapis.com/arrow.flight.protocol.sql.Command{name}") + field(2, fields)
+        return client.do_get(client.get_flight_info(flight.FlightDescriptor.for_command(message)).endpoints[0].ticket).read_all()
+
+    def action(name: str, body: bytes = b"") -> list[bytes]:
+        return [result.body.to_pybytes() for result in client.do_action((name, body))]
+
+    def catalog(name: str) -> bytes:
+        return field(1, field(1, "catalog") + field(2, field(1, name)))
+
+    with flight.connect(f"grpc://127.0.0.1:{node.port}") as client:
+        assert command("GetTables", field(3, "cpu") + field(4, "TABLE"))["table_name"].to_pylist() == ["cpu"]
+        keys = [command(name).shape for name in ["GetPrimaryKeys", "GetImportedKeys", "GetExportedKeys", "GetCrossReference"]]
+        assert keys == [(0, 6), (0, 13), (0, 13), (0, 13)]
+        assert set(command("GetSqlInfo")["info_name"].to_pylist()) >= {*range(513, 568), *range(572, 577)}
+        assert action("SetSessionOptions", catalog("pharos")) == [b""]
+        assert action("SetSessionOptions", catalog("other")) == [field(1, field(1, "catalog") + field(2, field(1, 2)))]
+        assert action("CloseSession") == [field(1, 1)]
 
 
 def push(node: Server, name: str, document: object, headers: dict[str, str] = {}) -> None:

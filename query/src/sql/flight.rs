@@ -4,6 +4,8 @@
 //! therefore serve any call, and a ticket grants nothing, because each call runs as its own caller.
 
 mod metadata;
+mod server_info;
+mod session;
 
 use arrow::array::RecordBatch;
 use arrow_flight::encode::FlightDataEncoderBuilder;
@@ -116,18 +118,22 @@ impl FlightService for FlightSql {
                 Some(arrow_flight::Result::new(prepared.as_any().encode_to_vec()))
             }
             CLOSE => None,
+            session::SET_OPTIONS => Some(arrow_flight::Result::new(session::set_options(body).map_err(invalid)?)),
+            session::CLOSE => Some(arrow_flight::Result::new(session::close())),
             other => return Err(unsupported(other)),
         };
         Ok(Response::new(stream::iter(result.map(Ok)).boxed()))
     }
 
     async fn list_actions(&self, _: Request<Empty>) -> Reply<Self::ListActionsStream> {
-        let actions = [PREPARE, CLOSE].map(|kind| ActionType { r#type: kind.to_owned(), description: String::new() });
+        let actions = [PREPARE, CLOSE, session::SET_OPTIONS, session::CLOSE]
+            .map(|kind| ActionType { r#type: kind.to_owned(), description: String::new() });
         Ok(Response::new(stream::iter(actions.map(Ok)).boxed()))
     }
 
+    /// The credentials are in a header, which the HTTP server has checked. It also adds the token to the response.
     async fn handshake(&self, _: Request<Streaming<HandshakeRequest>>) -> Reply<Self::HandshakeStream> {
-        Err(Status::unimplemented("there are no sessions: send the authorization header with each call"))
+        Ok(Response::new(stream::empty().boxed()))
     }
 
     async fn do_put(&self, _: Request<Streaming<FlightData>>) -> Reply<Self::DoPutStream> {

@@ -14,6 +14,7 @@ use pharos_query::{QueryError, QueryOptions};
 
 use super::query::{options, resolution};
 use crate::HttpState;
+use crate::authorization::credentials::as_bearer;
 use crate::error::ApiError;
 use crate::params::Params;
 use crate::read_scope::Scope;
@@ -86,9 +87,12 @@ pub(crate) async fn flight(
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
+    let is_login = parts.uri.path().ends_with("/Handshake") && parts.headers.contains_key(header::AUTHORIZATION);
+    // gRPC needs HTTP/2. A request over HTTP/1 may come from a proxy, whose own password its client must not learn.
+    let bearer = (is_login && parts.version == http::Version::HTTP_2).then(|| as_bearer(&parts.headers)).flatten();
     // Only these calls read their request. In the others, the client may wait for a response before it ends its own.
-    let is_read =
-        ["/GetFlightInfo", "/GetSchema", "/DoGet", "/DoAction"].iter().any(|it| parts.uri.path().ends_with(it));
+    let is_read = is_login
+        || ["/GetFlightInfo", "/GetSchema", "/DoGet", "/DoAction"].iter().any(|it| parts.uri.path().ends_with(it));
     let message = state
         .bodies
         .read(if is_read { body } else { Body::from(EMPTY_GRPC_MESSAGE) }, FLIGHT_REQUEST_BYTES_MAX)
@@ -97,5 +101,7 @@ pub(crate) async fn flight(
     let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
     let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
     let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
-    Ok(serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await.map(Body::new))
+    let mut response = serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await;
+    response.headers_mut().extend(bearer.map(|bearer| (header::AUTHORIZATION, bearer)));
+    Ok(response.map(Body::new))
 }

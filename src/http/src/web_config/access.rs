@@ -32,7 +32,7 @@ use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
 use crate::authorization::credentials::{
-    VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, has_login_form, token,
+    VerifiedNames, VerifiedToken, VerifiedUser, has_login_form, token, user_and_password,
 };
 use crate::error::with_retry_after;
 use crate::pages;
@@ -218,7 +218,7 @@ impl Access {
         {
             return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
-        let login = match (token(headers), basic_credentials(headers)) {
+        let login = match (token(headers), user_and_password(path, headers)) {
             (Some(token), _) => {
                 Ok(self.verify_token(&token).await.map_err(|it| crate::refusals::response(&it))?.map(Login::Token))
             }

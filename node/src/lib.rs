@@ -250,6 +250,11 @@ impl Node {
         self.store_monitor.refusal().await
     }
 
+    /// Returns the explanation if another cluster has taken over the object store.
+    pub fn replacement(&self) -> Option<String> {
+        self.store_monitor.replacement()
+    }
+
     /// Transfers this node's leaderships while it still serves requests.
     pub async fn leave(&self) {
         if let Some(member) = &self.member {

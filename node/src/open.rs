@@ -111,6 +111,7 @@ impl Node {
             block_ms: config.seal_interval.as_millis() as i64,
             host: host.clone(),
             storage_path: config.storage_path.clone(),
+            accepts_loss: config.accepts_loss,
         };
         Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
         let store_monitor = Box::pin(StoreMonitor::open(config, adopter)).await?;

@@ -17,6 +17,7 @@ pub mod datafile;
 pub mod manifest;
 pub mod object;
 
+pub mod backup;
 pub mod compact;
 pub mod deletion;
 pub mod disk_cache;

@@ -35,7 +35,7 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -79,6 +79,8 @@ pub enum ObjectError {
     TakenOver { cluster: String },
     #[error("object {key} is being written by another client")]
     Conflict { key: String },
+    #[error("object {key} is corrupt: its checksum does not match")]
+    Corrupt { key: String },
     #[error("object {key} cannot be made durable")]
     Sync {
         key: String,
@@ -128,6 +130,9 @@ pub struct Bucket {
     is_verified: Arc<AtomicBool>,
     /// The cluster that must still hold the claim for this handle to delete or commit. `None` skips the check.
     owner: Option<Arc<str>>,
+    /// How often this process has found that another cluster has taken the store over.
+    takeovers: Arc<AtomicU64>,
+    is_read_only: bool,
     pub(crate) metrics: ObjectMetrics,
 }
 
@@ -161,6 +166,8 @@ impl Bucket {
             multipart: None,
             is_verified: Arc::new(AtomicBool::new(true)),
             owner: None,
+            takeovers: Arc::default(),
+            is_read_only: false,
             metrics,
         }
     }
@@ -168,6 +175,11 @@ impl Bucket {
     /// Returns a handle whose reads are retried only briefly, so that a health check notices an outage at once.
     pub fn for_health_checks(&self) -> Self {
         Self { store: Arc::clone(&self.probes), ..self.clone() }
+    }
+
+    /// Returns a handle whose [`Self::put`] does nothing, so that reading a manifest or an index does not repair it.
+    pub(crate) fn without_repairs(&self) -> Self {
+        Self { is_read_only: true, ..self.clone() }
     }
 
     /// Makes all handles stop retrying shortly, so that an outage does not delay the shutdown of the process.
@@ -211,6 +223,14 @@ impl Bucket {
         Ok(bytes.freeze())
     }
 
+    /// Reads a whole object, or returns `None` if it does not exist.
+    pub(crate) async fn get_optional(&self, key: &str) -> Result<Option<Bytes>, ObjectError> {
+        match self.get(key).await {
+            Err(ObjectError::NotFound { .. }) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
     /// Reads several byte ranges of one object. Nearby ranges are coalesced into one request.
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         if self.is_local() {
@@ -240,9 +260,18 @@ impl Bucket {
         Ok(self.record_result("head", key, self.store.head(&self.path(key)?).await)?.size)
     }
 
+    pub(crate) async fn exists(&self, key: &str) -> Result<bool, ObjectError> {
+        match self.size(key).await {
+            Err(ObjectError::NotFound { .. }) => Ok(false),
+            size => size.map(|_| true),
+        }
+    }
+
     /// Durably writes an object, replacing any object with the same key. A large object is written in parts.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
-        if bytes.len() > UPLOAD_PART_BYTES {
+        if self.is_read_only {
+            Ok(())
+        } else if bytes.len() > UPLOAD_PART_BYTES {
             self.upload(key).finish_with(bytes).await
         } else {
             self.put_small(key, bytes).await

@@ -143,9 +143,10 @@ pub(crate) fn may_scan_head(command: &[u8]) -> bool {
     )
 }
 
-/// Returns whether a command drops samples from a head because data files hold them.
-pub(crate) fn is_drop_covered(command: &[u8]) -> bool {
-    matches!(RecordKind::of(command), Some(RecordKind::DropCovered | RecordKind::DropLate))
+/// Returns the tenant of a command that drops samples from a head because data files hold them.
+pub(crate) fn tenant_of_drop(command: &[u8]) -> Option<TenantId> {
+    let is_drop = matches!(RecordKind::of(command), Some(RecordKind::DropCovered | RecordKind::DropLate));
+    is_drop.then(|| decode_tenant(&mut Reader::new(&command[1..])).ok()).flatten()
 }
 
 fn begin(kind: RecordKind, tenant: &TenantId) -> Vec<u8> {

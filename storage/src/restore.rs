@@ -5,6 +5,7 @@ mod adoption;
 mod state_objects;
 
 pub use adoption::Adoption;
+pub(crate) use state_objects::DIRECTORY as STATE_DIRECTORY;
 pub use state_objects::{StateObjectError, StateObjects};
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -12,6 +13,7 @@ use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 
 use crate::datafile::Index;
 use crate::keys::{ROOT, folder, version_of};
+use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
@@ -56,6 +58,11 @@ pub async fn newer_version(
     let mut present = newer(bucket.list(&format!("{folder}/manifests")).await?);
     present.extend(newer(bucket.list(&format!("{folder}/copies")).await?));
     Ok(published.into_iter().filter(|version| present.contains(version)).max())
+}
+
+/// Returns the version of the manifest that an adoption would take, or 0 if there is none.
+pub async fn adoptable_version(bucket: &Bucket, tenant: &TenantId, partition: PartitionId) -> Result<u64, CommitError> {
+    Ok(Catalog::of_store(partition, bucket).find_newest(tenant).await?.map_or(0, |found| found.manifest.version))
 }
 
 /// Returns the partition counts up to `count_max` under which a sample of the stored series hashes to the partitions

@@ -21,9 +21,12 @@ mod names;
 mod plan;
 
 pub use context::ShippingContext;
-pub(crate) use deletions::deletions_of_tenant;
 pub use deletions::{LogPosition, record_deletion};
+pub(crate) use deletions::{deletions_folder, deletions_of_tenant, recorded_deletions};
+pub(crate) use encoding::decode;
 pub use load::LoadError;
+pub(crate) use load::{Intact, Loaded, current_chain, load, recorded_end};
+pub(crate) use names::ObjectName;
 pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
 

@@ -17,8 +17,6 @@ use crate::partition::Partition;
 use crate::read::run_blocking;
 use crate::seal::{BlockFile, LateFiles, OnDamage, SealError, file_entry};
 
-/// Number of bytes of an object that are copied per request.
-const COPY_BYTES: u64 = 8 << 20;
 /// Maximum number of blocks written from one head. A head holds hours of data, or a few days during a backfill.
 const HEAD_BLOCKS_MAX: usize = 1_024;
 
@@ -75,8 +73,8 @@ impl DataSnapshot<'_> {
             target.delete(&file.index_key()).await?;
         }
         for file in manifest.all_files() {
-            copy(self.catalog.bucket(), target, &file.key, file.bytes).await?;
-            copy(self.catalog.bucket(), target, &file.index_key(), file.index_bytes).await?;
+            self.catalog.bucket().copy_to(target, &file.key, file.bytes, None).await?;
+            self.catalog.bucket().copy_to(target, &file.index_key(), file.index_bytes, None).await?;
         }
         let pointers = Arc::new(MemoryPointers::default());
         // Every release in the cluster must be able to restore the backup.
@@ -126,24 +124,6 @@ impl DataSnapshot<'_> {
         let written = written.write(target).await?;
         Ok(written.map(|summary| file_entry(key, span, self.owner, 0, &summary)))
     }
-}
-
-async fn copy(source: &Bucket, target: &Bucket, key: &str, bytes: u64) -> Result<(), ObjectError> {
-    let mut upload = target.upload(key);
-    let mut at = 0;
-    while at < bytes {
-        let end = bytes.min(at + COPY_BYTES);
-        let written = match source.get_range(key, at..end).await {
-            Ok(part) => upload.write(&part).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = written {
-            upload.abort().await;
-            return Err(error);
-        }
-        at = end;
-    }
-    upload.finish().await
 }
 
 #[cfg(test)]

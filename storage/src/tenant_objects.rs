@@ -7,6 +7,10 @@ use crate::keys::ROOT;
 use crate::object::{Bucket, ObjectError};
 use crate::shipping::deletions_of_tenant;
 
+/// The directory of the objects that record the deletions of tenants. It is outside the root of the tenants, where it
+/// would be a valid name.
+pub const DELETED_TENANTS: &str = "deleted-tenants-v1";
+
 /// Maximum number of concurrent deletions.
 const DELETIONS_AT_ONCE: usize = 16;
 

@@ -198,13 +198,17 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     setup.assert_refused("new", &[format!("--object-store.restore-from={}", "0".repeat(32))], &id);
     assert_eq!(store.cluster_id(), id);
 
-    // A manifest of a later release stops the restore after it has replaced the claim.
+    // If it is accepted as lost, a manifest of a later release stops the restore after it has replaced the claim.
     let mut checksum = flate2::Crc::new();
     checksum.update(b"{}");
     let obstacle = format!("v1/anonymous/00001/manifests/{:020}-{:08x}-n1-t1.json", 99, checksum.sum());
     fs::write(store.path.join(&obstacle), "{}").unwrap();
     let flags = with(&flags, "--object-store.state-key-file=/dev/null");
-    setup.assert_refused("new", &flags, "cannot read manifest");
+    setup.assert_refused("new", &flags, "is still running");
+    let flags = with(&flags, "--object-store.restore-force");
+    setup.assert_refused("new", &flags, "data is missing from the object store");
+    assert_eq!(store.cluster_id(), id);
+    setup.assert_refused("new", &with(&flags, "--object-store.restore-accept-loss"), "cannot read manifest");
     assert_ne!(store.cluster_id(), id);
     fs::remove_file(store.path.join(obstacle)).unwrap();
 

@@ -114,4 +114,6 @@ features! {
     ClaimGrants = 8,
     /// Every node knows the evaluation delay, and Mimir's other keys and template functions for tenants.
     MimirSettings = 8,
+    /// The shipped WAL names the manifest versions that it relies on, and its own end.
+    ShippedWalFormat2 = 8,
 }

@@ -58,7 +58,10 @@ pub(super) async fn snapshot(stage: &mut Stage<'_>) -> Result<()> {
     stage.mark_recovery_point();
     let name = retry("take a snapshot", || stage.client.snapshot(&api)).await?;
     stage.kill(&all).await;
-    fs::remove_dir_all(store.join("v1"))?;
+    // The WAL that was shipped after the snapshot does not fit its manifests.
+    for folder in ["v1", "wal-v1"].map(|name| store.join(name)).into_iter().filter(|folder| folder.exists()) {
+        fs::remove_dir_all(folder)?;
+    }
     stage.environment.nodes[0].copy_snapshot(&name, &store).await?;
     stage.destroy(&all).await?;
     stage.restore_from(&cluster).await?;

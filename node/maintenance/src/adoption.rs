@@ -16,8 +16,8 @@ use pharos_replica::host::Host;
 use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
-use pharos_storage::restore::{Adoption, newer_version, stored_partitions, stored_tenants};
-use pharos_storage::seal::HeadLog;
+use pharos_storage::restore::{Adoption, adoptable_version, newer_version, stored_partitions, stored_tenants};
+use pharos_storage::seal::{HeadLog, SealError};
 
 use crate::replay::replay_shipped;
 use crate::restore_error::RestoreError;
@@ -45,6 +45,8 @@ pub struct Adopter {
     pub block_ms: i64,
     pub host: Arc<dyn Host>,
     pub storage_path: PathBuf,
+    /// Whether the operator accepts the loss of what is missing from the store.
+    pub accepts_loss: bool,
 }
 
 impl Adopter {
@@ -71,7 +73,9 @@ impl Adopter {
     pub(crate) async fn adopt_missing(&self) -> Result<usize, RestoreError> {
         let known = Versions::of(self.cluster.meta().manifests().await?);
         let mut missing = stored_partitions(&self.bucket).await?;
-        missing.retain(|(tenant, partition)| known.get(tenant, *partition) == 0);
+        // A copy of a store can have partitions that its backup of the state does not know.
+        let partitions = self.cluster.partitions();
+        missing.retain(|(tenant, partition)| known.get(tenant, *partition) == 0 && partition.0 < partitions);
         let count = missing.len();
         self.adopt_all(missing.into_iter().map(|(tenant, partition)| (tenant, partition, 0)).collect()).await?;
         Ok(count)
@@ -88,7 +92,8 @@ impl Adopter {
 
     pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
         let catalog = Arc::new(self.catalog(partition));
-        Box::pin(replay_shipped(&self.cluster, catalog, self.host.files(), &self.storage_path)).await?;
+        Box::pin(replay_shipped(&self.cluster, catalog, self.host.files(), &self.storage_path, self.accepts_loss))
+            .await?;
         Ok(())
     }
 
@@ -119,7 +124,7 @@ impl Adopter {
     ) -> Result<(), RestoreError> {
         // The store may have leftovers of a deleted tenant.
         let floor = self.cluster.meta().deletions().version_floor(tenant.as_str());
-        if floor > 0 && newer_version(&self.bucket, &tenant, partition, floor).await?.is_none() {
+        if floor > 0 && adoptable_version(&self.bucket, &tenant, partition).await.map_err(SealError::from)? <= floor {
             return Ok(());
         }
         let catalog = self.catalog(partition);

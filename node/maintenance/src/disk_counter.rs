@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pharos_fs::FileSystem;
 use pharos_replica::off_thread;
@@ -14,8 +15,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::adoption::Adopter;
 
+/// The interval at which the counter advances. A younger copy of the disk may go unnoticed.
+pub(crate) const COUNT_INTERVAL: Duration = Duration::from_secs(60);
 /// The name of the file in the storage path.
 const FILE: &str = "counter.json";
+const DIRECTORY: &str = "state/nodes";
 const FORMAT: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -24,6 +28,9 @@ struct Encoded {
     count: u64,
     /// The bitwise complement of `count`. A corrupt counter must not keep a node from starting.
     complement: u64,
+    /// Whether the node responds to a [`Knock`](pharos_storage::backup::Knock).
+    #[serde(default)]
+    hears_knocks: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -36,7 +43,7 @@ pub(super) struct DiskCounter {
 
 impl DiskCounter {
     pub(super) fn new(Adopter { cluster, bucket, host, storage_path, .. }: &Adopter) -> Self {
-        let key = format!("state/nodes/{}-{}.json", cluster.cluster().id, cluster.node_id().0);
+        let key = format!("{DIRECTORY}/{}-{}.json", cluster.cluster().id, cluster.node_id().0);
         Self { files: host.files(), path: storage_path.join(FILE), key, bucket: bucket.clone() }
     }
 
@@ -49,7 +56,7 @@ impl DiskCounter {
     /// Raises both counters above their current values, which also accepts a disk that is behind.
     pub(super) async fn advance(&self) -> Result<(), ObjectError> {
         let count = self.in_store().await?.max(self.on_disk().await).unwrap_or_default().saturating_add(1);
-        let bytes = serde_json::to_vec(&Encoded { format: FORMAT, count, complement: !count });
+        let bytes = serde_json::to_vec(&Encoded { format: FORMAT, count, complement: !count, hears_knocks: true });
         let bytes = bytes.expect("a counter is plain data");
         let (files, path, content) = (self.files.clone(), self.path.clone(), bytes.clone());
         let written = pharos_blocking::spawn(move || pharos_fs::replace(&*files, &path, &content)).await;
@@ -71,8 +78,21 @@ impl DiskCounter {
     }
 }
 
+/// Returns the counts of a cluster's nodes by key, if they are the only sign of life that the cluster gives.
+pub(crate) async fn counts_of_older_release(bucket: &Bucket, cluster: &str) -> Result<Vec<(String, u64)>, ObjectError> {
+    let (prefix, mut counts) = (format!("{DIRECTORY}/{cluster}-"), Vec::new());
+    for key in bucket.list(DIRECTORY).await?.into_iter().filter(|key| key.starts_with(&prefix)) {
+        match serde_json::from_slice(&bucket.get(&key).await?) {
+            Ok(Encoded { hears_knocks: true, .. }) => return Ok(Vec::new()),
+            Ok(Encoded { count, .. }) => counts.push((key, count)),
+            Err(_) => {}
+        }
+    }
+    Ok(counts)
+}
+
 fn decode(bytes: &[u8]) -> Option<u64> {
-    let Encoded { format, count, complement } = serde_json::from_slice(bytes).ok()?;
+    let Encoded { format, count, complement, .. } = serde_json::from_slice(bytes).ok()?;
     (format == FORMAT && complement == !count).then_some(count)
 }
 

@@ -4,12 +4,14 @@
 //! Only a partition's leader changes the partition's data files.
 
 pub mod adoption;
+pub mod backup;
 mod census;
 pub mod deletion;
 mod disk_counter;
 pub mod eras;
 pub mod import;
 pub mod import_part;
+mod liveness;
 mod newest_samples;
 pub mod open_error;
 pub mod recovery;

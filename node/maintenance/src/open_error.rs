@@ -26,6 +26,16 @@ pub enum OpenError {
         "this node uses a different object store than the other nodes: set the same --object-store on all nodes, either a bucket or a directory on a shared file system"
     )]
     OtherStore,
+    #[error(
+        "the object store has the data of cluster {cluster}, which was recovered without this node and continues under \
+         a new id. To join it, start this node with another, empty --storage.path"
+    )]
+    Recovered { cluster: String },
+    #[error(
+        "cluster {by} has taken over the object store by a restore. To join it, start this node with another, empty \
+         --storage.path. If the restore was a mistake, stop that cluster and run `pharos backup give-back`"
+    )]
+    Restored { by: String },
     #[error("--cluster.role=query: the storage path belongs to a node that stores data: use another --storage.path")]
     NotQueryNode,
     #[error("cannot read {path}")]

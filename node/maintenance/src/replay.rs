@@ -29,11 +29,12 @@ pub(crate) async fn replay_shipped(
     catalog: Arc<Catalog>,
     files: Arc<dyn FileSystem>,
     storage_path: &Path,
+    skips_damage: bool,
 ) -> Result<Replayed, ReplayError> {
     let partition = catalog.partition();
     let scratch = storage_path.join(SCRATCH_DIR).join(partition.0.to_string());
     // A Raft log that continues from an old disk passes the positions of deletions without having them.
-    let replay = Replay { catalog, files, scratch, applied: None };
+    let replay = Replay { catalog, files, scratch, applied: None, skips_damage };
     let propose = |command| async move {
         // A record that is applied twice stores its samples once.
         let sending =

@@ -64,7 +64,7 @@ impl CatchUp {
         Ok(Self {
             deletions,
             floors,
-            replay: Replay { catalog, files: Arc::clone(stores.files()), scratch, applied: None },
+            replay: Replay { catalog, files: Arc::clone(stores.files()), scratch, applied: None, skips_damage: false },
         })
     }
 

@@ -13,12 +13,16 @@ use pharos_cluster::member::Phase;
 use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
 use pharos_replica::config::NodeConfig;
+use pharos_replica::stores::SCRATCH_DIR;
+use pharos_storage::backup::{Inventory, Knock, Takeover};
 use pharos_storage::object::{Bucket, Claim};
 use pharos_storage::shipping::unprotect;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::adoption::Adopter;
+use crate::backup::Rehearsal;
+use crate::liveness;
 use crate::restore_error::RestoreError;
 use crate::state_backup::{SavedState, restore_eras};
 
@@ -120,7 +124,11 @@ impl Restore<'_> {
                 self.ensure_claim(found.as_ref()).await?;
                 return Err(RestoreError::NotNew);
             }
-            self.replace_claim(found.as_ref(), &claim).await?;
+            Box::pin(self.take_over(found.as_ref(), &claim)).await?;
+        }
+        Inventory::remove(bucket).await?;
+        for earlier in &claim.restoring_from {
+            Knock::new(bucket, earlier).clear().await?;
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
         restore_eras(cluster, state.eras_of_lost_cluster(None)).await?;
@@ -141,6 +149,31 @@ impl Restore<'_> {
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
         info!(from = claim.restoring_from.join(","), manifests, "restored the cluster from the object store");
         Ok(())
+    }
+
+    /// Replaces the claim `found`, unless its cluster is running or data is missing from the store.
+    async fn take_over(&self, found: Option<&Claim>, claim: &Claim) -> Result<(), RestoreError> {
+        let Adopter { bucket, clock, host, storage_path, .. } = self.adopter;
+        if let Some(cluster) = self.config.restore_from.as_ref().filter(|_| !self.config.forces_restore)
+            && liveness::is_running(bucket, cluster).await?
+        {
+            return Err(RestoreError::Running { cluster: cluster.clone() });
+        }
+        let scratch = storage_path.join(SCRATCH_DIR).join("rehearsal");
+        let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files: host.files(), scratch: &scratch };
+        let findings = rehearsal.run().await?.findings;
+        // A former leader may have begun to change the store meanwhile.
+        self.ensure_claim(found).await?;
+        if !findings.holes.is_empty() && !self.config.accepts_loss {
+            return Err(RestoreError::Incomplete { holes: findings.holes });
+        }
+        findings.holes.iter().for_each(|hole| warn!(%hole, "restoring without data that is missing from the store"));
+        findings.notes.iter().for_each(|note| info!("{note}"));
+        // The record of an unfinished restore stays, so that the store can go back to the last cluster that used it.
+        if let Some(previous) = found.filter(|found| found.restoring_from.is_empty()) {
+            Takeover::record(bucket, previous, &claim.cluster, clock.now_ms()).await?;
+        }
+        self.replace_claim(found, claim).await
     }
 
     /// Replaces the claim unless it has changed. The next attempt deals with a change.

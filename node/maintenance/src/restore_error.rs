@@ -1,12 +1,16 @@
 //! The errors of backing up the cluster's state to the object store, and of restoring from it.
 
 use pharos_cluster::meta::{DocumentError, MetaError, SilenceError};
+use pharos_storage::backup::{BackupError, Hole};
 use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{ClaimError, ObjectError};
 use pharos_storage::restore::StateObjectError;
 use pharos_storage::seal::SealError;
 use pharos_storage::select::ReadError;
 use pharos_storage::shipping::ReplayError;
+
+/// Maximum number of holes that an error names.
+const NAMED_HOLES_MAX: usize = 5;
 
 /// The reason why a backup or a restore stopped.
 #[derive(Debug, thiserror::Error)]
@@ -46,12 +50,26 @@ pub enum RestoreError {
          --object-store.restore-from={cluster} to take over the newer data"
     )]
     StoreIsNewer { evidence: String, cluster: String },
+    #[error(
+        "cluster {cluster} is still running on this object store, and a restore would take the store from it. To \
+         rehearse a restore, run `pharos backup verify`, or restore from a `pharos backup copy`. Otherwise stop its \
+         nodes, or pass --object-store.restore-force"
+    )]
+    Running { cluster: String },
+    #[error(
+        "data is missing from the object store, so nothing was restored: {}. `pharos backup verify` lists all that is \
+         missing. Put the objects back, or pass --object-store.restore-accept-loss to restore without that data",
+        name_holes(.holes)
+    )]
+    Incomplete { holes: Vec<Hole> },
     #[error("another node has changed the claim on the object store")]
     ClaimChanged,
     #[error("cannot create a partition that was added to the cluster: {0}")]
     Partition(String),
     #[error("cannot get random numbers for encryption")]
     Entropy,
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     #[error(transparent)]
     State(#[from] StateObjectError),
     #[error(transparent)]
@@ -72,10 +90,19 @@ pub enum RestoreError {
     Silence(#[from] SilenceError),
 }
 
+fn name_holes(holes: &[Hole]) -> String {
+    let named = holes.iter().take(NAMED_HOLES_MAX).map(Hole::to_string);
+    let more = (holes.len() > NAMED_HOLES_MAX).then(|| format!("and {} more", holes.len() - NAMED_HOLES_MAX));
+    named.chain(more).collect::<Vec<_>>().join("; ")
+}
+
 impl RestoreError {
     /// Returns whether the same step may succeed later without a change of flags or of the release.
     pub fn is_temporary(&self) -> bool {
         if let Self::Replay(error) = self {
+            return error.is_temporary();
+        }
+        if let Self::Backup(error) = self {
             return error.is_temporary();
         }
         matches!(

@@ -8,20 +8,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use pharos_cluster::lineage::supersedes;
 use pharos_cluster::node::RaftNode;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::host::Host;
 use pharos_replica::tasks::Tasks;
-use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics, UnverifiedBucket};
+use pharos_storage::backup::{Inventory, Takeover};
+use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectError, ObjectMetrics, UnverifiedBucket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::disk_counter::DiskCounter;
+use super::disk_counter::{COUNT_INTERVAL, DiskCounter};
 use super::state_backup::{SavedState, restore_eras};
 use crate::adoption::{Adopter, Outdated};
+use crate::liveness;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
 
@@ -31,8 +34,6 @@ const OBJECTS_DIR: &str = "objects";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
-/// The interval at which the [`DiskCounter`] advances. A younger copy of the disk may go unnoticed.
-const COUNT_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of manifests that a starting node compares with the store. Each costs one listing.
 const COMPARED_MANIFESTS_MAX: usize = 2_048;
 /// The pause between attempts to reach the metadata quorum.
@@ -53,6 +54,8 @@ pub struct StoreMonitor {
     is_compared: Arc<AtomicBool>,
     /// The evidence that the store is newer, if it was found after the node had started.
     evidence: watch::Sender<Option<String>>,
+    /// The explanation, while another cluster has the store.
+    replaced: watch::Sender<Option<String>>,
     /// `None` if the store is inside the storage path, where it is copied together with the rest.
     counter: Option<DiskCounter>,
 }
@@ -68,6 +71,7 @@ impl StoreMonitor {
             may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
             is_compared: Arc::default(),
             evidence: watch::Sender::new(None),
+            replaced: watch::Sender::new(None),
             counter: (config.object_store.is_some() && !config.is_only_alertmanager)
                 .then(|| DiskCounter::new(&adopter)),
             cluster,
@@ -102,6 +106,11 @@ impl StoreMonitor {
         self.store_is_newer(found.expect("the sender outlives this call")).into()
     }
 
+    /// Returns the reason why this node must not get requests, if another cluster has taken the store over.
+    pub fn replacement(&self) -> Option<String> {
+        self.replaced.borrow().clone()
+    }
+
     /// Checks the store periodically. A shutdown ends the retries of all requests to the store.
     pub fn start(&self, tasks: &Tasks) {
         tasks.spawn("object-store", Need::Optional, self.clone(), Self::run);
@@ -120,7 +129,22 @@ impl StoreMonitor {
                 self.report(self.check().await.err());
             }
         };
-        futures::future::join(checks, self.count()).await;
+        futures::future::join3(checks, self.count(), self.show_use()).await;
+    }
+
+    /// Keeps the store from being taken over by a restore, or from being overwritten as if it were still a copy.
+    async fn show_use(&self) {
+        if !self.is_shared {
+            return;
+        }
+        let remove_inventory = async {
+            while Inventory::remove(self.bucket()).await.is_err() {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        // A node that has not verified the store yet is running too.
+        let responses = liveness::respond(&self.adopter.bucket, &self.cluster.cluster().id);
+        futures::future::join(remove_inventory, responses).await;
     }
 
     /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.
@@ -143,7 +167,27 @@ impl StoreMonitor {
             self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
         }
         let checked = timeout(CHECK_TIMEOUT, self.bucket().for_health_checks().ensure_claimed_and_owned()).await;
-        checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))?.map_err(|error| with_causes(&error))
+        match checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))? {
+            Err(ObjectError::TakenOver { cluster }) => Err(with_causes(&self.lose_store(cluster).await)),
+            checked => checked.map_err(|error| with_causes(&error)),
+        }
+    }
+
+    /// Records that cluster `found` has the store, and returns the advice for that.
+    async fn lose_store(&self, found: String) -> OpenError {
+        let ours = self.cluster.cluster().id.clone();
+        // The record can be large, so it is read only by a node that has not seen the takeover itself.
+        let has_seen = self.replaced.borrow().is_some() || self.adopter.bucket.takeovers() > 0;
+        let is_ours = |takeover: Takeover| takeover.previous.cluster == ours;
+        let error = if supersedes(&found, &ours) {
+            OpenError::Recovered { cluster: ours }
+        } else if has_seen || Takeover::read(&self.adopter.bucket).await.ok().flatten().is_some_and(is_ours) {
+            OpenError::Restored { by: found }
+        } else {
+            return ClaimError::OtherCluster { found, ours }.into();
+        };
+        self.replaced.send_replace(Some(error.to_string()));
+        error
     }
 
     async fn verify_claim(&self, timeout: Duration) -> Result<(), OpenError> {
@@ -159,8 +203,10 @@ impl StoreMonitor {
                     .map_err(ClaimError::from)?;
                 mark
             }
+            (Err(ClaimError::OtherCluster { found, .. }), _) => return Err(self.lose_store(found).await),
             (claimed, _) => claimed?,
         };
+        self.replaced.send_replace(None);
         if self.is_shared {
             self.compare_with_cluster(mark).await?;
         }

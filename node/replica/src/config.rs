@@ -26,6 +26,10 @@ pub struct NodeConfig {
     pub object_delete_delay: Duration,
     /// The id of the cluster whose data in the object store this one takes over.
     pub restore_from: Option<String>,
+    /// Whether a restore takes the store even from a running cluster.
+    pub forces_restore: bool,
+    /// Whether a restore goes on although data is missing from the store.
+    pub accepts_loss: bool,
     /// The file with the keys that encrypt the backup of documents.
     pub state_key_file: Option<PathBuf>,
     /// The longest time that a sample waits to be shipped to the object store, or `None` if the WAL is not shipped.

@@ -11,11 +11,10 @@ use pharos_cluster::node::RaftNode;
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::object::{Bucket, ObjectError};
+use pharos_storage::tenant_objects::DELETED_TENANTS;
 
 use super::dropped_tenants;
 
-/// The directory of the markers. It is outside the root of the tenants, where it would be a valid name.
-const DIRECTORY: &str = "deleted-tenants-v1";
 /// Timeout of one proposal, including a possible change of leader.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,7 +26,7 @@ pub async fn write(bucket: &Bucket, tenant: &TenantId, deletion: TenantDeletion)
 /// Returns the newest state that the store has for each tenant.
 pub async fn read(bucket: &Bucket) -> Result<TenantDeletions, ObjectError> {
     let mut deletions = TenantDeletions::default();
-    for key in bucket.list(DIRECTORY).await? {
+    for key in bucket.list(DELETED_TENANTS).await? {
         if let Some((tenant, deletion)) = parse(&key) {
             deletions.advance(tenant.as_str(), deletion);
         }
@@ -61,7 +60,7 @@ pub async fn propose(
 }
 
 fn key(tenant: &TenantId, deletion: TenantDeletion) -> String {
-    format!("{DIRECTORY}/{tenant}/{}.{}", deletion.id, if deletion.is_finished { "finished" } else { "begun" })
+    format!("{DELETED_TENANTS}/{tenant}/{}.{}", deletion.id, if deletion.is_finished { "finished" } else { "begun" })
 }
 
 fn parse(found: &str) -> Option<(TenantId, TenantDeletion)> {

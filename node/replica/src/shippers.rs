@@ -88,4 +88,8 @@ impl Leadership for RaftLeadership {
     fn all_nodes_ship(&self) -> bool {
         self.0.supports(Feature::WalShipping)
     }
+
+    fn all_nodes_read_format_2(&self) -> bool {
+        self.0.supports(Feature::ShippedWalFormat2)
+    }
 }

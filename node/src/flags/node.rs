@@ -26,6 +26,8 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
         object_delete_delay: delete_delay(read)?,
         restore_from: restore_from(read)?,
+        forces_restore: read.bool("object-store.restore-force"),
+        accepts_loss: read.bool("object-store.restore-accept-loss"),
         state_key_file: Some(&texts[STATE_KEY_FILE]).filter(|path| !path.is_empty()).map(PathBuf::from),
         ship_interval: ship_interval(read)?,
         cache_bytes: match texts["storage.cache.size"].as_str() {

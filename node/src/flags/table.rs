@@ -207,6 +207,14 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "Take over the data that this cluster left in the object store. With an empty --storage.path, it restores a lost cluster, and has no effect afterwards. With an old backup of --storage.path, it adds the newer data. The old nodes must be stopped.",
     ),
+    switch(
+        "object-store.restore-force",
+        "Restore even if the cluster of --object-store.restore-from is still running. That cluster loses the object store.",
+    ),
+    switch(
+        "object-store.restore-accept-loss",
+        "Restore even if data is missing from the object store. `pharos backup verify` lists what is lost.",
+    ),
     text(
         STATE_KEY_FILE,
         "FILE",

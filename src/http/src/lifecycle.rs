@@ -27,6 +27,9 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
     if let Some(reason) = unfit(&app.node.supervisor().failing()) {
         return (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
     }
+    if let Some(reason) = app.node.replacement() {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("Service Unavailable: {reason}\n")).into_response();
+    }
     let text = if app.flags.node.is_only_alertmanager { OK } else { "Prometheus Server is Ready.\n" };
     text.into_response()
 }

@@ -37,16 +37,19 @@ impl Bucket {
         match serde_json::from_slice(&self.get(CLAIM_KEY).await?) {
             Ok(Claim { cluster, .. }) if self.owner.as_deref().is_some_and(|ours| cluster != ours) => {
                 self.is_verified.store(false, Ordering::Release);
+                self.takeovers.fetch_add(1, Ordering::Relaxed);
                 Err(ObjectError::TakenOver { cluster })
             }
             _ => Ok(()),
         }
     }
 
+    /// Returns a number that changes whenever another cluster is found to have taken the store over.
+    pub fn takeovers(&self) -> u64 {
+        self.takeovers.load(Ordering::Relaxed)
+    }
+
     async fn read_claim_of_any_format(&self) -> Result<Option<Claim>, ObjectError> {
-        match self.get(CLAIM_KEY).await {
-            Err(ObjectError::NotFound { .. }) => Ok(None),
-            read => Ok(serde_json::from_slice(&read?).ok()),
-        }
+        Ok(self.get_optional(CLAIM_KEY).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 }

@@ -23,6 +23,35 @@ impl std::fmt::Debug for Upload {
     }
 }
 
+impl Bucket {
+    /// Copies an object of `bytes` bytes to another store, one part at a time. Writes nothing unless it has the CRC-32
+    /// `expected`, if that is given.
+    pub(crate) async fn copy_to(
+        &self,
+        target: &Self,
+        key: &str,
+        bytes: u64,
+        expected: Option<u32>,
+    ) -> Result<(), ObjectError> {
+        let mut upload = target.upload(key);
+        let copying = async {
+            let mut crc = crc32fast::Hasher::new();
+            for start in (0..bytes).step_by(UPLOAD_PART_BYTES) {
+                let part = self.get_range(key, start..bytes.min(start + UPLOAD_PART_BYTES as u64)).await?;
+                crc.update(&part);
+                upload.write(&part).await?;
+            }
+            let is_intact = expected.is_none_or(|expected| expected == crc.finalize());
+            if is_intact { Ok(()) } else { Err(ObjectError::Corrupt { key: key.to_owned() }) }
+        };
+        if let Err(error) = copying.await {
+            upload.abort().await;
+            return Err(error);
+        }
+        upload.finish().await
+    }
+}
+
 impl Upload {
     pub(super) fn new(bucket: Bucket, key: String) -> Self {
         Self { bucket, key, buffer: BytesMut::new(), parts: None }

@@ -118,6 +118,11 @@ impl Partition {
         self.state.read().late.get(tenant).into_iter().flat_map(LateHeads::in_use).map(|late| late.generation).collect()
     }
 
+    /// Returns whether data files may have late samples that this tenant's late heads once had.
+    pub(crate) fn has_flushed_late(&self, tenant: &TenantId) -> bool {
+        self.state.read().late.get(tenant).is_some_and(|heads| heads.open.generation > 0)
+    }
+
     pub(crate) fn is_late_head_frozen(&self, tenant: &TenantId, generation: u64) -> bool {
         self.state.read().late.get(tenant).is_some_and(|heads| heads.is_frozen(generation))
     }

@@ -11,7 +11,7 @@ use crate::keys::version_of;
 use crate::object::{Bucket, ObjectError, PutOutcome};
 
 /// The directory of the objects. It is outside the root of the tenants, where `state` is a valid name.
-const DIRECTORY: &str = "state";
+pub(crate) const DIRECTORY: &str = "state";
 const FORMAT: u32 = 1;
 /// The number of objects that are kept.
 const OBJECTS_MAX: usize = 5;
@@ -51,6 +51,10 @@ impl<'a> StateObjects<'a> {
 
     /// Returns the content of the newest intact object.
     pub async fn newest(&self) -> Result<Option<Bytes>, StateObjectError> {
+        Ok(self.newest_with_key().await?.map(|(_, content)| content))
+    }
+
+    pub(crate) async fn newest_with_key(&self) -> Result<Option<(&str, Bytes)>, StateObjectError> {
         for key in self.keys.iter().rev() {
             let bytes = self.bucket.get(key).await?;
             let content = bytes.slice(bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1)..);
@@ -58,7 +62,9 @@ impl<'a> StateObjects<'a> {
                 Ok(Header { format, .. }) if format != FORMAT => {
                     return Err(StateObjectError::Format { key: key.clone(), format });
                 }
-                Ok(Header { checksum, .. }) if checksum == crc32fast::hash(&content) => return Ok(Some(content)),
+                Ok(Header { checksum, .. }) if checksum == crc32fast::hash(&content) => {
+                    return Ok(Some((key.as_str(), content)));
+                }
                 _ => error!(key, "a backup of documents and silences is corrupt, using the one before it"),
             }
         }

@@ -11,7 +11,7 @@ use super::load::LoadError;
 use super::names::folder;
 use crate::deletion::{DeleteError, Deletion};
 use crate::manifest::{Catalog, CommitError};
-use crate::object::Bucket;
+use crate::object::{Bucket, ObjectError};
 use crate::record;
 
 /// A record is kept for at least this long, even if its time range is sealed. A replica that is down may
@@ -76,26 +76,25 @@ pub async fn record_deletion(
 }
 
 /// Returns the commands of a partition's recorded deletions, except those that a replica at `applied` has. Repeating
-/// one there would delete the samples that were written into its range afterwards and are not shipped yet.
-pub(super) async fn recorded_deletions(
+/// one there would delete the samples that were written into its range afterwards and are not shipped yet. A
+/// damaged record yields an error in its place.
+pub(crate) async fn recorded_deletions(
     bucket: &Bucket,
     partition: PartitionId,
     applied: Option<LogPosition>,
-) -> Result<Vec<Bytes>, LoadError> {
+) -> Result<Vec<Result<Bytes, LoadError>>, ObjectError> {
     let is_missed = |name: RecordName| applied.zip(name.position).is_none_or(|(applied, at)| !applied.includes(at));
     let (mut commands, keys) = (Vec::new(), bucket.list(&deletions_folder(partition)).await?);
     for key in keys.into_iter().filter(|key| RecordName::parse(key).is_some_and(is_missed)) {
-        match decode(&key, &bucket.get(&key).await?) {
-            Ok(command) => commands.push(command),
-            Err(error) => return Err(LoadError::DamagedDeletion { key, reason: error.to_string() }),
-        }
+        let command = decode(&key, &bucket.get(&key).await?);
+        commands.push(command.map_err(|error| LoadError::DamagedDeletion { key, reason: error.to_string() }));
     }
     Ok(commands)
 }
 
 const SUFFIX: &str = ".deletion";
 
-fn deletions_folder(partition: PartitionId) -> String {
+pub(crate) fn deletions_folder(partition: PartitionId) -> String {
     format!("{}/deletions", folder(partition))
 }
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_fs::FileSystem;
+use pharos_model::PartitionId;
 use pharos_model::binary::Malformed;
-use pharos_model::{PartitionId, TimestampMs};
 use prometheus::Registry;
 use tracing::warn;
 
-use super::encoding::{commands, decode};
-use super::names::{Listing, ObjectKind, ObjectName, folder};
+use super::encoding::{ManifestVersions, commands, decode, decode_with};
+use super::names::{Listing, ObjectKind, ObjectName, end_key, folder};
 use crate::object::{Bucket, ObjectError};
 use crate::partition::{Import, Metrics, Partition, PartitionOptions};
 use crate::read::{ReadError, run_blocking};
@@ -45,41 +45,86 @@ pub enum LoadError {
     Scratch(#[from] io::Error),
 }
 
-/// The heads as they were when the last object of a chain was shipped.
+/// What could be loaded of a chain.
 #[derive(Debug)]
-pub(super) struct Loaded {
-    pub heads: Arc<Partition>,
-    pub until_ms: TimestampMs,
+pub(crate) struct Loaded {
+    /// `None` if nothing was shipped, or if the base is damaged.
+    pub intact: Option<Intact>,
+    /// The reason why the rest of the chain cannot be applied, which is a [`LoadError::Damaged`].
+    pub damage: Option<LoadError>,
+    /// The last object of the chain, whether or not it was applied.
+    pub listed_end: Option<ObjectName>,
 }
 
-/// Loads the newest chain into the empty directory `dir`. Returns `None` if nothing was shipped.
-pub(super) async fn load(
+/// The heads as they were when the object `last` was shipped.
+#[derive(Debug)]
+pub(crate) struct Intact {
+    pub heads: Arc<Partition>,
+    pub last: ObjectName,
+    /// The manifests that have the samples which the heads lack. A tenant that is not listed had no manifest.
+    pub versions: ManifestVersions,
+    /// False if the base has format 1, which does not record them.
+    pub has_all_versions: bool,
+}
+
+/// Returns the objects of the chain to replay. There may be gaps between them.
+pub(crate) async fn current_chain(bucket: &Bucket, partition: PartitionId) -> Result<Vec<ObjectName>, ObjectError> {
+    let mut listing = Listing::of(partition, &bucket.list(&folder(partition)).await?);
+    skip_torn_end(bucket, partition, &mut listing).await?;
+    Ok(listing.current().unwrap_or_default().to_vec())
+}
+
+/// Returns an object that is known to have been shipped. A chain that is listed afterwards must not end before it.
+pub(crate) async fn recorded_end(bucket: &Bucket, partition: PartitionId) -> Result<Option<ObjectName>, ObjectError> {
+    let key = end_key(partition);
+    let name = bucket.get_optional(&key).await?.and_then(|object| decode(&key, &object).ok());
+    Ok(name.and_then(|name| ObjectName::parse(str::from_utf8(&name).ok()?)))
+}
+
+/// Loads the newest chain into the empty directory `dir`, up to its first missing or corrupt object.
+pub(crate) async fn load(
     bucket: &Bucket,
     partition: PartitionId,
     files: Arc<dyn FileSystem>,
     dir: &Path,
-) -> Result<Option<Loaded>, LoadError> {
-    let mut listing = Listing::of(partition, &bucket.list(&folder(partition)).await?);
-    skip_torn_end(bucket, partition, &mut listing).await?;
-    let Some(chain @ [.., last]) = listing.current() else { return Ok(None) };
-    if let Some((_, after_gap)) = chain.iter().enumerate().find(|(at, object)| object.number as usize != *at) {
-        let reason = "the object before it is missing".to_owned();
-        return Err(LoadError::Damaged { key: after_gap.key(partition), reason });
+) -> Result<Loaded, LoadError> {
+    let mut chain = current_chain(bucket, partition).await?;
+    let listed_end = chain.last().copied();
+    let gap = chain.iter().enumerate().position(|(at, object)| object.number as usize != at);
+    let reason = "the object before it is missing".to_owned();
+    let mut damage = gap.map(|at| LoadError::Damaged { key: chain[at].key(partition), reason });
+    chain.truncate(gap.unwrap_or(usize::MAX));
+    if chain.is_empty() {
+        return Ok(Loaded { intact: None, damage, listed_end });
     }
     let dir = dir.to_owned();
     let mut loader = run_blocking(move || Ok(Loader::open(files, &dir))).await??;
     let download = |name: ObjectName| async move { (name, bucket.get(&name.key(partition)).await) };
-    let mut objects = stream::iter(chain.to_vec()).map(download).buffered(OBJECTS_AHEAD);
+    let mut objects = stream::iter(chain).map(download).buffered(OBJECTS_AHEAD);
     while let Some((name, object)) = objects.next().await {
         let object = object?;
-        loader = run_blocking(move || Ok(loader.apply(name.kind, &name.key(partition), &object))).await??;
+        let applying = move || {
+            let applied = loader.apply(name, &name.key(partition), &object);
+            Ok((loader, applied))
+        };
+        let applied;
+        (loader, applied) = run_blocking(applying).await?;
+        match applied {
+            Err(error @ LoadError::Damaged { .. }) => {
+                damage = Some(error);
+                break;
+            }
+            applied => applied?,
+        }
     }
-    Ok(Some(Loaded { heads: Arc::new(loader.heads), until_ms: last.until_ms }))
+    let Loader { heads, last, versions, has_all_versions, .. } = loader;
+    let intact = last.map(|last| Intact { heads: Arc::new(heads), last, versions, has_all_versions });
+    Ok(Loaded { intact, damage, listed_end })
 }
 
 /// Removes the last object of the current chain from the listing if it is corrupt. In a directory, a power loss can
 /// tear the object that is being written. Its write was not confirmed, so nothing relies on it.
-async fn skip_torn_end(bucket: &Bucket, partition: PartitionId, listing: &mut Listing) -> Result<(), LoadError> {
+async fn skip_torn_end(bucket: &Bucket, partition: PartitionId, listing: &mut Listing) -> Result<(), ObjectError> {
     let Some(&[.., last]) = listing.current().filter(|_| bucket.is_local()) else { return Ok(()) };
     let key = last.key(partition);
     if let Err(error) = decode(&key, &bucket.get(&key).await?) {
@@ -94,6 +139,10 @@ struct Loader {
     heads: Partition,
     /// The Raft snapshot that is being received, until the base has been installed.
     import: Option<Import>,
+    /// The last object that was applied, from the base on.
+    last: Option<ObjectName>,
+    versions: ManifestVersions,
+    has_all_versions: bool,
 }
 
 impl Loader {
@@ -101,21 +150,25 @@ impl Loader {
         // The scratch heads must not count towards the node's metrics.
         let metrics = Metrics::register(&Registry::new()).map_err(io::Error::other)?;
         let opened = Partition::open(dir, files, PartitionOptions::default(), &metrics).map_err(io::Error::other)?;
-        Ok(Self { import: Some(opened.partition.import()?), heads: opened.partition })
+        let (import, versions) = (Some(opened.partition.import()?), ManifestVersions::new());
+        Ok(Self { heads: opened.partition, import, last: None, versions, has_all_versions: false })
     }
 
-    fn apply(mut self, kind: ObjectKind, key: &str, object: &Bytes) -> Result<Self, LoadError> {
+    /// Leaves the heads unchanged if the object is damaged.
+    fn apply(&mut self, name: ObjectName, key: &str, object: &Bytes) -> Result<(), LoadError> {
         let damaged = |error: Malformed| LoadError::Damaged { key: key.to_owned(), reason: error.to_string() };
-        let payload = decode(key, object).map_err(damaged)?;
-        match (kind, self.import.take()) {
+        let (versions, payload) = decode_with(key, object).map_err(damaged)?;
+        match (name.kind, self.import.take()) {
             (ObjectKind::Part, Some(mut import)) => {
                 import.write(&payload)?;
                 self.import = Some(import);
+                return Ok(());
             }
             (ObjectKind::Base, Some(mut import)) => {
                 import.write(&payload)?;
                 import.finish()?;
                 self.heads.install(import, &[]).map_err(io::Error::other)?;
+                self.has_all_versions = versions.is_some();
             }
             (ObjectKind::Segment, None) => {
                 let unreadable = encode_malformed_response();
@@ -127,6 +180,8 @@ impl Loader {
             }
             _ => return Err(damaged(Malformed("order of the objects"))),
         }
-        Ok(self)
+        self.versions.extend(versions.into_iter().flatten());
+        self.last = Some(name);
+        Ok(())
     }
 }

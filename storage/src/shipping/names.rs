@@ -8,10 +8,13 @@ use crate::keys::{SHIPPED_ROOT, WriterTerm};
 
 /// The name of the object that exists while a partition's chains are needed for a replay.
 const PROTECTION: &str = "replay.pending";
+/// The name of the object that names the last object of the newest chain. It sorts before the chains, so that a tool
+/// which copies in key order reads it first.
+const END: &str = "chain.end";
 
 /// Identifies a chain. A later chain has a greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ChainId {
+pub(crate) struct ChainId {
     /// Increases when the Raft group has been recreated, which resets its terms.
     epoch: u32,
     term: u64,
@@ -43,7 +46,7 @@ impl ChainId {
 
 /// The role of an object in its chain. A chain has any number of parts, then one base, and then any number of segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ObjectKind {
+pub(crate) enum ObjectKind {
     /// A piece of the Raft snapshot other than the last.
     Part,
     /// The last piece of the Raft snapshot.
@@ -65,7 +68,7 @@ impl ObjectKind {
 
 /// The name of a shipped object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ObjectName {
+pub(crate) struct ObjectName {
     pub chain: ChainId,
     /// The position in the chain, counted from 0.
     pub number: u32,
@@ -82,11 +85,11 @@ impl fmt::Display for ObjectName {
 }
 
 impl ObjectName {
-    pub(super) fn key(&self, partition: PartitionId) -> String {
+    pub(crate) fn key(&self, partition: PartitionId) -> String {
         format!("{}/{self}", folder(partition))
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         let (fields, suffix) = name.split_once('.')?;
         let mut fields = fields.split('-');
         let mut field = |prefix: &str| fields.next()?.strip_prefix(prefix)?.parse::<u64>().ok();
@@ -106,12 +109,17 @@ pub(super) fn protection_key(partition: PartitionId) -> String {
     format!("{}/{PROTECTION}", folder(partition))
 }
 
+pub(super) fn end_key(partition: PartitionId) -> String {
+    format!("{}/{END}", folder(partition))
+}
+
 /// The contents of a partition's folder. Objects with unknown names are ignored, and so never deleted.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// Sorted by chain and by position in the chain.
     pub objects: Vec<ObjectName>,
     pub is_protected: bool,
+    pub has_end: bool,
 }
 
 impl Listing {
@@ -119,7 +127,8 @@ impl Listing {
         let prefix = format!("{}/", folder(partition));
         let mut objects: Vec<_> = keys.iter().filter_map(|key| ObjectName::parse(key.strip_prefix(&prefix)?)).collect();
         objects.sort_unstable();
-        Self { objects, is_protected: keys.contains(&protection_key(partition)) }
+        let (is_protected, has_end) = (keys.contains(&protection_key(partition)), keys.contains(&end_key(partition)));
+        Self { objects, is_protected, has_end }
     }
 
     fn chains(&self) -> impl DoubleEndedIterator<Item = &[ObjectName]> {

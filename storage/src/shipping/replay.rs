@@ -19,7 +19,7 @@ use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
 
 use super::deletions::{LogPosition, recorded_deletions};
-use super::load::{LoadError, Loaded, load};
+use super::load::{Intact, LoadError, Loaded, load};
 use super::names::protection_key;
 use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
@@ -89,6 +89,8 @@ pub struct Replay {
     pub scratch: PathBuf,
     /// What the live partition is known to have applied. With `None`, all recorded deletions are repeated.
     pub applied: Option<LogPosition>,
+    /// Whether damaged objects, and the segments after them, are left out instead of failing the replay.
+    pub skips_damage: bool,
 }
 
 impl Replay {
@@ -104,8 +106,9 @@ impl Replay {
         protect(bucket, partition).await?;
         self.remove_scratch().await?;
         let replayed = match load(bucket, partition, Arc::clone(&self.files), &self.scratch).await {
-            Ok(Some(loaded)) => self.propose_all(loaded, propose).await,
-            Ok(None) => Ok(Replayed::default()),
+            Ok(Loaded { damage: Some(damage), .. }) if !self.skips_damage => Err(damage.into()),
+            Ok(Loaded { intact: Some(loaded), .. }) => self.propose_all(loaded, propose).await,
+            Ok(_) => Ok(Replayed::default()),
             Err(error) => Err(error.into()),
         };
         let removed = self.remove_scratch().await;
@@ -115,7 +118,7 @@ impl Replay {
         Ok(replayed)
     }
 
-    async fn propose_all<F>(&self, loaded: Loaded, propose: impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
+    async fn propose_all<F>(&self, loaded: Intact, propose: impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
     where
         F: Future<Output = Result<Bytes, String>>,
     {
@@ -130,9 +133,11 @@ impl Replay {
         }
         // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
         for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied).await? {
-            propose(command).await.map_err(ReplayError::Propose)?;
+            if command.is_ok() || !self.skips_damage {
+                propose(command?).await.map_err(ReplayError::Propose)?;
+            }
         }
-        let mut replayed = Replayed { until_ms: Some(loaded.until_ms), ..Replayed::default() };
+        let mut replayed = Replayed { until_ms: Some(loaded.last.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);
         let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, &from_ms, &sender));
         let proposing = async move {

@@ -17,7 +17,8 @@ use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 
 use super::context::ShippingContext;
-use super::names::{ChainId, Listing, ObjectName, folder};
+use super::encoding::{ManifestVersions, encode};
+use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};
 use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
 use crate::manifest::{Catalog, CommitError, WriterTerm};
 use crate::object::{ObjectError, within};
@@ -39,6 +40,9 @@ pub trait Leadership: std::fmt::Debug + Send + Sync {
 
     /// Returns whether every node that may lead next ships too. Otherwise a chain could silently become outdated.
     fn all_nodes_ship(&self) -> bool;
+
+    /// Returns whether every node can replay objects of format 2, and keeps the end of the chain up to date.
+    fn all_nodes_read_format_2(&self) -> bool;
 }
 
 /// The reason why an attempt to ship failed. The shipper retries.
@@ -113,6 +117,8 @@ struct Chain {
     position: u64,
     started: Duration,
     has_segments: bool,
+    /// The number of takeovers of the store when the chain was started.
+    takeovers: u64,
     /// A segment whose write has an unknown outcome. It must be repeated with the same contents.
     unconfirmed: Option<segments::Segment>,
 }
@@ -203,6 +209,8 @@ impl Shipper {
             self.context.metrics.overflows.inc();
             work.chain = None;
         }
+        // A cluster that had the store for a while has replaced the chain.
+        work.chain.take_if(|chain| chain.takeovers != self.catalog.bucket().takeovers());
         let Some(chain) = &work.chain else {
             // A partition that has never had a sample may be about to be restored from the chain in the object store.
             if self.look(|partition| partition.tenants().is_empty()).await? {
@@ -293,17 +301,23 @@ impl Shipper {
         let (key, bytes) = (name.key(self.id()), object.len());
         within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, object)).await?;
         self.context.metrics.count(name.kind, bytes);
+        // Without this, a copy of the store that lacks the last objects would look like a complete one.
+        if name.kind != ObjectKind::Part && self.leadership.all_nodes_read_format_2() {
+            let key = end_key(self.id());
+            let end = encode(&key, |out| out.extend_from_slice(name.to_string().as_bytes()));
+            within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, end)).await?;
+        }
         Ok(())
     }
 
     /// Ensures that the object store names the data files that have replaced samples in the head. Otherwise a restore
-    /// would find those samples in neither.
-    async fn publish_manifests(&self) -> Result<(), ShipError> {
+    /// would find those samples in neither. Returns the versions of the manifests, if the format can record them.
+    async fn publish_manifests(&self) -> Result<Option<ManifestVersions>, ShipError> {
         let with_heads = self.look(Partition::tenants).await?;
         let mut pending = self.catalog.versions().await.map_err(CommitError::from)?;
-        pending.retain(|(tenant, version)| {
-            !self.catalog.is_published(tenant, *version) && with_heads.binary_search(tenant).is_ok()
-        });
+        pending.retain(|(tenant, _)| with_heads.binary_search(tenant).is_ok());
+        let versions = self.leadership.all_nodes_read_format_2().then(|| pending.iter().cloned().collect());
+        pending.retain(|(tenant, version)| !self.catalog.is_published(tenant, *version));
         let publish = |(tenant, _): (TenantId, u64)| async move { self.catalog.try_publish(&tenant).await };
         let mut results = stream::iter(pending).map(publish).buffer_unordered(Catalog::TENANTS_AT_ONCE);
         while let Some(published) = results.next().await {
@@ -313,7 +327,7 @@ impl Shipper {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(versions)
     }
 }
 

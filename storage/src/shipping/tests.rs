@@ -1,5 +1,6 @@
 //! Tests that ship a partition to an in-memory store and replay it into an empty one.
 
+mod backups;
 mod deletions;
 mod replaying;
 mod shipper;
@@ -29,6 +30,7 @@ const NOW_MS: TimestampMs = 1_000_000_000;
 struct TestLeadership {
     is_deposed: AtomicBool,
     has_old_node: AtomicBool,
+    has_format_2: AtomicBool,
 }
 
 #[async_trait]
@@ -39,6 +41,10 @@ impl Leadership for TestLeadership {
 
     fn all_nodes_ship(&self) -> bool {
         !self.has_old_node.load(Ordering::SeqCst)
+    }
+
+    fn all_nodes_read_format_2(&self) -> bool {
+        self.has_format_2.load(Ordering::SeqCst)
     }
 }
 
@@ -129,8 +135,8 @@ async fn replay_at(
     apply: impl Fn(Bytes) -> Result<Bytes, String>,
 ) -> Result<Replayed, ReplayError> {
     let dir = tempfile::tempdir().unwrap();
-    let replay =
-        Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch: dir.path().join("scratch"), applied };
+    let scratch = dir.path().join("scratch");
+    let replay = Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch, applied, skips_damage: false };
     let replayed = replay.run(|command| std::future::ready(apply(command))).await;
     assert!(!replay.scratch.exists());
     replayed

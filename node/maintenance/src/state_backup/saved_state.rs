@@ -128,7 +128,7 @@ impl SavedState {
     }
 
     /// Returns the names of the documents whose content is not in the backup.
-    pub(super) fn left_out(&self) -> Vec<String> {
+    pub(crate) fn left_out(&self) -> Vec<String> {
         self.contents().filter(|(_, content)| matches!(content, Content::LeftOut)).map(|(name, _)| name).collect()
     }
 

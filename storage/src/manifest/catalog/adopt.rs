@@ -5,27 +5,40 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tracing::error;
 
 use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of, version_of};
-use crate::manifest::{FileEntry, Manifest, ManifestPointer, Retired, WriterTerm};
+use crate::manifest::{FileEntry, Manifest, ManifestPointer, MemoryPointers, Retired, WriterTerm};
+use crate::object::Bucket;
 
 /// The number of versions that an adoption skips. A previous leader that is still running may commit a few more
 /// versions before it notices, and their objects must not be mistaken for the newest.
-const VERSION_GAP: u64 = 100;
+pub(crate) const VERSION_GAP: u64 = 100;
 /// The term of adopted manifests. No Raft leader has it.
 const NO_TERM: u64 = 0;
 
 /// The newest manifest that the store has.
 pub(crate) struct Adoptable {
-    manifest: Manifest,
+    pub manifest: Manifest,
+    pub origin: Origin,
     /// The highest version that any object in the store has.
     version: u64,
     /// The keys of all manifests, copies and pointers.
     keys: Vec<String>,
+}
+
+/// Where an [`Adoptable`] manifest comes from.
+#[derive(Debug)]
+pub(crate) enum Origin {
+    Stored(Candidate),
+    /// It was rebuilt from the data files, because the committed manifest at this key is lost.
+    Lost(String),
+    /// It was rebuilt from the data files, and nothing shows that a manifest was ever committed.
+    Files,
 }
 
 impl Adoptable {
@@ -53,7 +66,7 @@ impl Change<'_> {
         expected: u64,
         now_ms: TimestampMs,
     ) -> Result<bool, CommitError> {
-        let (Self { catalog, tenant, .. }, Adoptable { mut manifest, version, keys }) = (self, found);
+        let (Self { catalog, tenant, .. }, Adoptable { mut manifest, version, keys, .. }) = (self, found);
         let owner = WriterTerm { node, term: NO_TERM };
         manifest.version = version.max(expected) + VERSION_GAP;
         // A backup has no leader, which tells the next commit that its last blocks are incomplete.
@@ -70,7 +83,13 @@ impl Change<'_> {
 }
 
 impl Catalog {
-    async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
+    /// Returns a catalog that only reads the store, and knows no current manifests.
+    pub(crate) fn of_store(partition: PartitionId, bucket: &Bucket) -> Self {
+        Self::new(partition, bucket.without_repairs(), Arc::new(MemoryPointers::default()), i64::MAX)
+    }
+
+    /// Returns the manifest that an adoption would take.
+    pub(crate) async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
         let published = self.recover_pointer(tenant).await?;
         let mut keys = Vec::new();
         for part in ["manifests", "copies", "pointers"] {
@@ -84,15 +103,19 @@ impl Catalog {
         });
         let version = keys.iter().filter_map(|key| version_of(key)).max().unwrap_or_default();
 
-        let (mut older, mut is_lost) = (None, false);
-        for Candidate { pointer, is_committed } in &candidates {
-            match self.read(pointer).await {
-                Ok(manifest) if !is_lost => return Ok(Some(Adoptable { manifest, version, keys })),
+        let (mut older, mut lost) = (None, None);
+        for candidate in candidates {
+            match self.read(&candidate.pointer).await {
+                Ok(manifest) if lost.is_none() => {
+                    return Ok(Some(Adoptable { manifest, origin: Origin::Stored(candidate), version, keys }));
+                }
                 Ok(manifest) => {
                     older = Some(manifest);
                     break;
                 }
-                Err(CommitError::Lost { .. }) => is_lost |= is_committed,
+                Err(CommitError::Lost { .. }) => {
+                    lost = lost.or(candidate.is_committed.then_some(candidate.pointer.key))
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -108,16 +131,16 @@ impl Catalog {
         if let Some(older) = older {
             keep_deletions(&mut manifest, older);
         }
-        Ok(Some(Adoptable { manifest, version, keys }))
+        Ok(Some(Adoptable { manifest, origin: lost.map_or(Origin::Files, Origin::Lost), version, keys }))
     }
 }
 
 /// A manifest in the store.
 #[derive(Debug, PartialEq, Eq)]
-struct Candidate {
-    pointer: ManifestPointer,
+pub(crate) struct Candidate {
+    pub pointer: ManifestPointer,
     /// Whether it has a copy or a pointer object, which are written only after the commit.
-    is_committed: bool,
+    pub is_committed: bool,
 }
 
 /// Returns the manifests among `keys`, best first. `published` is the content of the newest pointer object.

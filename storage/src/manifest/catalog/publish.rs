@@ -131,6 +131,15 @@ impl Catalog {
         Ok((manifest, bytes))
     }
 
+    /// Returns the bytes of a manifest, from its object or from its copy.
+    pub(crate) async fn read_bytes(&self, pointer: &ManifestPointer) -> Result<Bytes, CommitError> {
+        let (_, bytes) = match self.read_object(&pointer.key, pointer.checksum).await {
+            Err(error) if is_loss(&error) => self.read_object(&copy_key(&pointer.key), pointer.checksum).await?,
+            read => read?,
+        };
+        Ok(bytes)
+    }
+
     /// Lists the pointer objects and returns the newest. Used to rebuild a cluster from its bucket alone.
     pub async fn recover_pointer(&self, tenant: &TenantId) -> Result<Option<ManifestPointer>, CommitError> {
         let folder = format!("{}/pointers", folder(tenant, self.partition));

@@ -7,12 +7,13 @@ use bytes::{Buf, Bytes};
 use super::{Chain, ShipError, Shipper, Work};
 use crate::partition::Export;
 use crate::read::run_blocking;
-use crate::shipping::encoding::{PAYLOAD_BYTES_MAX, encode};
+use crate::shipping::encoding::{ManifestVersions, PAYLOAD_BYTES_MAX, encode_with};
 use crate::shipping::names::{ChainId, ObjectKind, ObjectName};
 
 impl Shipper {
     /// Writes a new chain, which makes all earlier ones garbage.
     pub(super) async fn ship_base(&self, work: &mut Work) -> Result<(), ShipError> {
+        let takeovers = self.catalog.bucket().takeovers();
         let listing = self.list_predecessors().await?;
         // Without this, attempts that keep failing halfway would fill the store.
         let abandoned = listing.abandoned_by(self.owner);
@@ -29,14 +30,14 @@ impl Shipper {
         if work.chain.is_none() {
             self.partition.recorder().discard_before(position);
         }
-        self.publish_manifests().await?;
+        let versions = self.publish_manifests().await?;
         let first = ObjectName { chain, number: 0, until_ms, kind: ObjectKind::Part };
-        let (last, object) = self.put_parts(export, first).await?;
+        let (last, object) = self.put_parts(export, first, versions).await?;
 
         // The write below may take effect even if it fails, and a replay would then ignore the previous chain.
         work.chain = None;
         self.put(last, object).await?;
-        work.chain = Some(Chain { last, position, started, has_segments: false, unconfirmed: None });
+        work.chain = Some(Chain { last, position, started, has_segments: false, takeovers, unconfirmed: None });
         work.garbage = listing.objects;
         self.partition.recorder().discard_before(position);
         self.record_shipped(position, caught_up_ms);
@@ -44,14 +45,21 @@ impl Shipper {
     }
 
     /// Writes all of a snapshot except its last object, and returns that.
-    async fn put_parts(&self, export: Export, mut name: ObjectName) -> Result<(ObjectName, Bytes), ShipError> {
+    async fn put_parts(
+        &self,
+        export: Export,
+        mut name: ObjectName,
+        versions: Option<ManifestVersions>,
+    ) -> Result<(ObjectName, Bytes), ShipError> {
         let (mut pieces, partition) = (Pieces { export, next: 0, rest: Bytes::new() }, self.id());
         loop {
+            let versions = versions.clone();
             let encoding = move || {
                 let payload = pieces.take(PAYLOAD_BYTES_MAX);
                 let kind = if payload.len() < PAYLOAD_BYTES_MAX { ObjectKind::Base } else { ObjectKind::Part };
                 let name = ObjectName { kind, ..name };
-                Ok((pieces, name, encode(&name.key(partition), |out| out.extend_from_slice(&payload))))
+                let versions = versions.as_ref().filter(|_| kind == ObjectKind::Base);
+                Ok((pieces, name, encode_with(&name.key(partition), versions, |out| out.extend_from_slice(&payload))))
             };
             let object;
             (pieces, name, object) = run_blocking(encoding).await?;

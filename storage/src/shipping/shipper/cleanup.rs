@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 
 use super::{REQUEST_TIMEOUT, ShipError, Shipper, Work};
 use crate::object::within;
-use crate::shipping::names::{Listing, ObjectName, folder, protection_key};
+use crate::shipping::names::{Listing, ObjectName, end_key, folder, protection_key};
 
 /// Number of objects that are deleted concurrently.
 const DELETES_AT_ONCE: usize = 8;
@@ -28,7 +28,11 @@ impl Shipper {
     /// Schedules all chains for deletion. Once shipping is off they become outdated, and replaying them would bring
     /// back series that were deleted since.
     pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
-        work.garbage = self.list_predecessors().await?.objects;
+        let (listing, end) = (self.list_predecessors().await?, end_key(self.id()));
+        if listing.has_end {
+            within(REQUEST_TIMEOUT, &end, self.catalog.bucket().delete(&end)).await?;
+        }
+        work.garbage = listing.objects;
         Ok(())
     }
 

@@ -103,7 +103,7 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
 
     // The old members would have a quorum of their own.
     assert_refused(recover(&cluster, 0, &["--yes"]), "already recovered from another node");
-    assert_does_not_start(&mut cluster.nodes[0], "the object store has the data of cluster");
+    assert_does_not_start(&mut cluster.nodes[0], "which was recovered without this node");
     cluster.nodes[2].restart();
     assert_does_not_start(&mut cluster.nodes[1], "was recovered without this node");
 

@@ -1,0 +1,148 @@
+//! Rehearses a restore without writing to the store, and gives a store back. A real restore starts with the same
+//! rehearsal, and stops if it finds a hole.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use pharos_fs::FileSystem;
+use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_replica::deletion_markers;
+use pharos_storage::backup::{
+    BackupError, Findings, GiveBack, Hole, HoleKind, Inventory, Survey, Takeover, partitions_in,
+};
+use pharos_storage::object::Bucket;
+use pharos_storage::restore::StateObjects;
+
+use crate::liveness;
+use crate::restore_error::RestoreError;
+use crate::state_backup::{SavedState, StateKeys};
+
+/// Maximum number of times that a part of the store is read. A running cluster may replace objects in the meantime, which
+/// looks like a hole.
+const ATTEMPTS_MAX: usize = 3;
+
+/// The rehearsal of a restore.
+#[derive(Debug)]
+pub struct Rehearsal<'a> {
+    pub bucket: &'a Bucket,
+    /// Whether all data files are read.
+    pub is_deep: bool,
+    /// The file with the keys to try on the encrypted documents.
+    pub key_file: Option<&'a Path>,
+    pub files: Arc<dyn FileSystem>,
+    /// A directory that only this rehearsal uses. It needs space for one partition's heads, and is removed afterwards.
+    pub scratch: &'a Path,
+}
+
+/// What a restore would bring back.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The value for `--object-store.restore-from`.
+    pub cluster: Option<String>,
+    /// The value for `--cluster.partitions`.
+    pub partitions: Option<u16>,
+    /// The time at which the last complete copy began, if the store is a copy.
+    pub copied_at_ms: Option<TimestampMs>,
+    pub findings: Findings,
+}
+
+impl Rehearsal<'_> {
+    pub async fn run(&self) -> Result<Report, RestoreError> {
+        let inventory = Inventory::read(self.bucket).await?;
+        let mut report = Report { copied_at_ms: inventory.as_ref().and_then(|it| it.began_ms), ..Report::default() };
+        if let Some(inventory) = &inventory {
+            report.findings.holes = inventory.holes(self.bucket).await?;
+        }
+        let (inventory, mut with_samples) = (inventory.unwrap_or_default(), Vec::new());
+        for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
+            let found = self.of_partition(&inventory, partition, &tenants).await?;
+            with_samples.extend(found.tenants.iter().map(|(tenant, range)| (partition, tenant.clone(), *range)));
+            report.findings.merge(found);
+        }
+        // The state is read last, because a running cluster backs up a partition before it uses it.
+        let (claim, state) = (self.bucket.read_claim().await?, self.read_state().await?);
+        report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
+        let Findings { holes, notes, shipped_until_ms, .. } = &mut report.findings;
+        if shipped_until_ms.is_none() {
+            notes.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
+        }
+        let Some(state) = state else {
+            notes.push("the store has no backup of documents and silences".to_owned());
+            return Ok(report);
+        };
+        report.partitions = Some(state.partitions);
+        let count = state.eras_of_lost_cluster(None).iter().map(|era| era.partitions).fold(state.partitions, u16::max);
+        for (partition, tenant, range) in with_samples.into_iter().filter(|(partition, ..)| partition.0 >= count) {
+            holes.push(Hole {
+                tenant: Some(tenant),
+                partition: Some(partition.0),
+                min_time_ms: Some(range.min_time_ms),
+                max_time_ms: Some(range.max_time_ms),
+                ..Hole::new(HoleKind::State, "the backup of the state is older than the partition".to_owned())
+            });
+        }
+        notes.extend(
+            state.left_out().iter().map(|name| format!("{name} is not backed up, because the nodes have no key")),
+        );
+        match state.undecryptable(&StateKeys::read(self.key_file)?) {
+            Some(name) if self.key_file.is_some() => {
+                holes.push(Hole::new(HoleKind::State, format!("none of the keys decrypts the backup of {name}")));
+            }
+            Some(name) => notes.push(format!("a restore needs the key that encrypts the backup of {name}")),
+            None => {}
+        }
+        Ok(report)
+    }
+
+    async fn of_partition(
+        &self,
+        inventory: &Inventory,
+        partition: PartitionId,
+        tenants: &BTreeSet<TenantId>,
+    ) -> Result<Findings, BackupError> {
+        let Self { bucket, is_deep, scratch, .. } = *self;
+        let (mut attempts, mut holes_before) = (0, Vec::new());
+        loop {
+            attempts += 1;
+            let deletions = deletion_markers::read(bucket).await?;
+            let floors: BTreeMap<_, _> =
+                deletions.iter().map(|(tenant, deletion)| (tenant.to_owned(), deletion.version_floor())).collect();
+            let survey =
+                Survey { bucket, inventory, version_floors: &floors, is_deep, files: Arc::clone(&self.files), scratch };
+            match Box::pin(survey.run(partition, tenants)).await {
+                Ok(found) if attempts < ATTEMPTS_MAX && !found.holes.is_empty() && found.holes != holes_before => {
+                    holes_before = found.holes;
+                }
+                Err(error) if attempts < ATTEMPTS_MAX && error.may_be_race() => {}
+                surveyed => return surveyed,
+            }
+        }
+    }
+
+    async fn read_state(&self) -> Result<Option<SavedState>, RestoreError> {
+        SavedState::newest(&StateObjects::list(self.bucket).await?).await
+    }
+}
+
+/// The reason why a store cannot be given back.
+#[derive(Debug, thiserror::Error)]
+pub enum GiveBackError {
+    #[error(transparent)]
+    Store(#[from] BackupError),
+    #[error("the store has no record of a restore that took it over, so there is nothing to undo")]
+    NoTakeover,
+    #[error("cluster {cluster}, which took the store over, is still running: stop its nodes first")]
+    Running { cluster: String },
+}
+
+/// Plans to return the store to the cluster that the last restore took it from.
+pub async fn plan_give_back(bucket: &Bucket) -> Result<GiveBack, GiveBackError> {
+    let (claim, takeover) = (bucket.read_claim().await.map_err(BackupError::from)?, Takeover::read(bucket).await?);
+    let found = claim.zip(takeover).filter(|(claim, takeover)| takeover.led_to(claim));
+    let (claim, takeover) = found.ok_or(GiveBackError::NoTakeover)?;
+    if liveness::is_running(bucket, &claim.cluster).await.map_err(BackupError::from)? {
+        return Err(GiveBackError::Running { cluster: claim.cluster });
+    }
+    Ok(GiveBack::plan(bucket, takeover).await?)
+}

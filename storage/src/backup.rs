@@ -1,0 +1,22 @@
+//! The object store as a backup: finds out what a restore would bring back, copies a store that is in use, and undoes
+//! a takeover. None of this needs a running cluster. See `docs/adr/0043-provable-backups.md`.
+
+mod survey;
+
+mod copy;
+mod give_back;
+mod knock;
+
+mod error;
+mod hole;
+mod inventory;
+mod json_object;
+mod stored_manifest;
+
+pub use copy::{CopyError, CopyProgress, copy};
+pub use error::BackupError;
+pub use give_back::{GiveBack, Takeover};
+pub use hole::{Hole, HoleKind};
+pub use inventory::Inventory;
+pub use knock::Knock;
+pub use survey::{Findings, Survey, TenantRange, partitions_in};

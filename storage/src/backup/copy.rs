@@ -1,0 +1,304 @@
+//! Copies a store that may be in use, so that the copy restores everything that the store had when the copy began.
+//!
+//! A chain of the shipped WAL relies on manifests, and a manifest on data files. Each is therefore chosen before what
+//! it relies on, and written after it. Nothing is deleted from the target until the new copy is complete.
+//!
+//! Invariant: once a first copy has ended, the target can be restored at every moment, with at least that copy's data.
+
+mod transfer;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
+
+pub use self::transfer::CopyProgress;
+use self::transfer::{OBJECTS_AT_ONCE, Transfer};
+use super::error::BackupError;
+use super::inventory::{Inventory, PartitionInventory};
+use super::stored_manifest::StoredManifest;
+use super::survey::partitions_in;
+use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key};
+use crate::manifest::{Catalog, FileEntry};
+use crate::object::{Bucket, Claim, ObjectError};
+use crate::restore::{STATE_DIRECTORY, StateObjects, stored_partitions};
+use crate::shipping::{ObjectName, current_chain, deletions_folder, recorded_end};
+use crate::tenant_objects::DELETED_TENANTS;
+
+/// Maximum number of passes. A pass repeats only the partitions whose objects were replaced during the previous one.
+const PASSES_MAX: usize = 10;
+const PASS_PAUSE: Duration = Duration::from_millis(500);
+
+/// The reason why a copy did not end. Running it again continues it.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error("the source has no {ROOT}/cluster.json: no cluster has written there")]
+    NoStore,
+    #[error("the source is incomplete, because a restore, a snapshot or a first copy to it has not ended")]
+    UnfinishedSource,
+    #[error(
+        "the target has a cluster's data and is not a copy, or a cluster has used it since: check the order of the \
+         arguments, or copy to an empty location"
+    )]
+    NotACopy,
+    #[error("the target is a copy of another store, or of this one before it was restored: copy to an empty location")]
+    OtherStore,
+    #[error("the source was taken over, or tenants kept being deleted, during the copy: run it again")]
+    SourceChanged,
+}
+
+impl From<ObjectError> for CopyError {
+    fn from(error: ObjectError) -> Self {
+        Self::Backup(error.into())
+    }
+}
+
+/// Copies what `to` lacks of `from`, and then deletes from `to` what `from` no longer needs. `now_ms` is the time at
+/// which it begins. The future may be dropped at any time.
+pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: TimestampMs) -> Result<(), CopyError> {
+    let claim = read_claim(from).await?.ok_or(CopyError::NoStore)?;
+    // A copy of a copy is as old as that.
+    let began_ms = Inventory::read(from).await?.map_or(Some(now_ms), |inventory| inventory.began_ms);
+    let is_cluster = claim.cluster.bytes().all(|digit| digit.is_ascii_hexdigit());
+    if began_ms.is_none() || !claim.restoring_from.is_empty() || !is_cluster {
+        return Err(CopyError::UnfinishedSource);
+    }
+    let transfer = Transfer::open(from, to, progress).await?;
+    let previous = prepare_target(&transfer, &claim).await?;
+    let mut run = Run { transfer, previous, next: Inventory::default(), needed: BTreeMap::new() };
+    Box::pin(run.copy_all()).await?;
+    if read_claim(from).await?.as_ref() != Some(&claim) {
+        return Err(CopyError::SourceChanged);
+    }
+    // A restore from the target may have begun meanwhile.
+    prepare_target(&run.transfer, &claim).await?;
+    to.replace_claim(&claim).await?;
+    (run.next.mark, run.next.began_ms) = (claim.mark, began_ms);
+    run.next.write(to).await?;
+    Ok(run.prune().await?)
+}
+
+async fn read_claim(bucket: &Bucket) -> Result<Option<Claim>, BackupError> {
+    Ok(bucket.read_claim().await?)
+}
+
+/// Returns the inventory of the target, and writes one if the target is empty.
+async fn prepare_target(transfer: &Transfer<'_>, claim: &Claim) -> Result<Inventory, CopyError> {
+    let mark = read_claim(transfer.to).await?.map(|claim| claim.mark);
+    match Inventory::read(transfer.to).await? {
+        Some(inventory) if mark.as_ref().is_some_and(|mark| *mark != inventory.mark) => Err(CopyError::NotACopy),
+        Some(inventory) if inventory.mark == claim.mark => Ok(inventory),
+        Some(_) => Err(CopyError::OtherStore),
+        None if transfer.is_target_empty() => {
+            let inventory = Inventory { mark: claim.mark.clone(), ..Inventory::default() };
+            inventory.write(transfer.to).await?;
+            Ok(inventory)
+        }
+        None => Err(CopyError::NotACopy),
+    }
+}
+
+struct Run<'a> {
+    transfer: Transfer<'a>,
+    previous: Inventory,
+    next: Inventory,
+    /// The keys that the new copy consists of, for each partition that is done.
+    needed: BTreeMap<PartitionId, BTreeSet<String>>,
+}
+
+/// The manifests of one partition.
+type Manifests = Vec<(TenantId, StoredManifest)>;
+
+impl Run<'_> {
+    async fn copy_all(&mut self) -> Result<(), CopyError> {
+        let mut failure = CopyError::SourceChanged;
+        for _ in 0..PASSES_MAX {
+            match Box::pin(self.pass()).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => failure = CopyError::SourceChanged,
+                Err(error) if error.may_be_race() => failure = error.into(),
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(PASS_PAUSE).await;
+        }
+        Err(failure)
+    }
+
+    /// Copies the partitions that are not done. Returns whether the copy is complete.
+    async fn pass(&mut self) -> Result<bool, BackupError> {
+        let from = self.transfer.from;
+        let deleted_before = from.list(DELETED_TENANTS).await?;
+        let mut partitions: BTreeSet<_> = partitions_in(from, &self.previous).await?.into_keys().collect();
+        partitions.retain(|partition| !self.needed.contains_key(partition));
+        let mut chains = BTreeMap::new();
+        for partition in partitions {
+            let expected = recorded_end(from, partition).await?;
+            chains.insert(partition, (expected, current_chain(from, partition).await?));
+        }
+        let stored = stored_partitions(from).await?;
+        let mut failure = None;
+        let mut chosen = Vec::new();
+        for (partition, (expected, chain)) in chains {
+            let tenants = stored.iter().filter(|(_, of)| *of == partition).map(|(tenant, _)| tenant.clone()).collect();
+            match self.choose(partition, tenants, &chain, expected).await {
+                Ok(manifests) => chosen.push((partition, chain, manifests)),
+                Err(error) if error.may_be_race() => failure = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        // The state names the partitions, and the markers explain the manifests that have disappeared.
+        let deleted = self.copy_state().await?;
+        let mut files = Vec::new();
+        for (_, _, manifests) in &chosen {
+            files.push(files_of(manifests)?);
+        }
+        self.transfer.expect(files.iter().flatten());
+        for ((partition, chain, manifests), files) in chosen.into_iter().zip(files) {
+            // One damaged partition does not keep the others from being brought up to date.
+            match Box::pin(self.copy_partition(partition, &chain, manifests, files)).await {
+                Err(error) if error.may_be_race() => failure = Some(error),
+                copied => copied?,
+            }
+        }
+        // A chain from before the deletion of a tenant would bring some of its samples back.
+        if deleted != deleted_before {
+            self.needed.clear();
+        }
+        failure.map_or(Ok(deleted == deleted_before), Err)
+    }
+
+    /// Checks the chain, and returns the manifests that go with it.
+    async fn choose(
+        &self,
+        partition: PartitionId,
+        tenants: Vec<TenantId>,
+        chain: &[ObjectName],
+        expected: Option<ObjectName>,
+    ) -> Result<Manifests, BackupError> {
+        let (from, last) = (self.transfer.from, chain.last().copied());
+        let gap = chain.iter().enumerate().find(|(at, name)| name.number as usize != *at).map(|(_, name)| *name);
+        if let Some(name) = gap.or(expected.filter(|end| Some(*end) > last)) {
+            return Err(BackupError::Damaged { key: name.key(partition) });
+        }
+        // A cluster that has stopped shipping has no chain at all.
+        if let Some(end) = self.previous.chain_end(partition).filter(|end| last.is_some_and(|last| last < *end)) {
+            return Err(BackupError::OlderSource { key: end.key(partition) });
+        }
+        let read = |tenant: TenantId| async move {
+            let newest = StoredManifest::newest(from, &tenant, partition).await?;
+            Ok::<_, BackupError>(newest.map(|manifest| (tenant, manifest)))
+        };
+        let found: Vec<_> = stream::iter(tenants).map(read).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Copies the newest backup of the state and the markers of deleted tenants, and returns the keys of the latter.
+    async fn copy_state(&mut self) -> Result<Vec<String>, BackupError> {
+        let from = self.transfer.from;
+        let (deleted, states) = (from.list(DELETED_TENANTS).await?, StateObjects::list(from).await?);
+        let state = states.newest_with_key().await?.map(|(key, _)| key.to_owned());
+        let copied = self.previous.objects.iter().find(|key| key.starts_with(STATE_DIRECTORY));
+        if let Some(key) = copied.filter(|key| Some(*key) > state.as_ref()) {
+            return Err(BackupError::OlderSource { key: key.clone() });
+        }
+        if let Some(key) = &state {
+            self.transfer.put(key, from.get(key).await?).await?;
+        }
+        for key in &deleted {
+            self.transfer.copy_unless_present(key).await?;
+        }
+        self.next.objects = state.into_iter().chain(deleted.iter().cloned()).collect();
+        Ok(deleted)
+    }
+
+    async fn copy_partition(
+        &mut self,
+        partition: PartitionId,
+        chain: &[ObjectName],
+        manifests: Manifests,
+        files: Vec<FileEntry>,
+    ) -> Result<(), BackupError> {
+        let (transfer, mut needed) = (&self.transfer, BTreeSet::new());
+        let versions = self.check_versions(partition, &manifests)?;
+        needed.extend(files.iter().flat_map(|file| [file.key.clone(), file.index_key()]));
+        let copy_file = |file: FileEntry| async move { transfer.copy_file(&file).await };
+        stream::iter(files).map(copy_file).buffer_unordered(OBJECTS_AT_ONCE).try_collect::<()>().await?;
+
+        let objects: Vec<_> = manifests.iter().map(|(tenant, manifest)| manifest.objects(tenant, partition)).collect();
+        needed.extend(objects.iter().flatten().map(|(key, _)| key.clone()));
+        let put_all = |objects| transfer.put_manifest(objects);
+        stream::iter(objects).map(put_all).buffer_unordered(OBJECTS_AT_ONCE).try_collect::<()>().await?;
+
+        let keys: Vec<String> = chain.iter().map(|name| name.key(partition)).collect();
+        needed.extend(keys.iter().cloned());
+        transfer.copy_chain(keys).await?;
+        for key in transfer.from.list(&deletions_folder(partition)).await? {
+            transfer.copy_unless_present(&key).await?;
+            needed.insert(key);
+        }
+        let chain_end = chain.last().map(ObjectName::to_string);
+        self.next.partitions.insert(partition.0, PartitionInventory { chain_end, manifests: versions });
+        self.needed.insert(partition, needed);
+        Ok(())
+    }
+
+    /// Returns the versions of the manifests. Fails if the source has lost what the target has, which would otherwise be
+    /// deleted from the target too.
+    fn check_versions(
+        &self,
+        partition: PartitionId,
+        manifests: &Manifests,
+    ) -> Result<BTreeMap<String, u64>, BackupError> {
+        let versions: BTreeMap<_, _> =
+            manifests.iter().map(|(tenant, manifest)| (tenant.to_string(), manifest.pointer.version)).collect();
+        for (tenant, copied) in self.previous.partitions.get(&partition.0).into_iter().flat_map(|of| &of.manifests) {
+            let Ok(id) = TenantId::new(tenant) else { continue };
+            let key = format!("{}/manifests", folder(&id, partition));
+            match versions.get(tenant) {
+                // The copy may have a manifest whose commit then failed.
+                Some(version) if version.saturating_add(1) >= *copied => {}
+                None if *copied == 1 || self.is_deleted(tenant) => {}
+                Some(_) if self.is_deleted(tenant) => {}
+                Some(_) => return Err(BackupError::OlderSource { key: format!("version {copied} in {key}") }),
+                None => return Err(BackupError::Damaged { key }),
+            }
+        }
+        Ok(versions)
+    }
+
+    fn is_deleted(&self, tenant: &str) -> bool {
+        let markers = format!("{DELETED_TENANTS}/{tenant}/");
+        self.next.objects.iter().any(|key| key.starts_with(&markers))
+    }
+
+    /// Deletes what the new copy does not need. An object is deleted before those that it relies on.
+    async fn prune(&self) -> Result<(), ObjectError> {
+        let mut needed: BTreeSet<&String> = self.needed.values().flatten().collect();
+        needed.extend(&self.next.objects);
+        let mut rounds: [Vec<String>; 4] = Default::default();
+        for key in self.transfer.keys_in_target().into_iter().filter(|key| !needed.contains(key)) {
+            match key.rsplit('/').nth(1) {
+                _ if key.starts_with(SHIPPED_ROOT) => rounds[0].push(key),
+                Some("pointers") => rounds[1].push(key),
+                _ if is_manifest_key(&key) => rounds[2].push(key),
+                Some("data" | STATE_DIRECTORY) => rounds[3].push(key),
+                _ => {}
+            }
+        }
+        for keys in rounds {
+            self.transfer.delete(keys).await?;
+        }
+        Ok(())
+    }
+}
+
+fn files_of(manifests: &Manifests) -> Result<Vec<FileEntry>, BackupError> {
+    let mut files = Vec::new();
+    for (_, manifest) in manifests {
+        files.extend(manifest.decode()?.all_files().cloned());
+    }
+    Ok(files)
+}

@@ -1,0 +1,164 @@
+//! Tests of copies of a store that is being shipped to.
+
+use std::collections::BTreeSet;
+
+use object_store::memory::InMemory;
+
+use super::*;
+use crate::backup::{BackupError, CopyError, CopyProgress, Hole, HoleKind, Inventory, Survey, copy, partitions_in};
+use crate::object::{Bucket, Claim};
+use crate::test_node::{BLOCK_MS, Dump, memory_bucket, tenant};
+
+/// Returns a leader that has sealed and shipped block 0, and has shipped a sample of block 1.
+async fn leader() -> Leader {
+    let leader = Leader::new();
+    leader.leadership.has_format_2.store(true, Ordering::SeqCst);
+    leader.node.bucket.force_claim().await;
+    leader.append(1);
+    leader.ship().await;
+    advance(&leader, 1).await;
+    leader
+}
+
+/// Writes a sample to `block`, seals the blocks before it, and ships that.
+async fn advance(leader: &Leader, block: i64) {
+    leader.append(block * BLOCK_MS + 50_000);
+    leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    leader.ship().await;
+}
+
+/// Makes the leader start a new chain.
+async fn renew(leader: &Leader) {
+    leader.clock.advance(plan::CHAIN_AGE_MAX);
+    leader.ship().await;
+}
+
+fn empty_bucket() -> Bucket {
+    memory_bucket(Arc::new(InMemory::new()))
+}
+
+async fn keys(bucket: &Bucket) -> BTreeSet<String> {
+    bucket.list("").await.unwrap().into_iter().collect()
+}
+
+/// Copies objects as another tool would.
+async fn sync(from: &Bucket, to: &Bucket, folder: &str) {
+    for key in from.list(folder).await.unwrap() {
+        to.put(&key, from.get(&key).await.unwrap()).await.unwrap();
+    }
+}
+
+async fn holes(bucket: &Bucket) -> Vec<Hole> {
+    let (dir, inventory) = (tempfile::tempdir().unwrap(), Inventory::read(bucket).await.unwrap());
+    let mut holes = match &inventory {
+        Some(inventory) => inventory.holes(bucket).await.unwrap(),
+        None => Vec::new(),
+    };
+    let (inventory, version_floors, scratch) =
+        (&inventory.unwrap_or_default(), &BTreeMap::new(), &dir.path().join("s"));
+    let survey = Survey { bucket, inventory, version_floors, is_deep: true, files: Arc::new(Disk), scratch };
+    for (partition, tenants) in partitions_in(bucket, inventory).await.unwrap() {
+        holes.extend(Box::pin(survey.run(partition, &tenants)).await.unwrap().holes);
+    }
+    holes
+}
+
+/// Returns what a restore from a copy of the store brings back.
+async fn restored(bucket: &Bucket) -> Dump {
+    let node = TestNode::new();
+    sync(bucket, &node.bucket, "").await;
+    let adoption = crate::restore::Adoption { log: &*node.log(), node: 2, expected: 0, block_ms: BLOCK_MS, now_ms: 0 };
+    node.catalog.begin_change(&tenant()).await.adopt(adoption).await.unwrap();
+    replay(&node).await.unwrap();
+    node.dump().await
+}
+
+async fn back_up(from: &Bucket, to: &Bucket) -> Result<u64, CopyError> {
+    let progress = CopyProgress::default();
+    Box::pin(copy(from, to, &progress, 0)).await.map(|()| progress.objects.load(Ordering::SeqCst))
+}
+
+#[tokio::test]
+async fn manifests_that_are_older_than_the_chain_leave_a_hole() {
+    for renews in [false, true] {
+        let (leader, mixed) = (leader().await, empty_bucket());
+        sync(&leader.node.bucket, &mixed, "v1").await;
+        advance(&leader, 2).await;
+        if renews {
+            renew(&leader).await;
+        }
+        sync(&leader.node.bucket, &mixed, "wal-v1").await;
+        let [hole] = &holes(&mixed).await[..] else { panic!("not one hole") };
+        let expected = (HoleKind::ManifestOutdated, Some(BLOCK_MS), Some(2 * BLOCK_MS - 1));
+        assert_eq!((hole.kind, hole.min_time_ms, hole.max_time_ms), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_chain_that_is_older_than_the_manifests_and_empty_blocks_leave_no_hole() {
+    let (leader, mixed) = (leader().await, empty_bucket());
+    sync(&leader.node.bucket, &mixed, "wal-v1").await;
+    advance(&leader, 9).await;
+    renew(&leader).await;
+    sync(&leader.node.bucket, &mixed, "v1").await;
+    assert_eq!((holes(&mixed).await, holes(&leader.node.bucket).await), (vec![], vec![]));
+}
+
+#[tokio::test]
+async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
+    let (leader, copied) = (leader().await, empty_bucket());
+    advance(&leader, 2).await;
+    back_up(&leader.node.bucket, &copied).await.unwrap();
+    for store in [&leader.node.bucket, &copied] {
+        for key in keys(store).await {
+            let damaged = empty_bucket();
+            sync(store, &damaged, "").await;
+            damaged.delete(&key).await.unwrap();
+            let is_loss = [".parquet", ".base", ".segment"].iter().any(|suffix| key.ends_with(suffix));
+            assert_eq!(!holes(&damaged).await.is_empty(), is_loss, "{key}");
+            assert!(is_loss || restored(&damaged).await == leader.node.dump().await, "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_copy_that_fails_at_any_request_keeps_the_previous_one_and_can_be_continued() {
+    for working in 0.. {
+        let (leader, target) = (leader().await, TestNode::new());
+        back_up(&leader.node.bucket, &target.bucket).await.unwrap();
+        let before = leader.node.dump().await.remove(&series("up")).unwrap();
+        advance(&leader, 2).await;
+        renew(&leader).await;
+        advance(&leader, 3).await;
+        target.faults.fail_after(working, working % 2 == 0);
+        let has_ended = back_up(&leader.node.bucket, &target.bucket).await.is_ok();
+        target.faults.clear();
+        assert_eq!(holes(&target.bucket).await, [], "{working}");
+        assert!(restored(&target.bucket).await[&series("up")].starts_with(&before), "{working}");
+
+        back_up(&leader.node.bucket, &target.bucket).await.unwrap();
+        assert_eq!(restored(&target.bucket).await, leader.node.dump().await, "{working}");
+        assert_eq!(back_up(&leader.node.bucket, &target.bucket).await.unwrap(), 0, "nothing is copied twice");
+        let fresh = empty_bucket();
+        back_up(&leader.node.bucket, &fresh).await.unwrap();
+        assert_eq!(keys(&target.bucket).await, keys(&fresh).await);
+        if has_ended {
+            assert!(working > 10);
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_copy_overwrites_neither_a_store_nor_a_newer_copy_nor_the_copy_of_another_store() {
+    let (leader, older, newer) = (leader().await, empty_bucket(), empty_bucket());
+    let live = &leader.node.bucket;
+    back_up(live, &older).await.unwrap();
+    advance(&leader, 2).await;
+    back_up(live, &newer).await.unwrap();
+    assert!(matches!(back_up(&older, live).await, Err(CopyError::NotACopy)));
+    assert!(matches!(back_up(&older, &newer).await, Err(CopyError::Backup(BackupError::OlderSource { .. }))));
+    live.replace_claim(&Claim::new("bb", "restored", Vec::new())).await.unwrap();
+    assert!(matches!(back_up(live, &newer).await, Err(CopyError::OtherStore)));
+    assert_eq!(restored(&newer).await, leader.node.dump().await);
+}

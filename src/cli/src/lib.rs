@@ -8,10 +8,13 @@
 
 mod client;
 mod features;
+mod location;
 mod output;
+mod rehearsal;
 
 mod amtool;
 mod auth;
+mod backup;
 mod check;
 mod cluster;
 mod convert;
@@ -100,6 +103,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("server", matches)) => server::run(matches),
         Some(("alertmanager", matches)) => server::run_alertmanager(matches),
         Some(("auth", _)) => auth::run(),
+        Some(("backup", matches)) => backup::run(matches),
         Some(("check", matches)) => check::run(matches),
         Some(("query", matches)) => query::run(matches),
         Some(("sql", matches)) => sql::run(matches),
@@ -213,6 +217,7 @@ fn command() -> Command {
         .subcommand(convert::command())
         .subcommand(import::command())
         .subcommand(store::command())
+        .subcommand(backup::command())
         .subcommand(tenant::command())
         .subcommands(amtool::COMMANDS_OF_PHAROS.map(|command| command()))
         .subcommand(test::command())
@@ -229,6 +234,7 @@ fn command() -> Command {
              pharos cluster status\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
              pharos store usage ./data\n  \
+             pharos backup verify s3://bucket/pharos\n  \
              pharos alert --url=http://localhost:9093\n  \
              pharos test promql my.test",
         )

@@ -67,7 +67,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(
             of_store("check")
-                .about("Check that all data files and indexes exist and are intact")
+                .about("Check that all data files and indexes exist and are intact, and that the shipped WAL continues them")
                 .arg(
                     Arg::new("deep")
                         .long("deep")

@@ -5,12 +5,16 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 use futures::{StreamExt, TryStreamExt, stream};
+use pharos_model::{TimeRange, TimestampMs};
+use pharos_storage::backup::{Hole, HoleKind};
 use pharos_storage::inspect::{CheckDepth, Finding, FindingKind, check_file};
+use pharos_storage::manifest::Manifest;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::super::output::Output;
 use super::super::print_line;
+use super::super::rehearsal::{rehearse, table_of_holes};
 use super::super::table::{bytes, plain, right, shown, time};
 use super::opened::OpenedStore;
 
@@ -29,12 +33,13 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     let found: Vec<_> = found.into_iter().flatten().collect();
     let (retired, unnamed) = (OtherObjects::of(opened.contents.retired()), OtherObjects::of(opened.contents.unnamed()));
     let unreadable = &opened.contents.unreadable;
+    let holes = other_holes(opened).await?;
     if Output::of(matches).is_json() {
         let problems = found.iter().map(|problem| json!(problem));
         let lists = unreadable.iter().map(|lost| {
             json!({"kind": "manifest_unreadable", "tenant": lost.tenant, "partition": lost.partition.0, "reason": lost.reason})
         });
-        let problems: Vec<Value> = problems.chain(lists).collect();
+        let problems: Vec<Value> = problems.chain(lists).chain(holes.iter().map(|hole| json!(hole))).collect();
         let found = json!({"files": files.len(), "problems": problems, "retired": retired, "unnamed": unnamed});
         print_line(serde_json::to_string_pretty(&found)?)?;
         return Ok(ExitCode::from(u8::from(!problems.is_empty())));
@@ -42,9 +47,12 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     if !found.is_empty() {
         print_line(table(&found))?;
     }
+    if !holes.is_empty() {
+        print_line(table_of_holes(&holes))?;
+    }
     let size = bytes(files.iter().map(|(_, file)| file.bytes + file.index_bytes).sum());
     let depth = if depth == CheckDepth::Data { "all data read" } else { "indexes read, --deep reads the data too" };
-    print_line(format_args!("{} data files, {size}; {depth}: {}", files.len(), verdict(&found)))?;
+    print_line(format_args!("{} data files, {size}; {depth}: {}", files.len(), verdict(&found, &holes)))?;
     if retired.objects > 0 {
         print_line(format_args!(
             "{retired} were replaced or are out of retention, and are deleted after --object-store.delete-delay"
@@ -55,7 +63,30 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
             "{unnamed} are in no list: a running cluster is just writing them, or deletes them by itself"
         ))?;
     }
-    Ok(ExitCode::from(u8::from(!found.is_empty() || !unreadable.is_empty())))
+    Ok(ExitCode::from(u8::from(!found.is_empty() || !unreadable.is_empty() || !holes.is_empty())))
+}
+
+/// Returns the selected holes that a restore would stop at, except for lost data files and manifests, which the check
+/// finds by itself.
+async fn other_holes(opened: &OpenedStore) -> anyhow::Result<Vec<Hole>> {
+    let mut holes = rehearse(&opened.bucket, false, None).await?.findings.holes;
+    let is_unreadable = |hole: &Hole| {
+        let mut unreadable = opened.contents.unreadable.iter();
+        unreadable.any(|lost| hole.tenant.as_ref() == Some(&lost.tenant) && hole.partition == Some(lost.partition.0))
+    };
+    holes.retain(|hole| {
+        let range =
+            TimeRange::new(hole.min_time_ms.unwrap_or(TimestampMs::MIN), hole.max_time_ms.unwrap_or(TimestampMs::MAX));
+        let is_selected = range.overlaps(opened.range) && hole.tenant.as_ref().is_none_or(|of| opened.is_requested(of));
+        is_selected && !is_checked(opened, hole) && !is_unreadable(hole)
+    });
+    Ok(holes)
+}
+
+/// Returns whether a hole is a data file of a manifest that has a pointer object. A restore also adopts others.
+fn is_checked(opened: &OpenedStore, hole: &Hole) -> bool {
+    let mut files = opened.manifests().flat_map(Manifest::all_files);
+    hole.kind == HoleKind::DataFile && files.any(|file| hole.reason.starts_with(&file.key))
 }
 
 /// A problem with a file, and the tenant and partition that the file belongs to.
@@ -112,11 +143,12 @@ pub(super) fn table(found: &[Problem]) -> String {
     shown(&table)
 }
 
-fn verdict(found: &[Problem]) -> String {
+fn verdict(found: &[Problem], holes: &[Hole]) -> String {
     let lost: Vec<&Finding> = found.iter().map(|problem| &problem.finding).filter(|one| one.kind.is_loss()).collect();
     let indexes = found.len() - lost.len();
     let samples: u64 = lost.iter().map(|finding| finding.samples).sum();
     match (lost.len(), indexes) {
+        (0, _) if !holes.is_empty() => "data is missing, and a restore would stop".to_owned(),
         (0, 0) => "all is whole".to_owned(),
         (0, _) => {
             format!("{indexes} indexes have to be made anew, which a node does when it reads them; nothing is lost")

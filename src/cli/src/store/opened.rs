@@ -1,23 +1,12 @@
 //! Opens the object store at a location that the user gives, and reads its manifests.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use anyhow::bail;
-use pharos_fs::Disk;
 use pharos_model::{TenantId, TimeRange};
 use pharos_storage::inspect::{StoreContents, UnreadableManifest};
 use pharos_storage::manifest::{FileEntry, Manifest};
-use pharos_storage::object::{Bucket, ObjectMetrics};
-use prometheus::Registry;
+use pharos_storage::object::Bucket;
 
 use super::super::eprint_line;
-use super::super::server::install_crypto;
-
-/// The directory of the objects within a node's storage path.
-const OBJECTS_DIR: &str = "objects";
-/// The top-level directory of every store.
-const ROOT: &str = "v1";
+use super::super::location::Location;
 
 /// An open store, with the tenant and time range that the user selected.
 pub(super) struct OpenedStore {
@@ -31,17 +20,9 @@ pub(super) struct OpenedStore {
 
 impl OpenedStore {
     pub(super) async fn open(location: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
-        install_crypto();
         let tenant = tenant.map(TenantId::new).transpose()?;
-        let (url, base) = match location.strip_prefix("file://").or((!location.contains("://")).then_some(location)) {
-            Some(folder) => {
-                let folder = std::path::absolute(existing(Path::new(folder))?)?.display().to_string();
-                (format!("file://{folder}"), folder)
-            }
-            None => (location.to_owned(), location.trim_end_matches('/').to_owned()),
-        };
-        let metrics = ObjectMetrics::register(&Registry::new())?;
-        let bucket = Bucket::open(&url, std::env::vars(), Arc::new(Disk), metrics)?;
+        let location = Location::existing(location)?;
+        let (bucket, base) = (location.open()?, location.base);
         let contents = StoreContents::read(&bucket).await?;
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {
@@ -59,7 +40,7 @@ impl OpenedStore {
         Ok(())
     }
 
-    fn is_requested(&self, tenant: &str) -> bool {
+    pub(super) fn is_requested(&self, tenant: &str) -> bool {
         self.tenant.as_ref().is_none_or(|requested| requested.as_str() == tenant)
     }
 
@@ -83,18 +64,4 @@ impl OpenedStore {
         });
         files
     }
-}
-
-/// Returns the directory that contains the objects. It is not created if it does not exist.
-fn existing(folder: &Path) -> anyhow::Result<PathBuf> {
-    let candidates = [folder.to_owned(), folder.join(OBJECTS_DIR)];
-    if let Some(found) = candidates.into_iter().find(|folder| folder.join(ROOT).is_dir()) {
-        return Ok(found);
-    }
-    if !folder.is_dir() {
-        bail!("no such directory");
-    }
-    bail!(
-        "the directory contains neither {ROOT} nor {OBJECTS_DIR}/{ROOT}: pass the directory of --object-store or --storage.path"
-    )
 }

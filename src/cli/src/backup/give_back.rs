@@ -1,0 +1,52 @@
+//! `pharos backup give-back`.
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Arg, ArgMatches, Command};
+use pharos_maintenance::backup::plan_give_back;
+
+use super::super::cluster::confirm;
+use super::super::location::Location;
+use super::super::output::Output;
+use super::super::table::time;
+
+pub(super) fn command() -> Command {
+    Command::new("give-back")
+        .about("Return an object store to the cluster that a restore took it from by mistake")
+        .arg(Arg::new("STORE").required(true).help("The object store: a URL as in --object-store, or a directory."))
+        .args(confirm::args())
+        .after_help(
+            "Stop the restored cluster first. What it has written is discarded. The previous cluster must still have its disks, and continues by itself if it is running.",
+        )
+}
+
+pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let store = matches.get_one::<String>("STORE").expect("clap requires the store");
+    let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
+    let (plan, output) = (Box::pin(plan_give_back(&bucket)).await?, Output::of(matches));
+    let (previous, by) = (plan.takeover.previous.cluster.clone(), &plan.takeover.by);
+    output.note(format_args!(
+        "Cluster {by} took the store from cluster {previous} at {}.\n\
+         Giving it back discards the samples, documents and silences that {by} has written since, and its changes to {} \
+         manifests. That cluster can then no longer start.",
+        time(plan.takeover.at_ms),
+        plan.rolled_back()
+    ))?;
+    let next = if plan.kept.is_empty() {
+        "Its running nodes continue by themselves. Start the others with their usual flags.".to_owned()
+    } else {
+        output.note(format_args!(
+            "{} manifests, such as that in {}, stay as they are, because data files that {previous} knows were compacted \
+             or have expired. In the blocks that {by} has sealed there, samples that only {previous} has are lost.",
+            plan.kept.len(),
+            plan.kept[0]
+        ))?;
+        format!("Its nodes exit. Start all of them once with --object-store.restore-from={previous}.")
+    };
+    if confirm::proceed(matches)? {
+        Box::pin(plan.run(&bucket)).await?;
+        output.success(format_args!("The store belongs to cluster {previous} again. {next}"))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}

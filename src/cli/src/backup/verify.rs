@@ -1,0 +1,93 @@
+//! `pharos backup verify`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_maintenance::backup::Report;
+use serde_json::{Value, json};
+
+use super::super::location::Location;
+use super::super::output::Output;
+use super::super::rehearsal::{rehearse, table_of_holes};
+use super::super::table::{plain, right, shown, time};
+
+pub(super) fn command() -> Command {
+    Command::new("verify")
+        .about("Rehearse a restore without writing to the object store, and list what would come back and what is missing")
+        .arg(Arg::new("STORE").required(true).help(
+            "The object store or a copy of it: a URL as in --object-store, a directory, or the --storage.path of a node.",
+        ))
+        .arg(
+            Arg::new("deep")
+                .long("deep")
+                .action(ArgAction::SetTrue)
+                .help("Also read all data files and verify their checksums."),
+        )
+        .arg(
+            Arg::new("state-key-file")
+                .long("state-key-file")
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+                .help("Also check that the keys in this file decrypt the documents."),
+        )
+        .after_help(
+            "The store may be in use. The command needs memory, and space in the temporary directory, for the heads of one partition.\n\n\
+             Exit codes: 0 a restore would be complete; 1 data is missing, or the store cannot be read; 2 invalid usage.",
+        )
+}
+
+pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let store = matches.get_one::<String>("STORE").expect("clap requires the store");
+    let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
+    let key_file = matches.get_one::<PathBuf>("state-key-file").map(PathBuf::as_path);
+    let report =
+        rehearse(&bucket, matches.get_flag("deep"), key_file).await.with_context(|| format!("read {store}"))?;
+    let is_complete = report.findings.holes.is_empty();
+    let is_empty = report.cluster.is_none() && report.findings.tenants.is_empty() && is_complete;
+    ensure!(!is_empty, "{store} is empty: no cluster has written there");
+    Output::of(matches).result(&as_json(&report), as_text(&report))?;
+    Ok(ExitCode::from(u8::from(!is_complete)))
+}
+
+fn as_json(Report { cluster, partitions, copied_at_ms, findings }: &Report) -> Value {
+    let tenants = findings.tenants.iter().map(|(tenant, range)| {
+        let mut row = json!(range);
+        row["tenant"] = json!(tenant);
+        row
+    });
+    json!({
+        "complete": findings.holes.is_empty(),
+        "cluster": cluster,
+        "partitions": partitions,
+        "copied_at_ms": copied_at_ms,
+        "shipped_until_ms": findings.shipped_until_ms,
+        "tenants": tenants.collect::<Vec<_>>(),
+        "holes": findings.holes,
+        "notes": findings.notes,
+    })
+}
+
+fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report) -> String {
+    let mut table = plain(&["tenant", "from", "to", "data files"]);
+    for (tenant, range) in &findings.tenants {
+        table.add_row([tenant.clone(), time(range.min_time_ms), time(range.max_time_ms), range.data_files.to_string()]);
+    }
+    right(&mut table, &[3]);
+    let mut lines = vec![shown(&table), String::new()];
+    lines.extend(findings.notes.iter().map(|note| format!("note: {note}")));
+    lines.extend(copied_at_ms.map(|at_ms| format!("The last complete copy began at {}.", time(at_ms))));
+    lines.extend(findings.shipped_until_ms.map(|at_ms| format!("The WAL was last shipped at {}.", time(at_ms))));
+    if findings.holes.is_empty() {
+        let from = cluster.iter().map(|cluster| format!(" --object-store.restore-from={cluster}"));
+        let flags: String = from.chain(partitions.map(|count| format!(" --cluster.partitions={count}"))).collect();
+        lines.push(format!("A restore would be complete.{}{flags}", if flags.is_empty() { "" } else { " It needs" }));
+    } else {
+        lines.push(format!("\n{}\n", table_of_holes(&findings.holes)));
+        lines.push(
+            "Data is missing. A restore would stop, unless it has --object-store.restore-accept-loss.".to_owned(),
+        );
+    }
+    lines.join("\n")
+}

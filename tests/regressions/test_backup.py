@@ -1,0 +1,132 @@
+"""Restores from copies of a store that is in use, and restores that were a mistake."""
+
+import json
+import shutil
+
+import pytest
+from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, run, series, total, write
+from servers import eventually
+
+ACCEPT_LOSS = "--object-store.restore-accept-loss"
+
+
+@pytest.fixture
+def start(group, pharos):
+    def on(store, *flags):
+        flags = (f"--object-store=file://{store}", "--object-store.ship-interval=1s", *flags)
+        return group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, *flags)
+
+    return on
+
+
+@pytest.fixture
+def live(group, start):
+    """A node on the store `live` that has sealed minutes 0 and 1, and has shipped minutes 2, 3 and 67."""
+    server = start(group.folder / "live").ready()
+    write(server, series("m", minutes(0, 4)))
+    seal(server, 67, 2)
+    return server
+
+
+def seal(server, minute, sealed):
+    """Writes a sample, and waits until the node has sealed `sealed` samples since its start and has shipped the rest."""
+    write(server, series("m", minutes(minute, minute + 1)))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == sealed, 30)
+    wait_shipped(server)
+
+
+def wait_shipped(server):
+    eventually("all is shipped", lambda: [p["unshipped_age_seconds"] for p in server.data("/api/v1/status/shipping")["partitions"]] == [0], 30)
+
+
+def count(server):
+    return total(server, "count_over_time(m[1d])", START + 600 * MINUTE)
+
+
+def owner(store):
+    return json.loads((store / "v1/cluster.json").read_text())["cluster"]
+
+
+def restore_from(store):
+    return f"--object-store.restore-from={owner(store)}"
+
+
+def refusal(server):
+    """Returns the log of a node that has to exit without becoming ready."""
+    eventually("the node exits or is ready", lambda: server.process.poll() is not None or server.ask("GET", "/-/ready")[0] == 200, 30)
+    assert server.process.poll() == 1
+    return (server.folder / "log").read_text()
+
+
+def contents(store):
+    return {path.relative_to(store): path.read_bytes() for path in store.rglob("*") if path.is_file()}
+
+
+def test_a_copy_whose_manifests_are_older_than_its_wal_is_not_restored_silently(group, pharos, start, live):
+    """The release restored it without minutes 2 and 3, and `store check` said that all was whole."""
+    store, mixed = group.folder / "live", group.folder / "mixed"
+    for folder in ("state", "v1"):
+        shutil.copytree(store / folder, mixed / folder, ignore=shutil.ignore_patterns("*#*"))
+    seal(live, 69, 4)
+    live.kill()
+    live.start()
+    wait_shipped(live.ready())
+    live.kill()
+    shutil.copytree(store / "wal-v1", mixed / "wal-v1")
+
+    checked = run(pharos, "store", "check", mixed, "--json")
+    assert checked.returncode == 1
+    [hole] = json.loads(checked.stdout)["problems"]
+    assert (hole["min_time_ms"], hole["max_time_ms"]) == (START + 2 * MINUTE, START + 4 * MINUTE - 1)
+    flag = restore_from(mixed)
+    assert "samples from 2023-11-15T10:02:00Z to 2023-11-15T10:03:59Z" in refusal(start(mixed, flag))
+    assert count(start(mixed, flag, ACCEPT_LOSS, "--object-store.restore-force").ready()) == 4
+
+
+def test_a_restore_refuses_the_store_of_a_running_cluster(group, start, live):
+    """The release took the store, and the cluster never got it back."""
+    store = group.folder / "live"
+    before = owner(store)
+    assert "is still running" in refusal(start(store, restore_from(store)))
+    assert (owner(store), count(live)) == (before, 5)
+
+
+def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, live):
+    store = group.folder / "live"
+    rehearsal = start(store, restore_from(store), "--object-store.restore-force").ready()
+    eventually("the replaced node is not ready", lambda: b"backup give-back" in live.ask("GET", "/-/ready")[1], 30)
+    # Both write to the block of minute 3, which the rehearsal then seals.
+    write(live, series("m", [START + 3 * MINUTE + 1], late="yes"))
+    seal(rehearsal, 69, 2)
+    assert "is still running" in run(pharos, "backup", "give-back", store, "--yes").stderr
+    rehearsal.kill()
+
+    output(pharos, "backup", "give-back", store, "--yes")
+    live.ready()
+    seal(live, 70, 5)
+    assert count(live) == 7
+    live.kill()
+    assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 7
+
+
+def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, start, live):
+    store, copy = group.folder / "live", group.folder / "copy"
+    output(pharos, "backup", "copy", store, copy)
+    push_document(live, "retention.yml", "retention: []\n")
+    seal(live, 69, 4)
+    output(pharos, "backup", "copy", store, copy)
+    assert "is not a copy" in run(pharos, "backup", "copy", copy, store).stderr
+
+    before = contents(copy)
+    report = json.loads(output(pharos, "backup", "verify", copy, "--deep", "-o", "json"))
+    [tenant] = report["tenants"]
+    assert (report["complete"], tenant["min_time_ms"], tenant["max_time_ms"]) == (True, START, START + 69 * MINUTE)
+    assert contents(copy) == before
+    for key, content in before.items():
+        (copy / key).unlink()
+        is_loss = key.suffix in (".parquet", ".base", ".segment", ".jsonl")
+        assert run(pharos, "backup", "verify", copy).returncode == is_loss, key
+        assert contents(copy).keys() == before.keys() - {key}
+        (copy / key).write_bytes(content)
+    assert count(start(copy, restore_from(copy)).ready()) == 6
+    assert "is not a copy" in run(pharos, "backup", "copy", store, copy).stderr

@@ -135,7 +135,21 @@ pub(crate) enum Step {
         survivor: usize,
     },
     TakeSnapshot,
+    /// Restores the last snapshot or copy of the store.
     RestoreSnapshot,
+    /// Runs `pharos backup copy` while a block is sealed. A second run may follow, which is interrupted.
+    CopyStore {
+        sender: Sender,
+        interrupt_after_ms: Option<u64>,
+    },
+    /// Another tool copies the store while blocks are sealed, and all disks are lost. The restore from that copy is
+    /// complete, or refuses.
+    RestoreMixedCopy {
+        sender: Sender,
+        /// The number of leading parts of a key that determine the moment at which its object is copied.
+        key_parts: usize,
+        restarts: bool,
+    },
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
     StartFromCopies,
@@ -158,11 +172,15 @@ enum Kind {
     Recover,
     Snapshot,
     OldDisks,
+    StoreCopy,
 }
 
-const OPTIONAL_KINDS: [Kind; 13] = {
+const OPTIONAL_KINDS: [Kind; 14] = {
     use Kind::*;
-    [Late, Delete, Tenants, Eras, Wait, Fault, Restart, Retention, Replace, Restore, Recover, Snapshot, OldDisks]
+    [
+        Late, Delete, Tenants, Eras, Wait, Fault, Restart, Retention, Replace, Restore, Recover, Snapshot, OldDisks,
+        StoreCopy,
+    ]
 };
 
 impl Plan {
@@ -250,6 +268,13 @@ impl Planner {
                 after_shipping(random, Step::StartFromCopies)
             }
             Kind::OldDisks => vec![Step::CopyDisks],
+            Kind::StoreCopy if random.u8(..3) == 0 => {
+                vec![Step::RestoreMixedCopy { sender, key_parts: pick(random, &[1, 1, 4, 5]), restarts: random.bool() }]
+            }
+            Kind::StoreCopy => {
+                let copy = Step::CopyStore { sender, interrupt_after_ms: random.bool().then(|| random.u64(..800)) };
+                if random.bool() { vec![copy] } else { vec![copy, Step::RestoreSnapshot] }
+            }
         };
         let is_disaster = matches!(steps.last(), Some(Step::Restore { .. } | Step::RestoreSnapshot));
         self.steps.extend(steps);

@@ -1,5 +1,6 @@
 //! Runs the steps of a plan, and compares a query with the model after each.
 
+mod backups;
 mod disasters;
 mod operations;
 mod reads;
@@ -141,6 +142,12 @@ impl Run {
             Step::Recover { survivor } => self.recover(survivor).await?,
             Step::TakeSnapshot => self.take_snapshot().await?,
             Step::RestoreSnapshot => self.restore_snapshot().await?,
+            Step::CopyStore { sender, interrupt_after_ms } => {
+                self.copy_store(sender, interrupt_after_ms.map(Duration::from_millis)).await?;
+            }
+            Step::RestoreMixedCopy { sender, key_parts, restarts } => {
+                self.restore_mixed_copy(sender, key_parts, restarts).await?;
+            }
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,
         }

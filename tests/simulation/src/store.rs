@@ -1,6 +1,6 @@
 //! The object stores: objects in memory, behind requests that take time and can fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
@@ -39,6 +39,26 @@ impl Stores {
     pub(crate) fn copy(&self, from: &str, to: &str) {
         let copy = Arc::new(self.objects(from).fork());
         self.by_url.lock().insert(to.to_owned(), copy);
+    }
+
+    /// Replaces the store at `to` with one that has each object as it is in the store which `choose` returns for its key.
+    pub(crate) async fn mix<'a>(
+        &self,
+        from: &[&str],
+        to: &str,
+        mut choose: impl FnMut(&Path) -> &'a str,
+    ) -> Result<()> {
+        let (mixed, mut keys) = (InMemory::new(), BTreeSet::new());
+        for url in from {
+            keys.extend(self.objects(url).list(None).map_ok(|meta| meta.location).try_collect::<Vec<_>>().await?);
+        }
+        for key in keys {
+            if let Ok(object) = self.objects(choose(&key)).get(&key).await {
+                mixed.put(&key, object.bytes().await?.into()).await?;
+            }
+        }
+        self.by_url.lock().insert(to.to_owned(), Arc::new(mixed));
+        Ok(())
     }
 }
 

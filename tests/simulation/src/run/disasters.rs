@@ -21,8 +21,8 @@ use crate::plan::Crash;
 const COUNT_WAIT: Duration = Duration::from_secs(4);
 
 pub(super) struct Snapshot {
-    url: String,
-    model: Model,
+    pub url: String,
+    pub model: Model,
 }
 
 /// Copies of all disks. They are of use only as long as the cluster has the same members.

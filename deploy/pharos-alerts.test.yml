@@ -314,6 +314,40 @@ tests:
             exp_annotations:
               summary: "a has not shipped the samples of the last 30m 0s to the object store."
               runbook_url: /runbooks#pharosshippingbehind
+  - name: PharosStateBackupFailing
+    interval: 1m
+    input_series:
+      - {series: 'pharos_state_backup_failures_total{job="pharos", instance="a"}', values: '0+10x40'}
+      - {series: 'pharos_state_backup_failures_total{job="pharos", instance="once"}', values: '0x10 1x30'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: PharosStateBackupFailing
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: PharosStateBackupFailing
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "a cannot back up documents and silences to the object store."
+              runbook_url: /runbooks#pharosstatebackupfailing
+  - name: PharosDocumentsNotBackedUp
+    interval: 1m
+    input_series:
+      - {series: 'pharos_state_backup_documents_left_out{job="pharos", instance="a"}', values: '2x100'}
+      - {series: 'pharos_storage_shipping_interval_seconds{job="pharos", instance="a"}', values: '120x100'}
+      - {series: 'pharos_state_backup_documents_left_out{job="pharos", instance="own-disk"}', values: '2x100'}
+      - {series: 'pharos_storage_shipping_interval_seconds{job="pharos", instance="own-disk"}', values: '0x100'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosDocumentsNotBackedUp
+        exp_alerts: []
+      - eval_time: 90m
+        alertname: PharosDocumentsNotBackedUp
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "a leaves 2 of the documents out of the backup, because it has no key."
+              runbook_url: /runbooks#pharosdocumentsnotbackedup
   - name: PharosSealingFailing
     interval: 1m
     input_series:

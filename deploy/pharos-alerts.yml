@@ -164,6 +164,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not shipped the samples of the last {{ $value | humanizeDuration }} to the object store."
           runbook_url: "{{ $externalURL }}/runbooks#pharosshippingbehind"
+      - alert: PharosStateBackupFailing
+        expr: increase(pharos_state_backup_failures_total{job="pharos"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot back up documents and silences to the object store."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosstatebackupfailing"
+      - alert: PharosDocumentsNotBackedUp
+        expr: >
+          pharos_state_backup_documents_left_out{job="pharos"} > 0
+          and pharos_storage_shipping_interval_seconds{job="pharos"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} leaves {{ $value }} of the documents out of the backup, because it has no key."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosdocumentsnotbackedup"
       - alert: PharosSealingFailing
         expr: increase(prometheus_tsdb_compactions_failed_total{job="pharos"}[1h]) > 0
         for: 2h

@@ -1,7 +1,6 @@
 //! Feeds the alerts of a replay to a dry run of the Alertmanager. Alerts of rules do not expire there, so a rule sends a
 //! batch only when its alerts change.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pharos_alerting::notifier::{self, AlertBatch};

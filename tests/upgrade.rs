@@ -265,6 +265,11 @@ fn a_rolling_upgrade_serves_queries_throughout() {
     let peers: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
     let mut nodes = begin(&released, own.path(), &peers);
     let has_features = released_protocol(&nodes[0]) >= new_features::PROTOCOL;
+    // Only releases of this version accept uploaded groups and evaluate them without a delay.
+    let has_undelayed_groups = released_protocol(&nodes[0]) == new_features::PROTOCOL;
+    if has_undelayed_groups {
+        new_features::upload_undelayed_rules(&nodes[0]);
+    }
     let clients = Clients::of(&nodes);
     std::thread::scope(|scope| {
         scope.spawn(|| clients.write());
@@ -294,6 +299,9 @@ fn a_rolling_upgrade_serves_queries_throughout() {
         new_features::assert_growth_works(&nodes);
         clients.wait_for_responses();
     });
+    if has_undelayed_groups {
+        new_features::assert_timing_is_kept(&nodes[0]);
+    }
     new_features::assert_auth_works(&nodes);
     let figures = clients.figures.into_inner().unwrap();
     println!(

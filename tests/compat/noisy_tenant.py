@@ -33,7 +33,7 @@ HISTORY_ROUNDS = 100
 STEP_MS = 15_000
 PANEL = "sum by (instance) (rate(requests_total[5m]))"
 HEAVY = "quantile(0.9, quantile_over_time(0.9, requests_total[5m]))"
-GROUP = b"name: quiet\ninterval: 1s\nrules: [{record: total, expr: sum(requests_total)}]"
+GROUP = b"name: quiet\ninterval: 1s\nquery_offset: 0s\nrules: [{record: total, expr: sum(requests_total)}]"
 # Requests are encoded once with this timestamp, which has the length of a real one.
 TEMPLATE_MS = 2**41 + 12345
 

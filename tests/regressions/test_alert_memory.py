@@ -39,7 +39,8 @@ def start(group, pharos, receiver, **limits):
 
 
 def set_rules(server, tenant, *rules):
-    eventually("the group is accepted", lambda: upload(server, tenant, RULES, {"name": "g", "interval": "2s", "rules": rules})[0] == 202)
+    group = {"name": "g", "interval": "2s", "query_offset": "0s", "rules": rules}
+    eventually("the group is accepted", lambda: upload(server, tenant, RULES, group)[0] == 202)
 
 
 def test_a_storm_beyond_the_budget_is_summarized_and_spares_other_tenants(group, pharos):

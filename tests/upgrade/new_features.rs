@@ -37,6 +37,19 @@ fn upload_rules(node: &Node) -> (u16, String) {
     request(node, "POST /mimir/prometheus/config/v1/rules/team", ("x-scope-orgid", "team-b"), GROUP)
 }
 
+/// Uploads a group of another tenant to a release that has no evaluation delay, or replaces it later.
+pub(crate) fn upload_undelayed_rules(node: &Node) {
+    let upload = || request(node, "POST /mimir/prometheus/config/v1/rules/team", ("x-scope-orgid", "team-c"), GROUP);
+    eventually("the group is accepted", || upload().0 == 202);
+}
+
+/// Checks that the group of [`upload_undelayed_rules`] still runs at the present. A delayed one records only old samples.
+pub(crate) fn assert_timing_is_kept(node: &Node) {
+    upload_undelayed_rules(node);
+    let path = format!("query?query=time()-(timestamp(recorded)%3E{})%3C30", now_ms() / 1000 + 1);
+    eventually("the group records a recent sample", || get(node, "team-c", &path)["data"]["result"][0].is_object());
+}
+
 fn write_with_new_id(node: &Node) -> (u16, String) {
     let headers = [&WRITE_HEADERS[..], &[("x-scope-orgid", "team.a")]].concat();
     node.post("/api/v1/write", &headers, &write_request(&[(&[("__name__", "written")], &[(now_ms(), 7.0)])]))

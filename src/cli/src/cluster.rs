@@ -5,7 +5,6 @@
 //! until it is complete, so it can be interrupted at any time and run again.
 
 mod config;
-pub(super) mod confirm;
 mod eras;
 mod progress;
 mod recover;
@@ -28,7 +27,7 @@ use serde_json::Value;
 
 use super::client::{Client, connection_args};
 use super::output::{self, Output};
-use super::{duration, print_line};
+use super::{confirm, duration, print_line};
 use progress::Wait;
 
 /// Timeout of one request. It is longer than the metadata group's own timeout.

@@ -7,6 +7,7 @@
 //! - 3: flags that belong to another server mode, or findings of `check config --lint-fatal`.
 
 mod client;
+mod confirm;
 mod features;
 mod location;
 mod output;

@@ -10,9 +10,8 @@ use pharos_model::TenantId;
 use serde_json::Value;
 
 use super::client::{Client, connection_args};
-use super::cluster::confirm;
 use super::output::{self, Output};
-use super::{eprint_line, table};
+use super::{confirm, eprint_line, table};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

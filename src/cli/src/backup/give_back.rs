@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command};
 use pharos_maintenance::backup::plan_give_back;
 
-use super::super::cluster::confirm;
+use super::super::confirm;
 use super::super::location::Location;
 use super::super::output::Output;
 use super::super::table::time;

@@ -91,6 +91,7 @@ pub(crate) fn rule() -> SealRule {
         grace_ms: 1_000,
         idle_grace_ms: 0,
         idle: true,
+        tenant_newest_ms: None,
         settled_ms: TimestampMs::MAX,
     }
 }

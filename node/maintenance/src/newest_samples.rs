@@ -1,4 +1,5 @@
-//! Finds the newest sample of each tenant across partitions, from which retention measures age.
+//! Finds the newest sample of each tenant across partitions, from which retention and the sealing of quiet heads
+//! measure age.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use pharos_storage::manifest::Catalog;
 use pharos_storage::retention::tenant_newest_ms;
 
 /// The newest samples that one pass over the partitions has looked up. A value that is out of date only delays
-/// retention.
+/// retention and sealing.
 #[derive(Debug, Default)]
 pub(super) struct NewestSamples(Mutex<HashMap<TenantId, Option<TimestampMs>>>);
 

@@ -40,6 +40,7 @@ const RULE: SealRule = SealRule {
     grace_ms: 90_000,
     idle_grace_ms: 0,
     idle: false,
+    tenant_newest_ms: None,
     settled_ms: TimestampMs::MAX,
 };
 

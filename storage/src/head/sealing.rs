@@ -43,6 +43,9 @@ pub struct SealRule {
     /// Whether the head has accepted no sample for [`Self::idle_seal_delay_ms`]. Only then may the wall clock close
     /// blocks. A head that is being backfilled with old data is always behind the clock, but not finished.
     pub idle: bool,
+    /// The tenant's newest sample in any partition, if the head has stopped receiving samples. It closes blocks as a
+    /// sample of the head would.
+    pub tenant_newest_ms: Option<TimestampMs>,
     /// An upper bound on the sample time and the wall-clock time used to close blocks, because a later time may come
     /// from a clock that is ahead. Default: no limit.
     pub settled_ms: TimestampMs,
@@ -69,6 +72,7 @@ impl Default for SealRule {
             grace_ms: 300_000,
             idle_grace_ms: 24 * 3_600_000,
             idle: false,
+            tenant_newest_ms: None,
             settled_ms: TimestampMs::MAX,
         }
     }
@@ -76,13 +80,14 @@ impl Default for SealRule {
 
 /// Returns the blocks that can be sealed, oldest first.
 ///
-/// A block is ready when the newest sample of the head is so far past its end that any missing samples would be
-/// rejected. It is also ready when the head is idle and the wall clock is even further past, because data of a source
+/// A block is ready when the newest sample of the head, or of its tenant, is so far past its end that any missing
+/// samples are late. It is also ready when the head is idle and the wall clock is even further past, because data of a source
 /// that has stopped must be sealed too. Empty blocks between non-empty blocks are included: the sealer skips them but
 /// raises the seal floor past them.
 pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<BlockSpan> {
     let (Some(min_ts), Some(max_ts)) = (extent.min_ts, extent.max_ts) else { return Vec::new() };
-    let by_sample = max_ts.min(rule.settled_ms).saturating_sub(rule.seal_delay_ms());
+    let newest_ms = rule.tenant_newest_ms.map_or(max_ts, |newest_ms| newest_ms.max(max_ts));
+    let by_sample = newest_ms.min(rule.settled_ms).saturating_sub(rule.seal_delay_ms());
     let by_clock =
         now_ms.min(rule.settled_ms).saturating_sub(rule.idle_seal_delay_ms()).min(max_ts.saturating_add(rule.block_ms));
     let closed_until = if rule.idle { by_sample.max(by_clock) } else { by_sample };
@@ -130,6 +135,7 @@ mod tests {
         grace_ms: 10,
         idle_grace_ms: 0,
         idle: true,
+        tenant_newest_ms: None,
         settled_ms: TimestampMs::MAX,
     };
 
@@ -171,6 +177,14 @@ mod tests {
             [0, 100],
             "nor does a clock that is ahead"
         );
+    }
+
+    #[test]
+    fn the_samples_of_other_partitions_close_blocks_unless_they_are_of_the_future() {
+        for (newest_ms, settled_ms, expected) in [(159, 999, vec![]), (900, 999, vec![0, 100]), (900, 160, vec![0])] {
+            let rule = SealRule { idle: false, tenant_newest_ms: Some(newest_ms), settled_ms, ..RULE };
+            assert_eq!(block_starts(&extent(10, 120, i64::MIN), &rule, 0), expected, "{newest_ms} {settled_ms}");
+        }
     }
 
     #[test]

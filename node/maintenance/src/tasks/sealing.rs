@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_model::{PartitionId, TenantId, TimestampMs};
-use pharos_storage::head::{HeadExtent, SealRule};
+use pharos_storage::head::{HeadExtent, SealRule, closed_blocks};
 use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
 use pharos_storage::retention::Keep;
 use pharos_storage::seal::{SealReport, SealWork, Sealer};
@@ -26,6 +26,9 @@ const TAKEOVERS_MAX: usize = 32;
 /// All partitions' blocks end at the same time. Their sealing is spread over this fraction of the block duration, so
 /// that the nodes do not all write to the object store at once.
 const SEAL_SPREAD_PARTS: i64 = 24;
+/// A head whose newest sample has not changed for this fraction of the block duration is sealed along with the tenant's
+/// other partitions. One that still advances is being backfilled or has a lagging sender, and keeps its own pace.
+const QUIET_PARTS: i64 = 24;
 
 /// Returns how much later than the first partition this partition is sealed.
 fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
@@ -144,7 +147,7 @@ impl PartitionPass<'_> {
         let catalog = self.reader.catalog();
         // A run rebuilds or reports an unreadable manifest.
         let Ok(manifest) = catalog.listed(tenant, listed.manifest_version).await else { return SealWork::Due };
-        let mut sealer = self.sealer(tenant, listed.extent);
+        let mut sealer = self.sealer(tenant, listed.extent).await;
         if sealer.may_expire(&manifest) {
             self.find_newest_sample(tenant, &mut sealer.retention).await;
         }
@@ -167,7 +170,7 @@ impl PartitionPass<'_> {
         if local.owner(partition) != Some(self.owner) {
             return;
         }
-        let mut sealer = self.sealer(&tenant, self.reader.partition().extent(&tenant));
+        let mut sealer = self.sealer(&tenant, self.reader.partition().extent(&tenant)).await;
         self.find_newest_sample(&tenant, &mut sealer.retention).await;
         let sealed = sealer.run(&tenant, self.owner, clock.now_ms()).await;
         damage.note((partition, tenant.clone()), &sealed, now);
@@ -183,7 +186,7 @@ impl PartitionPass<'_> {
         }
     }
 
-    fn sealer(&self, tenant: &TenantId, extent: Option<HeadExtent>) -> Sealer {
+    async fn sealer(&self, tenant: &TenantId, extent: Option<HeadExtent>) -> Sealer {
         let Maintenance { local, metrics, router, clock, retention, idle, damage, .. } = self.maintenance;
         let (block_ms, partition) =
             (self.maintenance.seal_interval.as_millis() as i64, self.reader.catalog().partition());
@@ -197,6 +200,13 @@ impl PartitionPass<'_> {
         rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();
+        // The lookup reads the metadata, so it is made only if a current sample would close a block.
+        let if_current = SealRule { tenant_newest_ms: Some(TimestampMs::MAX), ..rule };
+        if quiet.as_millis() as i64 >= block_ms / QUIET_PARTS
+            && extent.is_some_and(|extent| !closed_blocks(&extent, &if_current, clock.now_ms()).is_empty())
+        {
+            rule.tenant_newest_ms = self.newest.of(tenant, local, &**clock).await;
+        }
         // Retention by series is enforced together with compaction, not here.
         let retention = retention.enforced();
         let time_ms = retention.rule().time_ms.filter(|_| retention.of_series(tenant).is_none());

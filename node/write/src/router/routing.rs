@@ -8,7 +8,7 @@ use pharos_cluster::meta::Topology;
 use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimeRange, TimestampMs};
 
 /// A series that moves stays in the head of its former partition for at most about this long, which is the time after
-/// which even an idle head is sealed.
+/// which even the head of an idle tenant is sealed.
 const MOVING_MS: i64 = 28 * 3_600_000;
 
 /// The layouts of one tenant and the generations of the partitions. All batches share it until the metadata changes.

@@ -122,7 +122,9 @@ fn first_move(
     now: &Replicas,
     wanted: &Replicas,
 ) -> Option<(Reason, ReplicaMove)> {
-    let add = wanted.iter().copied().find(|node| !now.contains(node));
+    // A partition that is short of replicas must not wait for a node that is down while another could have one.
+    let must_wait = |node: &NodeId| now.len() < wanted.len() && !view.is_alive(*node);
+    let add = wanted.iter().copied().filter(|node| !now.contains(node)).min_by_key(must_wait);
     let goes = now.iter().copied().filter(|node| !wanted.contains(node));
     let remove = goes.min_by_key(|node| removal_reason(view, given_up, *node));
     let moving = ReplicaMove { add, remove };

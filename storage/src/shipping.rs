@@ -12,6 +12,7 @@
 mod context;
 mod shipper;
 
+mod deletion_mark;
 mod deletions;
 mod load;
 mod replay;
@@ -21,7 +22,8 @@ mod names;
 mod plan;
 
 pub use context::ShippingContext;
-pub use deletions::{LogPosition, record_deletion};
+pub use deletion_mark::DeletionMark;
+pub use deletions::{Applied, LogPosition, record_deletion};
 pub(crate) use deletions::{deletions_folder, deletions_of_tenant, recorded_deletions};
 pub(crate) use encoding::decode;
 pub use load::LoadError;

@@ -116,4 +116,6 @@ features! {
     MimirSettings = 8,
     /// The shipped WAL names the manifest versions that it relies on, and its own end.
     ShippedWalFormat2 = 8,
+    /// Partitions know which recorded deletions they have applied.
+    DeletionMarks = 8,
 }

@@ -75,6 +75,8 @@ kinds! {
         EndEra = 144,
         /// Looks up the labels of series references (`docs/format/eras.md`).
         SeriesLabels = 145,
+        /// Raises the deletion mark, or applies a deletion that is above it (`docs/format/shipped-wal.md`).
+        DeletionMark = 150,
     }
 }
 

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::node::RaftNode;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::{Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
+use pharos_model::{Feature, Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::Handlers;
@@ -15,7 +17,7 @@ use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
 use pharos_storage::seal::HeadLogError;
-use pharos_storage::shipping::{LogPosition, record_deletion};
+use pharos_storage::shipping::{Applied, DeletionMark, LogPosition, record_deletion};
 use serde::{Deserialize, Serialize};
 
 use crate::Admin;
@@ -124,10 +126,27 @@ async fn run(
         return Some(Err(HeadLogError(message).into()));
     }
     // A recovery may start from a replica that has missed the deletion.
-    Some(match reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some()) {
-        Some(extent) => record_deletion(reader.catalog(), deletion, extent.max_ts, position, now_ms).await,
-        None => Ok(()),
+    let Some(extent) = reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some())
+    else {
+        return Some(Ok(()));
+    };
+    Some(match raise_mark(&local.cluster, partition, now_ms).await {
+        Ok(time_ms) => {
+            record_deletion(reader.catalog(), deletion, extent.max_ts, Applied { position, time_ms }, now_ms).await
+        }
+        Err(error) => Err(error.into()),
     })
+}
+
+/// Raises the partition's deletion mark, and returns the time under which to record the deletion.
+async fn raise_mark(cluster: &RaftNode, partition: PartitionId, now_ms: i64) -> Result<i64, HeadLogError> {
+    if !cluster.supports(Feature::DeletionMarks) {
+        return Ok(now_ms);
+    }
+    let sending = SendOptions { linger: Duration::ZERO, timeout: LEADER_MAX, repeat: OnUnknownOutcome::Retry };
+    let response = cluster.propose(partition, DeletionMark::raise(now_ms), sending).await;
+    let mark = DeletionMark::decode(&response.map_err(|error| HeadLogError(error.to_string()))?);
+    mark.ok().and_then(|mark| mark.get()).ok_or_else(|| HeadLogError("the deletion mark is malformed".to_owned()))
 }
 
 pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {

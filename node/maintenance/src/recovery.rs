@@ -106,7 +106,8 @@ impl Recovery {
             // Each partition gets its own stores, so that only one is in memory at a time.
             let stores = self.stores()?;
             let catalog = Arc::new(pointers.catalog(partition, &self.bucket).await?);
-            let catch_up = CatchUp::read(catalog, &stores).await?;
+            // A recovered cluster has the newest protocol version, and so has deletion marks.
+            let catch_up = CatchUp::read(catalog, &stores, true).await?;
             let prepare = |machine, applied| catch_up.apply(machine, &self.survivor.cluster().id, applied);
             self.survivor
                 .restart_partition(partition, generation, (stores.opener(), stores.remover()), prepare)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_fs::FileSystem;
+use pharos_model::Feature;
 use pharos_replica::dropped_tenants::ignore_refusal;
 use pharos_replica::fence;
 use pharos_replica::stores::SCRATCH_DIR;
@@ -34,7 +35,14 @@ pub(crate) async fn replay_shipped(
     let partition = catalog.partition();
     let scratch = storage_path.join(SCRATCH_DIR).join(partition.0.to_string());
     // A Raft log that continues from an old disk passes the positions of deletions without having them.
-    let replay = Replay { catalog, files, scratch, applied: None, skips_damage };
+    let replay = Replay {
+        catalog,
+        files,
+        scratch,
+        applied: None,
+        skips_damage,
+        has_marks: cluster.supports(Feature::DeletionMarks),
+    };
     let propose = |command| async move {
         // A record that is applied twice stores its samples once.
         let sending =

@@ -40,7 +40,9 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
-    let catch_up = CatchUp::read(Arc::clone(local.catalogs.get(partition)), &local.stores).await?;
+    let (catalog, has_marks) =
+        (Arc::clone(local.catalogs.get(partition)), local.cluster.supports(Feature::DeletionMarks));
+    let catch_up = CatchUp::read(catalog, &local.stores, has_marks).await?;
     Ok(local
         .cluster
         .restart_replica(partition, |machine, applied| catch_up.apply(machine, &local.cluster.cluster().id, applied))
@@ -56,7 +58,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) async fn read(catalog: Arc<Catalog>, stores: &Stores) -> Result<Self, CommitError> {
+    pub(crate) async fn read(catalog: Arc<Catalog>, stores: &Stores, has_marks: bool) -> Result<Self, CommitError> {
         let deletions = deletion_markers::read(catalog.bucket()).await?;
         let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
         let floors = seal_floors(&catalog).await?;
@@ -64,7 +66,14 @@ impl CatchUp {
         Ok(Self {
             deletions,
             floors,
-            replay: Replay { catalog, files: Arc::clone(stores.files()), scratch, applied: None, skips_damage: false },
+            replay: Replay {
+                catalog,
+                files: Arc::clone(stores.files()),
+                scratch,
+                applied: None,
+                skips_damage: false,
+                has_marks,
+            },
         })
     }
 

@@ -86,7 +86,7 @@ impl PartitionStateMachine {
 fn may_take_long(command: &Bytes) -> bool {
     matches!(
         RecordKind::of(command),
-        Some(RecordKind::RuleState | RecordKind::PushedMetrics | RecordKind::TenantDeletion)
+        Some(RecordKind::RuleState | RecordKind::PushedMetrics | RecordKind::TenantDeletion | RecordKind::DeletionMark)
     )
 }
 
@@ -98,6 +98,9 @@ impl StateMachine for PartitionStateMachine {
                 Bytes::copy_from_slice(&[self.auxiliary.sent.apply(command) as u8])
             }
             Some(RecordKind::TenantDeletion) => self.apply_deletion(command),
+            Some(RecordKind::DeletionMark) => {
+                self.auxiliary.deletion_mark.apply(command, |deletion| self.apply_samples(deletion).into())
+            }
             Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
             Some(RecordKind::HaElection) => Bytes::from(self.auxiliary.elections.apply(command)),
             Some(RecordKind::PushedMetrics) => Bytes::from(self.auxiliary.pushed.apply(command).encode()),

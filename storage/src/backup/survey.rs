@@ -98,7 +98,8 @@ impl Survey<'_> {
         let heads = self.read_chain(partition, &mut findings).await;
         self.remove_scratch().await?;
         let heads = heads?;
-        for damage in recorded_deletions(self.bucket, partition, None).await?.into_iter().filter_map(Result::err) {
+        for damage in recorded_deletions(self.bucket, partition, None, false).await?.into_iter().filter_map(Result::err)
+        {
             findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
         }
         let (catalog, heads) = (&Catalog::of_store(partition, self.bucket), &heads);

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
+use super::deletion_mark::DeletionMark;
 use super::encoding::{decode, encode};
 use super::load::LoadError;
 use super::names::folder;
@@ -39,8 +40,17 @@ impl LogPosition {
     }
 }
 
+/// When a deletion was applied.
+#[derive(Clone, Copy, Debug)]
+pub struct Applied {
+    /// A position at or after the deletion's command.
+    pub position: LogPosition,
+    /// The [`DeletionMark`] after the deletion, or the time of the request if the cluster has no marks.
+    pub time_ms: TimestampMs,
+}
+
 /// Records a deletion that has been applied and shipped, and deletes the tenant's records that are no longer needed.
-/// `newest_ms` is the newest timestamp of the tenant's head, and `position` is at or after the deletion's command.
+/// `newest_ms` is the newest timestamp of the tenant's head.
 ///
 /// The record ends at the newest stored time and at `now_ms`, because a replica may already have the deletion and later
 /// samples of the same series.
@@ -48,7 +58,7 @@ pub async fn record_deletion(
     catalog: &Catalog,
     deletion: Deletion<'_>,
     newest_ms: Option<TimestampMs>,
-    position: LogPosition,
+    Applied { position, time_ms }: Applied,
     now_ms: TimestampMs,
 ) -> Result<(), DeleteError> {
     let Deletion { tenant, matchers, range } = deletion;
@@ -64,7 +74,7 @@ pub async fn record_deletion(
     if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
         let (crc, LogPosition { cluster, term, index }) = (crc32fast::hash(&command), position);
-        let key = format!("{folder}/{}_{now_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
+        let key = format!("{folder}/{}_{time_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
     }
     for key in bucket.list(&folder).await.map_err(CommitError::from)? {
@@ -75,20 +85,29 @@ pub async fn record_deletion(
     Ok(())
 }
 
-/// Returns the commands of a partition's recorded deletions, except those that a replica at `applied` has. Repeating
-/// one there would delete the samples that were written into its range afterwards and are not shipped yet. A
-/// damaged record yields an error in its place.
+/// Returns the commands that repeat a partition's recorded deletions. Repeating one that the partition has would delete
+/// the samples that were written into its range afterwards and are not shipped yet. Those that a replica at `applied`
+/// has are therefore left out, and with `has_marks` the partition skips the others that it has. A damaged record
+/// yields an error in its place.
 pub(crate) async fn recorded_deletions(
     bucket: &Bucket,
     partition: PartitionId,
     applied: Option<LogPosition>,
+    has_marks: bool,
 ) -> Result<Vec<Result<Bytes, LoadError>>, ObjectError> {
-    let is_missed = |name: RecordName| applied.zip(name.position).is_none_or(|(applied, at)| !applied.includes(at));
-    let (mut commands, keys) = (Vec::new(), bucket.list(&deletions_folder(partition)).await?);
-    for key in keys.into_iter().filter(|key| RecordName::parse(key).is_some_and(is_missed)) {
-        let command = decode(&key, &bucket.get(&key).await?);
+    let (mut commands, mut newest_ms) = (Vec::new(), None);
+    for key in bucket.list(&deletions_folder(partition)).await? {
+        let Some(RecordName { deleted_at_ms, position, .. }) = RecordName::parse(&key) else { continue };
+        newest_ms = newest_ms.max(Some(deleted_at_ms));
+        if applied.zip(position).is_some_and(|(applied, at)| applied.includes(at)) {
+            continue;
+        }
+        let guard =
+            |command: Bytes| if has_marks { DeletionMark::unless_reached(deleted_at_ms, &command) } else { command };
+        let command = decode(&key, &bucket.get(&key).await?).map(guard);
         commands.push(command.map_err(|error| LoadError::DamagedDeletion { key, reason: error.to_string() }));
     }
+    commands.extend(newest_ms.filter(|_| has_marks).map(DeletionMark::raise).map(Ok));
     Ok(commands)
 }
 

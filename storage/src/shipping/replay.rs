@@ -87,10 +87,12 @@ pub struct Replay {
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this replay uses. It needs space for the partition's heads, and is removed afterwards.
     pub scratch: PathBuf,
-    /// What the live partition is known to have applied. With `None`, all recorded deletions are repeated.
+    /// What the live partition is known to have applied. With `None`, all recorded deletions are proposed.
     pub applied: Option<LogPosition>,
     /// Whether damaged objects, and the segments after them, are left out instead of failing the replay.
     pub skips_damage: bool,
+    /// Whether the live partition keeps a [`DeletionMark`](super::DeletionMark).
+    pub has_marks: bool,
 }
 
 impl Replay {
@@ -132,7 +134,9 @@ impl Replay {
             from_ms.insert(tenant, complete_until_ms.unwrap_or(TimestampMs::MIN));
         }
         // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
-        for command in recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied).await? {
+        for command in
+            recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied, self.has_marks).await?
+        {
             if command.is_ok() || !self.skips_damage {
                 propose(command?).await.map_err(ReplayError::Propose)?;
             }

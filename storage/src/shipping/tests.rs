@@ -136,7 +136,14 @@ async fn replay_at(
 ) -> Result<Replayed, ReplayError> {
     let dir = tempfile::tempdir().unwrap();
     let scratch = dir.path().join("scratch");
-    let replay = Replay { catalog: node.catalog.clone(), files: Arc::new(Disk), scratch, applied, skips_damage: false };
+    let replay = Replay {
+        catalog: node.catalog.clone(),
+        files: Arc::new(Disk),
+        scratch,
+        applied,
+        skips_damage: false,
+        has_marks: false,
+    };
     let replayed = replay.run(|command| std::future::ready(apply(command))).await;
     assert!(!replay.scratch.exists());
     replayed

@@ -197,6 +197,7 @@ fn the_auxiliary_state_keeps_its_stored_layout() {
         evaluated(None, 10),
     ]);
     let part = |magic: &str, bytes: &[u8]| [magic.as_bytes(), &(bytes.len() as u64).to_le_bytes(), bytes].concat();
+    machine.apply(&[pharos_storage::shipping::DeletionMark::raise(100)]);
     let state = &machine.auxiliary;
     let expected = [
         part("PHRULE01", &state.rules.encode()),
@@ -204,6 +205,7 @@ fn the_auxiliary_state_keeps_its_stored_layout() {
         part("PHELEC01", &state.elections.encode()),
         part("PHFENC01", &2_u64.to_le_bytes()),
         part("PHDROP01", b"\x01t\x03\x01"),
+        part("PHDELM01", b"\xc8\x01"),
     ];
     assert_eq!(state.encode(), expected.concat());
 }

@@ -5,7 +5,7 @@ use pharos_model::{MatchOp, Matcher};
 use super::*;
 use crate::deletion::Deletion;
 use crate::record::{self, AppendLimits, AppendRecordBuilder};
-use crate::shipping::deletions::{RECORD_AGE_MIN_MS, RecordName};
+use crate::shipping::deletions::{Applied, RECORD_AGE_MIN_MS, RecordName};
 use crate::test_node::{BLOCK_MS, tenant};
 
 /// Deletes all samples of a metric, as a leader does.
@@ -20,7 +20,8 @@ async fn delete_at(leader: &Leader, name: &str, range: TimeRange, now_ms: i64) {
     leader.ship().await;
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
     let newest_ms = partition.extent(&tenant).unwrap().max_ts;
-    record_deletion(&leader.node.catalog, deletion, newest_ms, LogPosition::new("ours", 2, 10), now_ms).await.unwrap();
+    let applied = Applied { position: LogPosition::new("ours", 2, 10), time_ms: now_ms };
+    record_deletion(&leader.node.catalog, deletion, newest_ms, applied, now_ms).await.unwrap();
 }
 
 async fn records(leader: &Leader) -> Vec<String> {

@@ -54,7 +54,7 @@ use tokio::sync::watch;
 
 use crate::Node;
 use crate::memory_budget::MemoryShares;
-use crate::peers::formation::{Formation, is_empty};
+use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::read::all_partitions::ClusterPartitions;
@@ -114,15 +114,16 @@ impl Node {
             accepts_loss: config.accepts_loss,
         };
         Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
-        let store_monitor = Box::pin(StoreMonitor::open(config, adopter)).await?;
+        let store_monitor = Box::pin(StoreMonitor::open(config, adopter, &context.phase)).await?;
         let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context, &stores, &opened, &bucket)?;
         let OpenedCluster { cluster, member, formation } = opened;
-        let is_catching_up = config.restore_from.as_ref() == Some(&cluster.cluster().id);
-        let catch_up = || is_catching_up.then(|| Formation::of_catch_up(host.files(), &cluster_dir, &cluster));
-        if let Some(formation) = formation.or_else(catch_up) {
+        if let Some(formation) = formation {
             formation.finish(&cluster, &context.phase).await;
+        }
+        if let Some(member) = member.as_ref().filter(|_| config.catches_up(&cluster.cluster().id)) {
+            Box::pin(wait_after_catch_up(member, &context.phase)).await;
         }
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);

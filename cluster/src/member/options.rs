@@ -116,6 +116,10 @@ pub enum Phase {
     Restoring {
         reason: Option<String>,
     },
+    /// The node takes over what is newer in the object store than on its disk. `reason` is why that waits.
+    CatchingUp {
+        reason: Option<String>,
+    },
     Member,
 }
 
@@ -156,6 +160,11 @@ impl fmt::Display for Phase {
             Self::Restoring { reason: Some(reason) } => {
                 write!(f, "cannot restore the cluster from the object store yet, retrying: {reason}")
             }
+            Self::CatchingUp { reason: None } => f.write_str("taking over newer data from the object store"),
+            Self::CatchingUp { reason: Some(reason) } => write!(
+                f,
+                "cannot take over newer data from the object store yet, as --object-store.restore-from asks, retrying: {reason}"
+            ),
             Self::Member => f.write_str("member of the cluster"),
         }
     }

@@ -372,7 +372,11 @@ impl MemberStarter<'_> {
         }
         match phase {
             Phase::Waiting { .. } | Phase::Joining { .. } | Phase::Opening => info!("{phase}"),
-            Phase::Asking | Phase::Forming { .. } | Phase::Restoring { .. } | Phase::Member => {}
+            Phase::Asking
+            | Phase::Forming { .. }
+            | Phase::Restoring { .. }
+            | Phase::CatchingUp { .. }
+            | Phase::Member => {}
         }
     }
 

@@ -4,11 +4,14 @@
 //! A member of an existing cluster starts even if its bucket is down, so that ingestion and alerting survive a restart
 //! during an outage. Invariant: nothing else uses the store until it has been verified.
 
+mod catch_up;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pharos_cluster::lineage::supersedes;
+use pharos_cluster::member::Phase;
 use pharos_cluster::node::RaftNode;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
@@ -22,7 +25,6 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::disk_counter::{COUNT_INTERVAL, DiskCounter};
-use super::state_backup::{SavedState, restore_eras};
 use crate::adoption::{Adopter, Outdated};
 use crate::liveness;
 use crate::open_error::OpenError;
@@ -48,8 +50,6 @@ pub struct StoreMonitor {
     adopter: Adopter,
     /// False for a node that is only an Alertmanager, which has no data files to share.
     is_shared: bool,
-    /// Whether the operator allows this cluster to take over newer manifests of its own.
-    may_catch_up: bool,
     /// Whether the store is known not to be newer than the metadata.
     is_compared: Arc<AtomicBool>,
     /// The evidence that the store is newer, if it was found after the node had started.
@@ -61,14 +61,13 @@ pub struct StoreMonitor {
 }
 
 impl StoreMonitor {
-    pub async fn open(config: &NodeConfig, adopter: Adopter) -> Result<Self, OpenError> {
+    pub async fn open(config: &NodeConfig, adopter: Adopter, phase: &watch::Sender<Phase>) -> Result<Self, OpenError> {
         let cluster = adopter.cluster.clone();
         // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
         let can_wait = config.has_bucket() && cluster.meta().store().is_some();
         let monitor = Self {
             store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
             is_shared: !config.is_only_alertmanager,
-            may_catch_up: config.restore_from.as_ref() == Some(&cluster.cluster().id),
             is_compared: Arc::default(),
             evidence: watch::Sender::new(None),
             replaced: watch::Sender::new(None),
@@ -77,6 +76,9 @@ impl StoreMonitor {
             cluster,
             adopter,
         };
+        if config.catches_up(&monitor.cluster.cluster().id) {
+            Box::pin(monitor.catch_up(phase)).await?;
+        }
         match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
             Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
                 monitor.report(Some(with_causes(&error)));
@@ -86,8 +88,7 @@ impl StoreMonitor {
         }
         let suspects = monitor.find_outdated().await?;
         // A node without a quorum must still start, because it sends notifications.
-        let wait = if monitor.may_catch_up { Duration::MAX } else { QUORUM_WAIT_MAX };
-        match timeout(wait, monitor.release_unless_outdated(suspects)).await {
+        match timeout(QUORUM_WAIT_MAX, monitor.release_unless_outdated(suspects)).await {
             Ok(released) => released?,
             Err(_) => monitor.report(Some("waiting for a quorum, to check that the store is not newer".to_owned())),
         }
@@ -216,19 +217,17 @@ impl StoreMonitor {
     /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
     /// this node's disk is an old copy.
     async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
-        let (manifests_max, wait) =
-            if self.may_catch_up { (usize::MAX, Duration::MAX) } else { (COMPARED_MANIFESTS_MAX, CHECK_TIMEOUT) };
         let compare = async {
             match &self.counter {
-                Some(counter) if !self.may_catch_up && counter.is_behind().await? => Ok(None),
-                _ => self.adopter.find_outdated(manifests_max).await.map(Some),
+                Some(counter) if counter.is_behind().await? => Ok(None),
+                _ => self.adopter.find_outdated(COMPARED_MANIFESTS_MAX).await.map(Some),
             }
         };
-        let error = match timeout(wait, compare).await {
+        let error = match timeout(CHECK_TIMEOUT, compare).await {
             Ok(Ok(Some(suspects))) => return Ok(Some(suspects)),
             Ok(Ok(None)) => return Err(self.refuse("this node kept running after its disk was copied".to_owned())),
             Ok(Err(error)) => with_causes(&error),
-            Err(_) => format!("no result within {wait:?}"),
+            Err(_) => format!("no result within {CHECK_TIMEOUT:?}"),
         };
         warn!(error, "cannot check that the object store is not newer than --storage.path, retrying");
         Ok(None)
@@ -238,53 +237,22 @@ impl StoreMonitor {
     /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
     async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
         let is_compared = suspects.is_some();
-        let (mut suspects, mut has_replayed) = (suspects.unwrap_or_default(), false);
-        while self.may_catch_up && !has_succeeded(self.take_over_eras(&mut suspects).await).await? {}
+        let mut suspects = suspects.unwrap_or_default();
         while !suspects.is_empty() {
             let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
                 sleep(QUORUM_PAUSE).await;
                 continue;
             };
             suspects = confirmed;
-            let Some(Outdated { tenant, partition, stored, known }) = suspects.first() else { break };
-            if !self.may_catch_up {
+            if let Some(Outdated { tenant, partition, stored, known }) = suspects.first() {
                 return Err(self.refuse(format!(
                     "tenant {tenant} has manifest version {stored} in partition {partition}, and the cluster knows only version {known}"
                 )));
             }
-            info!(manifests = suspects.len(), "taking over manifests that are newer in the object store than on disk");
-            has_replayed |= has_succeeded(self.catch_up(suspects.clone()).await).await?;
-        }
-        while self.may_catch_up && !has_replayed {
-            has_replayed = has_succeeded(self.replay_if_behind().await).await?;
         }
         self.is_compared.store(is_compared, Ordering::Relaxed);
         self.store.release();
         Ok(())
-    }
-
-    /// Adds the eras that began after the disks were copied. The manifests of their partitions become suspects.
-    async fn take_over_eras(&self, suspects: &mut Vec<Outdated>) -> Result<(), RestoreError> {
-        let eras = SavedState::read(&self.adopter.bucket).await?.eras;
-        if !eras.is_empty() {
-            restore_eras(&self.cluster, eras).await?;
-            self.adopter.create_partitions().await?;
-            *suspects = self.adopter.find_outdated(usize::MAX).await?;
-        }
-        Ok(())
-    }
-
-    /// Replays the shipped WAL if this node's disk is an old copy. The WAL may be newer even if no manifest is.
-    async fn replay_if_behind(&self) -> Result<(), RestoreError> {
-        match &self.counter {
-            Some(counter) if counter.is_behind().await? => self.catch_up(Vec::new()).await,
-            _ => Ok(()),
-        }
-    }
-
-    async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
-        SavedState::restore_layouts(&self.adopter.bucket, self.cluster.meta()).await?;
-        self.adopter.catch_up(outdated).await
     }
 
     /// Makes the node stop, and returns the error.
@@ -326,18 +294,6 @@ impl StoreMonitor {
             _ => {}
         }
         self.cluster.set_object_store_error(error);
-    }
-}
-
-/// Returns whether an attempt to take over newer data has succeeded. After a temporary error, it pauses before the retry.
-async fn has_succeeded(attempt: Result<(), RestoreError>) -> Result<bool, RestoreError> {
-    match attempt {
-        Err(error) if error.is_temporary() => {
-            warn!(error = with_causes(&error), "cannot take over the newer data in the object store yet, retrying");
-            sleep(CHECK_INTERVAL_WHILE_FAILING).await;
-            Ok(false)
-        }
-        done => done.map(|()| true),
     }
 }
 

@@ -61,6 +61,11 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns whether the operator asks the cluster with this ID to take over newer data of its own from the store.
+    pub fn catches_up(&self, cluster_id: &str) -> bool {
+        self.restore_from.as_deref() == Some(cluster_id)
+    }
+
     pub fn is_query_node(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_query_node)
     }

@@ -1,15 +1,14 @@
-//! Keeps the nodes of a new cluster from serving until every partition has its full replica set.
+//! Keeps a node from serving until the partitions that were just created have their replicas.
 //!
-//! The first node creates each partition with a single replica, and the others are added afterwards. So does a restore
-//! with the partitions of later eras. A write that was acknowledged in between would be on one disk only. A marker file
-//! makes the wait outlast a restart, and keeps it from applying to an established cluster that is short of replicas.
+//! The first node creates each partition with a single replica, and the others are added afterwards. So do a restore and
+//! a catch-up with the partitions of later eras. A write that was acknowledged in between would be on one disk only.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_cluster::member::Phase;
+use pharos_cluster::member::{Member, Phase};
 use pharos_cluster::meta::{MemberState, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::placement::replication_factor;
@@ -19,14 +18,14 @@ use tracing::{info, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// With this many replicas, an acknowledged write is on more than one disk.
-const CATCH_UP_REPLICAS: usize = 2;
+const SAFE_REPLICAS_MIN: usize = 2;
 
-/// The wait of a node that has never served.
+/// The wait of a node that has never served. A marker file makes it outlast a restart, and keeps it from applying to an
+/// established cluster that is short of replicas.
 pub(crate) struct Formation {
     files: Arc<dyn FileSystem>,
     marker: PathBuf,
     replicas: usize,
-    is_catch_up: bool,
 }
 
 impl Formation {
@@ -39,45 +38,23 @@ impl Formation {
         // If the storage path cannot be written, opening the node fails next, with a better message.
         let parent = marker.parent().unwrap_or(Path::new("."));
         let _ = files.create_dir_all(parent).and_then(|()| files.create(&marker)).and_then(|_| files.sync_dir(parent));
-        Some(Self { files, marker, replicas, is_catch_up: false })
-    }
-
-    /// Returns the wait of a node whose old disk takes over a newer store, which may add partitions. A quorum of old
-    /// disks must be enough, so it does not wait for the last replica.
-    pub(crate) fn of_catch_up(files: Arc<dyn FileSystem>, cluster_dir: &Path, node: &RaftNode) -> Self {
-        let members = node.meta().topology().borrow().active().count();
-        Self {
-            files,
-            marker: marker_of(cluster_dir),
-            replicas: replication_factor(members).min(CATCH_UP_REPLICAS),
-            is_catch_up: true,
-        }
+        Some(Self { files, marker, replicas })
     }
 
     /// Returns when all partitions have their replicas, however long that takes.
     pub(crate) async fn wait(&self, node: &RaftNode, phase: &watch::Sender<Phase>) {
-        let is_formed = || {
+        let is_formed = || async {
             let meta_voters = node.meta_group().status().all_voters().len();
             self.is_formed(&node.meta().topology().borrow(), meta_voters)
         };
-        if !is_formed() {
-            let forming = Phase::Forming { replicas: self.replicas };
-            info!("{forming}");
-            phase.send_replace(forming);
-            while !is_formed() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            phase.send_replace(Phase::Member);
-        }
+        wait_until(is_formed, Phase::Forming { replicas: self.replicas }, phase).await;
     }
 
     fn is_formed(&self, topology: &Topology, meta_voters: usize) -> bool {
         // A cluster that has drained or removed a node is not new, and may have fewer nodes than it started with.
         let has_left = |state| matches!(state, MemberState::Draining | MemberState::Removed);
-        let is_established = !self.is_catch_up && topology.members.values().any(|member| has_left(member.state));
-        // The partitions of an era that is being prepared get no samples yet, and only an open node creates them.
-        let mut in_use = topology.placement.iter().take(topology.partitions_in_use().into());
-        is_established || meta_voters >= self.replicas && in_use.all(|placed| placed.replicas.len() >= self.replicas)
+        let is_established = topology.members.values().any(|member| has_left(member.state));
+        is_established || meta_voters.min(fewest_replicas(topology)) >= self.replicas
     }
 
     /// Waits for the partitions that a restore has added, and ends the wait for all later starts.
@@ -90,6 +67,41 @@ impl Formation {
             _ => {}
         }
     }
+}
+
+/// Waits for the replicas of the partitions that a catch-up with the object store has added. A quorum of old disks must
+/// be enough to serve, so it does not wait for the last replica while a member is down.
+pub(crate) async fn wait_after_catch_up(member: &Member, phase: &watch::Sender<Phase>) {
+    let is_replicated = || async {
+        let topology = Arc::clone(&member.node().meta().topology().borrow());
+        let fewest = fewest_replicas(&topology);
+        fewest >= replication_factor(topology.active().count())
+            || fewest >= SAFE_REPLICAS_MIN && {
+                let nodes = member.status().await.nodes;
+                nodes.iter().any(|node| node.state == MemberState::Active && !node.alive)
+            }
+    };
+    let reason = Some("some partitions lack replicas".to_owned());
+    wait_until(is_replicated, Phase::CatchingUp { reason }, phase).await;
+}
+
+/// Shows `waiting` at `/-/ready` for as long as the condition does not hold.
+async fn wait_until<F: Future<Output = bool>>(holds: impl Fn() -> F, waiting: Phase, phase: &watch::Sender<Phase>) {
+    if !holds().await {
+        info!("{waiting}");
+        phase.send_replace(waiting);
+        while !holds().await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        phase.send_replace(Phase::Member);
+    }
+}
+
+/// The partitions of an era that is being prepared do not count. They get no samples yet, and only an open node creates
+/// them.
+fn fewest_replicas(topology: &Topology) -> usize {
+    let in_use = topology.placement.iter().take(topology.partitions_in_use().into());
+    in_use.map(|placed| placed.replicas.len()).min().unwrap_or(usize::MAX)
 }
 
 fn marker_of(cluster_dir: &Path) -> PathBuf {

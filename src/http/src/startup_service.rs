@@ -86,7 +86,11 @@ fn before_ready(path: &str, phase: &Phase) -> Response {
 /// Returns Prometheus' text for an unready server, followed by the phase if the node is waiting for other nodes.
 fn unavailable(phase: &Phase) -> String {
     match phase {
-        Phase::Waiting { .. } | Phase::Joining { .. } | Phase::Forming { .. } | Phase::Restoring { .. } => {
+        Phase::Waiting { .. }
+        | Phase::Joining { .. }
+        | Phase::Forming { .. }
+        | Phase::Restoring { .. }
+        | Phase::CatchingUp { .. } => {
             format!("Service Unavailable: {phase}")
         }
         Phase::Asking | Phase::Opening | Phase::Member => "Service Unavailable".to_owned(),

@@ -32,7 +32,7 @@ pub(crate) type Violation = String;
 pub(crate) struct Cluster {
     pub world: World,
     pub machines: Vec<Machine>,
-    /// The value of `--object-store.restore-from` for the processes that start from now on.
+    /// The value of `--object-store.restore-from` for the processes that start until all are ready.
     pub restore_from: Option<String>,
     partitions: u16,
     window: Duration,
@@ -131,6 +131,7 @@ impl Cluster {
         self.start_all();
         (0..self.machines.len()).for_each(|machine| self.set_link(machine, Link::Up));
         until("all nodes are ready", async || Ok(self.servers()?.len() == self.machines.len())).await?;
+        self.restore_from = None;
         Ok(self.any_server()?.expect("all are ready"))
     }
 

@@ -153,6 +153,12 @@ pub(crate) enum Step {
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
     StartFromCopies,
+    /// The same while the store is down.
+    StartFromCopiesInOutage,
+    /// The same, but one machine follows only when the faults end.
+    StartFromCopiesWithout {
+        machine: usize,
+    },
 }
 
 /// The kinds of steps. Each seed uses only some, so that combinations of few kinds are frequent.
@@ -265,7 +271,9 @@ impl Planner {
             Kind::Snapshot if random.bool() => vec![Step::TakeSnapshot, Step::RestoreSnapshot],
             Kind::Snapshot => vec![Step::TakeSnapshot],
             Kind::OldDisks if has_pending(|step| matches!(step, Step::CopyDisks)) => {
-                after_shipping(random, Step::StartFromCopies)
+                let hindered = pick(random, &[Step::StartFromCopiesInOutage, Step::StartFromCopiesWithout { machine }]);
+                let start = pick(random, &[Step::StartFromCopies, hindered]);
+                after_shipping(random, start)
             }
             Kind::OldDisks => vec![Step::CopyDisks],
             Kind::StoreCopy if random.u8(..3) == 0 => {
@@ -276,7 +284,8 @@ impl Planner {
                 if random.bool() { vec![copy] } else { vec![copy, Step::RestoreSnapshot] }
             }
         };
-        let is_disaster = matches!(steps.last(), Some(Step::Restore { .. } | Step::RestoreSnapshot));
+        let is_disaster =
+            matches!(steps.last(), Some(Step::Restore { .. } | Step::RestoreSnapshot | Step::StartFromCopies));
         self.steps.extend(steps);
         // A cluster is most fragile in the moment after it has come back.
         if is_disaster && self.random.u8(..3) == 0 {

@@ -150,6 +150,8 @@ impl Run {
             }
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,
+            Step::StartFromCopiesInOutage => self.start_from_copies_in_outage().await?,
+            Step::StartFromCopiesWithout { machine } => self.start_from_copies_without(machine).await?,
         }
         Ok(())
     }

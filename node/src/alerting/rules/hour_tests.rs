@@ -294,7 +294,7 @@ async fn run(folder: &Path) -> Vec<String> {
     let Expected { events, samples: expected } = Expected::read(&text("expected.txt"));
     let mut scrapes = Scrapes { series: text("input.txt").lines().map(described).collect(), next: 0 };
     let scraped: BTreeSet<LabelSet> = scrapes.series.iter().map(|series| series.labels.clone()).collect();
-    let bench = Bench::open().await;
+    let bench = Box::pin(Bench::open()).await;
     let context = EvaluationContext {
         store: &bench.store,
         clock: &*bench.clock,

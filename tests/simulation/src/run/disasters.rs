@@ -11,7 +11,7 @@ use prometheus::Registry;
 use tokio::time::sleep;
 
 use super::Run;
-use crate::cluster::{STORAGE_PATH, STORE_URL, Violation, retry, within};
+use crate::cluster::{STORAGE_PATH, STORE_URL, Violation, retry, until, within};
 use crate::host::SimHost;
 use crate::model::Model;
 use crate::network::Link;
@@ -19,6 +19,8 @@ use crate::plan::Crash;
 
 /// Time for a restarted node to record that it has run since its disk was copied.
 const COUNT_WAIT: Duration = Duration::from_secs(4);
+/// Time after which a node that does not wait for its store would be ready.
+const OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Snapshot {
     pub url: String,
@@ -109,29 +111,59 @@ impl Run {
 
     /// Loses what was not shipped (D4).
     pub(super) async fn start_from_copies(&mut self) -> Result<(), Violation> {
-        let Some(DiskCopies(copies)) = &self.disk_copies else { return Ok(()) };
-        self.cluster.crash_all(false);
-        self.cluster.machines.iter_mut().zip(copies).for_each(|(machine, copy)| machine.disk = copy.kill());
-        // The nodes serve as soon as added partitions have two replicas.
-        self.lacks_replicas = true;
-        self.take_over_store(None).await
+        if self.put_copies_back() { self.take_over_store(None).await } else { Ok(()) }
     }
 
-    /// Starts all nodes with the ID of the store's owner in `--object-store.restore-from`.
+    pub(super) async fn start_from_copies_in_outage(&mut self) -> Result<(), Violation> {
+        if self.put_copies_back() {
+            self.name_owner_of_store().await?;
+            self.cluster.set_store_down(true);
+            self.cluster.start_all();
+            self.lacks_replicas = true;
+            sleep(OUTAGE_WAIT).await;
+        }
+        Ok(())
+    }
+
+    /// A quorum of old disks is enough to serve.
+    pub(super) async fn start_from_copies_without(&mut self, absent: usize) -> Result<(), Violation> {
+        let machines = self.cluster.machines.len();
+        if machines > 1 && self.put_copies_back() {
+            self.name_owner_of_store().await?;
+            (0..machines).filter(|machine| *machine != absent).for_each(|machine| self.cluster.start(machine));
+            self.lacks_replicas = true;
+            until("the other nodes are ready", async || Ok(self.cluster.servers()?.len() == machines - 1)).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops all machines and gives them the copies of their disks. Returns whether there are any.
+    fn put_copies_back(&mut self) -> bool {
+        let Some(DiskCopies(copies)) = &self.disk_copies else { return false };
+        self.cluster.crash_all(false);
+        self.cluster.machines.iter_mut().zip(copies).for_each(|(machine, copy)| machine.disk = copy.kill());
+        self.lacks_replicas = false;
+        true
+    }
+
     async fn take_over_store(&mut self, crash_after: Option<Duration>) -> Result<(), Violation> {
+        self.name_owner_of_store().await?;
+        if let Some(delay) = crash_after {
+            self.cluster.start_all();
+            sleep(delay).await;
+            self.cluster.crash_all(true);
+        }
+        self.cluster.heal().await.map(drop)
+    }
+
+    /// Puts the ID of the store's owner into `--object-store.restore-from`.
+    async fn name_owner_of_store(&mut self) -> Result<(), Violation> {
         self.model.allow_loss_of_unshipped();
         self.restart_notice();
         self.cluster.set_store_down(false);
         let metrics = ObjectMetrics::register(&Registry::new()).expect("the registry is new");
         let claim = Bucket::new(self.cluster.world.stores.objects(STORE_URL), "", metrics).read_claim().await;
         self.cluster.restore_from = Some(claim.ok().flatten().ok_or("the store has no owner")?.cluster);
-        if let Some(delay) = crash_after {
-            self.cluster.start_all();
-            sleep(delay).await;
-            self.cluster.crash_all(true);
-        }
-        self.cluster.heal().await?;
-        self.cluster.restore_from = None;
         Ok(())
     }
 }

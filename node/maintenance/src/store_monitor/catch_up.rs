@@ -1,0 +1,65 @@
+//! Takes over what is newer in the object store than on a node's disk, if the operator asks for it.
+//!
+//! It ends before the node serves, however long the store is down. Until then the node may lack eras, sealed blocks and
+//! deletions, so the samples that it acknowledged could be misplaced, dropped or deleted afterwards.
+
+use pharos_cluster::member::Phase;
+use pharos_model::causes::with_causes;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::{CHECK_INTERVAL_WHILE_FAILING, CHECK_TIMEOUT, StoreMonitor};
+use crate::open_error::OpenError;
+use crate::restore_error::RestoreError;
+use crate::state_backup::{SavedState, restore_eras};
+
+impl StoreMonitor {
+    pub(super) async fn catch_up(&self, phase: &watch::Sender<Phase>) -> Result<(), OpenError> {
+        phase.send_replace(Phase::CatchingUp { reason: None });
+        loop {
+            let attempt = async {
+                self.verify_claim(CHECK_TIMEOUT).await?;
+                Ok(self.take_over_newer_data().await?)
+            };
+            let reason = match attempt.await {
+                Ok(()) => break,
+                Err(OpenError::Claim(error)) if error.is_outage() => with_causes(&error),
+                Err(OpenError::Restore(error)) if error.is_temporary() => with_causes(&error),
+                Err(error) => return Err(error),
+            };
+            let waiting = Phase::CatchingUp { reason: Some(reason) };
+            if phase.send_replace(waiting.clone()) != waiting {
+                warn!("{waiting}");
+            }
+            sleep(CHECK_INTERVAL_WHILE_FAILING).await;
+        }
+        phase.send_replace(Phase::Member);
+        Ok(())
+    }
+
+    /// Every step can be repeated, and other nodes may run them at the same time.
+    async fn take_over_newer_data(&self) -> Result<(), RestoreError> {
+        let Self { adopter, cluster, counter, .. } = self;
+        cluster.meta().refresh_layouts().await?;
+        restore_eras(cluster, SavedState::read(&adopter.bucket).await?.eras).await?;
+        adopter.create_partitions().await?;
+        // The shipped WAL may be newer even if no manifest is.
+        let old_disk = match counter {
+            Some(counter) if counter.is_behind().await? => Some(counter),
+            _ => None,
+        };
+        let mut outdated = adopter.confirm(adopter.find_outdated(usize::MAX).await?).await?;
+        let mut needs_replay = old_disk.is_some();
+        while std::mem::take(&mut needs_replay) || !outdated.is_empty() {
+            info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
+            SavedState::restore_layouts(&adopter.bucket, cluster.meta()).await?;
+            adopter.catch_up(outdated.clone()).await?;
+            outdated = adopter.confirm(outdated).await?;
+        }
+        if let Some(counter) = old_disk {
+            counter.advance().await?;
+        }
+        Ok(())
+    }
+}

@@ -23,4 +23,10 @@ pub struct NodeHealth {
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,
+    /// Whether the node ships the WAL of the partitions that it leads. Missing on a node that never leads one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ships_wal: Option<bool>,
+    /// Why the next era is not active yet. Only the leader of the metadata group knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub era_obstacle: Option<String>,
 }

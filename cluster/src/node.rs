@@ -214,7 +214,8 @@ pub struct RaftNode {
     moving: tokio::sync::Mutex<()>,
     /// The replicas whose stores have lost data; see [`RaftNode::set_unreadable`].
     unreadable: Mutex<BTreeSet<PartitionId>>,
-    object_store_error: Mutex<Option<String>>,
+    /// The parts of the health that only the application knows.
+    reported_health: Mutex<NodeHealth>,
     refuses_new_series: AtomicBool,
     recovery: RecoveryReport,
     statuses: watch::Receiver<GroupStatuses>,
@@ -421,7 +422,7 @@ impl RaftNode {
             // Only the other nodes can tell.
             network_slow: false,
             refuses_new_series: self.refuses_new_series.load(Ordering::Relaxed),
-            object_store_error: self.object_store_error.lock().clone(),
+            ..self.reported_health.lock().clone()
         }
     }
 
@@ -437,7 +438,15 @@ impl RaftNode {
 
     /// Records the result of the application's latest check of the object store.
     pub fn set_object_store_error(&self, error: Option<String>) {
-        *self.object_store_error.lock() = error;
+        self.reported_health.lock().object_store_error = error;
+    }
+
+    pub fn set_ships_wal(&self, ships: bool) {
+        self.reported_health.lock().ships_wal = Some(ships);
+    }
+
+    pub fn set_era_obstacle(&self, obstacle: Option<String>) {
+        self.reported_health.lock().era_obstacle = obstacle;
     }
 
     /// Records whether the application refuses new series for lack of memory.

@@ -119,6 +119,9 @@ impl Node {
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context, &stores, &opened, &bucket)?;
         let OpenedCluster { cluster, member, formation } = opened;
+        if !config.is_query_node() && !config.is_only_alertmanager {
+            cluster.set_ships_wal(config.ship_interval.is_some());
+        }
         if let Some(formation) = formation {
             formation.finish(&cluster, &context.phase).await;
         }

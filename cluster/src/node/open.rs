@@ -112,7 +112,7 @@ impl RaftNode {
             remove: options.cluster.remove,
             moving: tokio::sync::Mutex::new(()),
             unreadable: Mutex::default(),
-            object_store_error: Mutex::default(),
+            reported_health: Mutex::default(),
             refuses_new_series: false.into(),
             recovery,
             statuses,

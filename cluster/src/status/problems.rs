@@ -25,9 +25,15 @@ impl ClusterStatus {
         problems.extend(partitions(PartitionState::NoLeader, &singular, &plural));
         problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
         problems.extend(self.retention_problems.iter().cloned());
+        let any_ships = self.nodes.iter().any(|node| node.health.ships_wal == Some(true));
         for node in &self.nodes {
             let name = self.short_name(&node.id);
             problems.extend(node_problems(node).into_iter().map(|problem| format!("Node {name} {problem}.")));
+            if any_ships && node.health.ships_wal == Some(false) {
+                problems.push(format!(
+                    "Node {name} has --object-store.ship-interval=0, so the partitions that it leads are not backed up."
+                ));
+            }
         }
         problems.extend(partitions(PartitionState::Degraded, "is degraded", "are degraded"));
         let is_moving = self.partitions.iter().any(|partition| partition.moving.is_some());
@@ -35,7 +41,13 @@ impl ClusterStatus {
             problems.push("Some replicas or leaders are not yet where they should be.".to_owned());
         }
         problems.extend(self.next_era.as_ref().map(|_| "A change of the partitions is being prepared.".to_owned()));
+        problems.extend(self.era_obstacle().map(|obstacle| format!("The change of the partitions waits: {obstacle}.")));
         problems
+    }
+
+    /// Returns why the last attempt to prepare the next era has failed.
+    pub fn era_obstacle(&self) -> Option<&str> {
+        self.next_era.as_ref().and(self.nodes.iter().find_map(|node| node.health.era_obstacle.as_deref()))
     }
 
     /// Describes a group without a leader. While all nodes are alive, it is only holding an election.

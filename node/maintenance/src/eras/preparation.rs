@@ -59,9 +59,12 @@ impl Eras {
             sleep(CHECK_INTERVAL).await;
             let topology = cluster.meta().topology().borrow().clone();
             let Some(next) = topology.next_era.as_ref().filter(|_| cluster.meta_group().status().is_leader) else {
+                cluster.set_era_obstacle(None);
                 continue;
             };
-            let Err(error) = self.advance(&topology, next, &mut fenced).await else { continue };
+            let advanced = self.advance(&topology, next, &mut fenced).await;
+            cluster.set_era_obstacle(advanced.as_ref().err().map(|error| with_causes(error)));
+            let Err(error) = advanced else { continue };
             let error = with_causes(&error);
             if std::mem::replace(&mut last_error, error.clone()) != error {
                 warn!(error, "cannot prepare the change of the partitions yet, retrying");

@@ -51,7 +51,8 @@ pub struct ClusterStatus {
     pub drains: Vec<DrainStatus>,
     /// The remaining difference between the current placement and the target.
     pub left: Imbalance,
-    /// The changes of the partitions so far, oldest first. The newest may start in the future.
+    /// The changes of the partitions so far, oldest first. The newest may start in the future, and one that starts
+    /// together with its successor was cancelled.
     #[serde(default)]
     pub eras: Vec<Era>,
     /// The change that is being prepared.
@@ -225,6 +226,7 @@ impl ClusterStatus {
             leader: view.has_live_quorum(report).then(|| report.leader.into()),
             voters: report.voters.iter().map(|node| NodeName::from(*node)).collect(),
         });
+        let planned = topology.next_era.as_ref().map_or(topology.newest_era().partitions, |next| next.era.partitions);
         let draining = present.iter().filter(|member| member.state == MemberState::Draining);
         Self {
             cluster: topology.cluster.clone(),
@@ -236,9 +238,9 @@ impl ClusterStatus {
             partitions: view.partitions(),
             drains: draining.map(|member| view.drain(member)).collect(),
             left: imbalance(topology, observed, limits),
-            eras: topology.eras.to_vec(),
+            eras: topology.schedule().later().to_vec(),
             next_era: topology.next_era.clone(),
-            recommended_partitions: recommended_partitions(topology.placement.len(), topology.active().count()),
+            recommended_partitions: recommended_partitions(planned.into(), topology.active().count()),
             retention_problems: Vec::new(),
         }
     }

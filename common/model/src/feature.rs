@@ -118,4 +118,6 @@ features! {
     ShippedWalFormat2 = 8,
     /// Partitions know which recorded deletions they have applied.
     DeletionMarks = 8,
+    /// Eras can be cancelled, and deleted samples do not keep one from starting.
+    EraCancellation = 8,
 }

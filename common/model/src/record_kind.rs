@@ -77,6 +77,8 @@ kinds! {
         SeriesLabels = 145,
         /// Raises the deletion mark, or applies a deletion that is above it (`docs/format/shipped-wal.md`).
         DeletionMark = 150,
+        /// Sets the end of an era, and then looks for samples beyond it (`docs/format/eras.md`).
+        EndEraAndSearch = 151,
     }
 }
 

@@ -1,13 +1,13 @@
 //! The history of how a cluster assigns series to partitions. See `docs/adr/0040-eras.md`.
 //!
 //! Sample time is divided into *eras*, and the timestamp of a sample selects the layout that routes it. Eras are only
-//! appended, so their numbers are the same on every node, and a sample has one home forever.
+//! appended, so their numbers are the same on every node, and a sample has one home forever. An era that has no
+//! samples yet is cancelled by appending one that starts no later, which leaves it *void*.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,12 @@ pub struct Era {
     /// All targets that are spread in this era, by tenant.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub spread: BTreeMap<String, Arc<[SpreadTarget]>>,
+}
+
+impl Era {
+    pub fn has_layout_of(&self, other: &Self) -> bool {
+        (self.partitions, &self.spread) == (other.partitions, &other.spread)
+    }
 }
 
 /// The eras of a cluster. Era 0 starts at the beginning of time, and has the partitions that the cluster was created
@@ -60,8 +66,15 @@ pub struct PartitionRead {
 }
 
 impl Schedule {
-    /// `later` must be ordered by time.
-    pub fn new(founding: u16, later: Arc<[Era]>) -> Self {
+    /// A void era gets the start of the one that replaces it, so that the eras are ordered by time.
+    pub fn new(founding: u16, mut later: Arc<[Era]>) -> Self {
+        if !later.is_sorted_by_key(|era| era.from_ms) {
+            let mut end_ms = TimestampMs::MAX;
+            for era in Arc::make_mut(&mut later).iter_mut().rev() {
+                end_ms = end_ms.min(era.from_ms);
+                era.from_ms = end_ms;
+            }
+        }
         Self { founding, later }
     }
 
@@ -79,9 +92,29 @@ impl Schedule {
         self.later.len()
     }
 
-    /// Returns the number of partitions that can have samples.
+    /// Returns the number of partitions that can have samples. Those of a void era count, because they may be in the
+    /// shard of a tenant.
     pub fn partitions(&self) -> u16 {
-        self.later.last().map_or(self.founding, |era| era.partitions)
+        self.later.iter().map(|era| era.partitions).fold(self.founding, u16::max)
+    }
+
+    /// Returns an era, which must exist.
+    pub fn era(&self, era: usize) -> Era {
+        let first = || Era { from_ms: TimestampMs::MIN, partitions: self.founding, spread: BTreeMap::new() };
+        era.checked_sub(1).map_or_else(first, |at| self.later[at].clone())
+    }
+
+    /// Returns the era in which the newest layout begins.
+    pub fn newest_change(&self) -> usize {
+        let newest = self.era(self.newest_era());
+        let same = self.eras_in(TimeRange::ALL).rev().take_while(|era| self.era(*era).has_layout_of(&newest));
+        same.last().unwrap_or_default()
+    }
+
+    /// Returns the era that would cancel the newest change, if there is one.
+    pub fn cancellation(&self) -> Option<Era> {
+        let from_ms = self.later[self.newest_change().checked_sub(1)?].from_ms;
+        Some(Era { from_ms, ..self.era(self.era_at(from_ms.saturating_sub(1))) })
     }
 
     #[inline]
@@ -89,8 +122,9 @@ impl Schedule {
         self.later.partition_point(|era| era.from_ms <= ts)
     }
 
-    pub fn eras_in(&self, range: TimeRange) -> RangeInclusive<usize> {
-        self.era_at(range.start_ms)..=self.era_at(range.end_ms)
+    /// Leaves out the eras that are void.
+    pub fn eras_in(&self, range: TimeRange) -> impl DoubleEndedIterator<Item = usize> {
+        (self.era_at(range.start_ms)..=self.era_at(range.end_ms)).filter(|era| !self.times_of(*era).is_empty())
     }
 
     /// Returns the sample times of an era, which must exist.
@@ -128,14 +162,14 @@ impl Layouts {
         self.in_era(self.schedule.era_at(ts))
     }
 
-    /// Returns the layout in the newest era, whose partitions include those of all earlier eras.
+    /// Returns the layout in the newest era, whose partitions have all of the tenant's samples.
     pub fn newest(&self) -> Layout {
         self.in_era(self.schedule.newest_era())
     }
 
     /// Returns the first era, and each later one in which the layout differs from that of the era before.
     pub fn changes(&self) -> Vec<(usize, Layout)> {
-        let mut changes: Vec<_> = (0..=self.schedule.newest_era()).map(|era| (era, self.in_era(era))).collect();
+        let mut changes: Vec<_> = self.schedule.eras_in(TimeRange::ALL).map(|era| (era, self.in_era(era))).collect();
         changes.dedup_by(|later, earlier| later.1 == earlier.1);
         changes
     }

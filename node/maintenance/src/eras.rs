@@ -1,6 +1,6 @@
 //! Grows the cluster and spreads huge targets, by starting new eras. See `docs/adr/0040-eras.md`.
 //!
-//! Any node can request an era. The leader of the metadata group then prepares it (`preparation`), and every node
+//! Any node can request an era, or cancel one. The leader of the metadata group then prepares it (`preparation`), and every node
 //! watches its partitions for targets that should be spread (`huge_targets`).
 
 mod huge_targets;
@@ -12,6 +12,7 @@ use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::{EraChange, MetaError, NextEra, Topology};
 use pharos_model::{BlockSpan, Clock, Era, NodeId, SpreadTarget, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::off_thread;
 use pharos_write::guard::MemoryGuard;
 use tokio::sync::watch;
 use tracing::info;
@@ -55,7 +56,7 @@ pub struct EraRequest {
     pub force: bool,
 }
 
-/// The reason why an era was not requested.
+/// The reason why an era was not requested or cancelled.
 #[derive(Debug, thiserror::Error)]
 pub enum EraError {
     #[error("the cluster has {0} partitions, and partitions cannot be removed")]
@@ -71,6 +72,10 @@ pub enum EraError {
         MEMORY_RATIO_MAX * 100.0
     )]
     Memory(f64),
+    #[error("there is no change of the partitions to cancel")]
+    NothingToCancel,
+    #[error("the newest change of the partitions has taken effect: there are samples after its start")]
+    InEffect,
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
@@ -84,7 +89,8 @@ impl Eras {
         let mut era = current.clone();
         request.changes.iter().try_for_each(|change| change.apply(&mut era))?;
         if era == current {
-            return Ok(topology.eras.len() + usize::from(topology.next_era.is_some()));
+            let is_pending = topology.next_era.is_some() && !topology.has_placeholder();
+            return Ok(if is_pending { topology.eras.len() + 1 } else { topology.schedule().newest_change() });
         }
         if request.from_ms > Some(now_ms + START_AHEAD_MAX_MS) {
             return Err(EraError::TooFarAhead);
@@ -92,15 +98,42 @@ impl Eras {
         if !request.force && self.guard.usage_ratio() > MEMORY_RATIO_MAX {
             return Err(EraError::Memory(self.guard.usage_ratio()));
         }
+        let schedule = topology.schedule();
+        let previous_ms = schedule.times_of(schedule.newest_change()).start_ms;
         era.from_ms = match request.from_ms {
             Some(from_ms) => self.boundary_from(from_ms),
-            None => self.regular_start().max(self.boundary_from(current.from_ms.max(0) + 1)),
+            None => self.regular_start().max(self.boundary_from(previous_ms.max(0) + 1)),
         };
         let (number, partitions) = (topology.eras.len() + 1, era.partitions);
         let (is_exact, founders) = (request.from_ms.is_some(), self.founders(&topology));
         meta.change_eras(EraChange::Plan { number, era, is_exact, founders }).await?;
         info!(era = number, partitions, "requested a change of the partitions");
         Ok(number)
+    }
+
+    /// Requests the cancellation of the newest change. Returns the number of the era that concludes it, and the layout
+    /// which that era has unless samples turn out to be in the way.
+    pub async fn cancel(&self) -> Result<(usize, Era), EraError> {
+        let meta = self.local.cluster.meta();
+        let topology = meta.read_topology().await?;
+        let (schedule, next) = (topology.schedule(), topology.eras.len() + 1);
+        let (number, outcome) = if topology.next_era.is_some() && !topology.is_voiding() {
+            (next, topology.newest_era())
+        } else {
+            let outcome = schedule.cancellation().ok_or(EraError::NothingToCancel)?;
+            // The fences decide. This only spares the writes a pause, and the cluster an era, if the answer is plain.
+            let (stores, from_ms) = (self.local.stores.all(), outcome.from_ms);
+            let search = move || stores.iter().any(|(_, store)| store.tenant_with_samples_from(from_ms).is_some());
+            if off_thread(search).await {
+                return Err(EraError::InEffect);
+            }
+            (schedule.newest_change(), outcome)
+        };
+        meta.change_eras(EraChange::Cancel { number }).await?;
+        info!(era = number, "requested the cancellation of a change of the partitions");
+        // The era may have become active in the meantime, and then needs a successor.
+        let topology = meta.topology().borrow().clone();
+        Ok((topology.eras.len() + usize::from(topology.next_era.is_some()), outcome))
     }
 
     pub async fn run(self) {
@@ -130,10 +163,7 @@ impl Eras {
 
 /// Returns the newest era, even if it is still being prepared.
 fn newest(topology: &Topology) -> Era {
-    let later = topology.next_era.as_ref().map(|next| &next.era).or(topology.eras.last());
-    let first =
-        || Era { from_ms: TimestampMs::MIN, partitions: topology.partitions_in_use(), spread: Default::default() };
-    later.cloned().unwrap_or_else(first)
+    topology.next_era.as_ref().map_or_else(|| topology.newest_era(), |next| next.era.clone())
 }
 
 impl Reshape {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_u64, put_varint};
-use pharos_model::{Feature, RecordKind, ResponseKind, TimestampMs};
+use pharos_model::{Feature, RecordKind, ResponseKind, TenantId, TimestampMs};
 use pharos_storage::partition::Partition;
 use pharos_storage::record::Command;
 
@@ -53,13 +53,19 @@ impl Fence {
             let mut response = header(ResponseKind::Tenants as u8, tenants.len() as u64);
             tenants.iter().for_each(|tenant| put_prefixed(&mut response, tenant.as_str().as_bytes()));
             response.into()
-        } else if let Some(end) = open_end(command) {
+        } else if let Some(end) = open_end(RecordKind::EndEra, command) {
             if store.extents().iter().any(|(_, head)| head.max_ts >= Some(end.at_ms)) {
                 return Bytes::from_static(&[ResponseKind::HasLaterSamples as u8]);
             }
             // An end is only ever postponed, so a command that arrives late changes nothing.
             self.0.lock().end = state.end.max(Some(end));
             Bytes::new()
+        } else if let Some(end) = open_end(RecordKind::EndEraAndSearch, command) {
+            // The end is set in any case, because a damaged chunk could make the search differ between replicas.
+            self.0.lock().end = state.end.max(Some(end));
+            let found =
+                |tenant: TenantId| [&[ResponseKind::HasLaterSamples as u8][..], tenant.as_str().as_bytes()].concat();
+            store.tenant_with_samples_from(end.at_ms).map(found).unwrap_or_default().into()
         } else if *command == forget_end() {
             self.0.lock().end = None;
             Bytes::new()
@@ -151,12 +157,17 @@ pub fn decode_tenants(response: &[u8]) -> Result<Vec<String>, Malformed> {
     (0..count).map(|_| reader.prefixed_str("tenant id").map(str::to_owned)).collect()
 }
 
-/// Encodes a command that ends an era, unless the partition already has a sample beyond that end. The response is empty
-/// if it has succeeded.
-pub fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
-    let mut out = header(RecordKind::EndEra as u8, era);
+/// Encodes a command that ends an era. [`tenant_beyond_end`] decodes the response.
+pub fn end_era(protocol: u32, EraEnd { era, at_ms }: EraEnd) -> Bytes {
+    let kind = if Feature::EraCancellation.is_in(protocol) { RecordKind::EndEraAndSearch } else { RecordKind::EndEra };
+    let mut out = header(kind as u8, era);
     put_signed(&mut out, at_ms);
     out.into()
+}
+
+/// Returns a tenant that has samples beyond the end, if there is one. Its name is empty before protocol version 8.
+pub fn tenant_beyond_end(response: &[u8]) -> Option<String> {
+    response.get(1..).map(|tenant| String::from_utf8_lossy(tenant).into_owned())
 }
 
 /// Encodes a command that removes the end of an era. It is only for a partition that is being restarted, whose end may
@@ -191,7 +202,7 @@ fn open_routed(command: &[u8]) -> Option<(u64, u64, &[u8])> {
     Some((epoch, reader.varint("era").ok()?, reader.rest()))
 }
 
-fn open_end(command: &[u8]) -> Option<EraEnd> {
-    let (era, rest) = open(RecordKind::EndEra as u8, command)?;
+fn open_end(kind: RecordKind, command: &[u8]) -> Option<EraEnd> {
+    let (era, rest) = open(kind as u8, command)?;
     Some(EraEnd { era, at_ms: Reader::new(rest).signed("end of an era").ok()? })
 }

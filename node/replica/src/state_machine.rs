@@ -86,7 +86,13 @@ impl PartitionStateMachine {
 fn may_take_long(command: &Bytes) -> bool {
     matches!(
         RecordKind::of(command),
-        Some(RecordKind::RuleState | RecordKind::PushedMetrics | RecordKind::TenantDeletion | RecordKind::DeletionMark)
+        Some(
+            RecordKind::RuleState
+                | RecordKind::PushedMetrics
+                | RecordKind::TenantDeletion
+                | RecordKind::DeletionMark
+                | RecordKind::EndEraAndSearch
+        )
     )
 }
 

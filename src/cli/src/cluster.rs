@@ -114,6 +114,7 @@ pub(crate) fn command() -> Command {
             ).arg(timeout()),
         )
         .subcommands(eras::commands().map(|command| command.arg(timeout())))
+        .subcommand(eras::cancel_command().arg(timeout()))
         .subcommand(restart::command().arg(timeout()))
         .subcommand(recover::command())
         .subcommand(retention::command())
@@ -141,6 +142,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "can-stop" => can_stop(&client, matches).await,
             "can-shrink" => can_shrink(&client, matches).await,
             "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
+            "cancel-change" => eras::cancel(&client, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
             "recover" => recover::run(matches).await,
             "retention" => retention::run(&client, matches).await,
@@ -247,6 +249,10 @@ async fn wait(
 ) -> anyhow::Result<ExitCode> {
     let timeout = matches.get_one::<Duration>("timeout").copied();
     Wait { client, output: Output::of(matches), timeout, revision, after }.until_done(|status, _| look(status)).await
+}
+
+async fn fetch_status(client: &Client) -> anyhow::Result<ClusterStatus> {
+    read(client.get("status/cluster").await?["data"].take())
 }
 
 fn read(data: Value) -> anyhow::Result<ClusterStatus> {

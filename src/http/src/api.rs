@@ -124,6 +124,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/admin/cluster/grow", Operator, post(eras::grow).put(eras::grow))
         .route("/admin/cluster/spread", Operator, post(eras::spread).put(eras::spread))
         .route("/admin/cluster/unspread", Operator, post(eras::unspread).put(eras::unspread))
+        .route("/admin/cluster/cancel_change", Operator, post(eras::cancel).put(eras::cancel))
         .route("/admin/cluster/restart_partitions", Operator, post(restart::partitions).put(restart::partitions))
         .route("/admin/retention/confirm", Operator, post(retention::confirm).put(retention::confirm))
         .route("/admin/retention/cancel", Operator, post(retention::cancel).put(retention::cancel))

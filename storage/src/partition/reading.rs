@@ -2,7 +2,7 @@
 //!
 //! No lock is held while expensive patterns are matched: see [`RegexMatches`].
 
-use pharos_model::{BlockSpan, LabelSet, Matcher, StringList, TenantId, TimeRange};
+use pharos_model::{BlockSpan, LabelSet, Matcher, StringList, TenantId, TimeRange, TimestampMs};
 use roaring::RoaringBitmap;
 
 use super::Partition;
@@ -89,6 +89,16 @@ impl Partition {
         caller: &CancelCheck,
     ) -> Result<Vec<LabelSet>, ReadError> {
         with_samples(&self.select_for(request, caller)?, request.range, limit, caller)
+    }
+
+    /// Returns a tenant that has a sample at or after `from_ms` which is not deleted. An unreadable chunk counts as one.
+    pub fn tenant_with_samples_from(&self, from_ms: TimestampMs) -> Option<TenantId> {
+        let has_samples = |tenant: &TenantId| {
+            let request = block_request(tenant, BlockSpan { start_ms: from_ms, end_ms: TimestampMs::MAX });
+            !self.series(&request, 1, &CancelCheck::default()).is_ok_and(|series| series.is_empty())
+        };
+        let may_have = |tenant: &TenantId| !self.state.read().heads_of(tenant).all(|head| head.ends_before(from_ms));
+        self.tenants().into_iter().filter(may_have).find(has_samples)
     }
 
     /// Counts the matching series of the tenant's head, for all labels or for those with one of `names`.

@@ -128,6 +128,7 @@ impl Cluster {
     /// Ends all faults, and returns a server once all are ready.
     pub(crate) async fn heal(&mut self) -> Result<Arc<Server>, Violation> {
         self.set_store_down(false);
+        self.world.clock.set_ahead(Duration::ZERO);
         self.start_all();
         (0..self.machines.len()).for_each(|machine| self.set_link(machine, Link::Up));
         until("all nodes are ready", async || Ok(self.servers()?.len() == self.machines.len())).await?;

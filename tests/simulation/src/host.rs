@@ -34,7 +34,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
-        let clock = Arc::new(SimClock { began: Instant::now(), runtime: Handle::current() });
+        let clock = Arc::new(SimClock { began: Instant::now(), ahead: Mutex::default(), runtime: Handle::current() });
         let random = Arc::new(Mutex::new(fastrand::Rng::with_seed(seed)));
         Self { clock, network: Network::default(), stores: Arc::default(), random }
     }
@@ -47,12 +47,24 @@ impl World {
 #[derive(Debug)]
 pub(crate) struct SimClock {
     began: Instant,
+    /// How far the clocks of all machines are ahead of the true time.
+    ahead: Mutex<Duration>,
     runtime: Handle,
+}
+
+impl SimClock {
+    pub(crate) fn set_ahead(&self, ahead: Duration) {
+        *self.ahead.lock() = ahead;
+    }
+
+    pub(crate) fn true_ms(&self) -> TimestampMs {
+        BEGAN_MS + self.monotonic().as_millis() as i64
+    }
 }
 
 impl Clock for SimClock {
     fn now_ms(&self) -> TimestampMs {
-        BEGAN_MS + self.monotonic().as_millis() as i64
+        self.true_ms() + self.ahead.lock().as_millis() as i64
     }
 
     fn monotonic(&self) -> Duration {

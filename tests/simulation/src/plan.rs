@@ -96,6 +96,13 @@ pub(crate) enum Step {
         added: u16,
     },
     Spread(Sender),
+    /// Cancels the newest era, unless it has samples.
+    Cancel,
+    /// Cancels a growth that may still be in preparation.
+    GrowAndCancel {
+        added: u16,
+        after_ms: u64,
+    },
     Wait {
         seconds: u64,
     },
@@ -107,6 +114,8 @@ pub(crate) enum Step {
         machine: usize,
     },
     StoreOutage,
+    /// All clocks are 30 days ahead until the faults end.
+    JumpClocks,
     /// Ends all faults.
     Heal,
     /// All machines lose power, and start again.
@@ -243,13 +252,18 @@ impl Planner {
             Kind::Delete if random.bool() => vec![Step::Delete { back, is_one_series: random.bool() }],
             Kind::Delete => vec![Step::Delete { back, is_one_series: false }, Step::Rewrite { back, offset_ms: 0 }],
             Kind::Tenants => vec![pick(random, &[Step::DeleteTenant, Step::SetShardSize(1), Step::SetShardSize(2)])],
+            Kind::Eras if random.u8(..3) == 0 => match random.u8(..3) {
+                0 => vec![Step::Cancel],
+                1 => vec![Step::Grow { added: 2 }, Step::Cancel],
+                _ => vec![Step::GrowAndCancel { added: 2, after_ms: random.u64(..3_000) }],
+            },
             Kind::Eras if random.bool() => vec![Step::Spread(sender)],
             Kind::Eras => vec![Step::Grow { added: pick(random, &[1, 2, 3, 8]) }],
             Kind::Wait => vec![Step::Wait { seconds: pick(random, &[1, 5, 20]) }],
             Kind::Fault => {
                 let during = Step::CrashDuringWrite { crash, after_ms: random.u64(..12) };
                 let faults = [Step::Crash(crash), during, Step::Isolate { machine }, Step::StoreOutage];
-                vec![pick(random, &[&faults[..], &[Step::Blackout, Step::Heal]].concat())]
+                vec![pick(random, &[&faults[..], &[Step::JumpClocks, Step::Blackout, Step::Heal]].concat())]
             }
             Kind::Restart => vec![Step::Restart { machine, settings: Settings::random(random) }],
             Kind::Retention => {

@@ -27,6 +27,7 @@ use crate::plan::{Crash, Plan, Step, TENANTS};
 
 /// Time for the background work that the last step has caused.
 const FINAL_WAIT: Duration = Duration::from_secs(5);
+const CLOCK_JUMP: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The summary of a run without a violation.
 #[derive(Debug)]
@@ -117,6 +118,8 @@ impl Run {
             Step::SetShardSize(size) => self.set_shard_size(size).await?,
             Step::Grow { added } => self.grow(added).await?,
             Step::Spread(sender) => self.spread(sender).await?,
+            Step::Cancel => self.cancel_era().await?,
+            Step::GrowAndCancel { added, after_ms } => self.grow_and_cancel(added, after_ms).await?,
             Step::Wait { seconds } => sleep(Duration::from_secs(seconds)).await,
             Step::Ship => self.ship().await?,
             Step::Crash(crash) => {
@@ -128,6 +131,7 @@ impl Run {
                 self.cluster.set_link(machine, Link::Isolated);
             }
             Step::StoreOutage => self.cluster.set_store_down(true),
+            Step::JumpClocks => self.cluster.world.clock.set_ahead(CLOCK_JUMP),
             Step::Heal => drop(self.cluster.heal().await?),
             Step::Blackout => {
                 self.cluster.crash_all(true);

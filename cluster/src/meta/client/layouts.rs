@@ -60,7 +60,8 @@ impl MetaClient {
 
     /// Applies a change, and waits until lookups see it.
     pub async fn change_eras(&self, change: EraChange) -> Result<(), MetaError> {
-        self.require(Feature::Layouts)?;
+        let is_cancellation = matches!(change, EraChange::Cancel { .. });
+        self.require(if is_cancellation { Feature::EraCancellation } else { Feature::Layouts })?;
         self.change(Command::ChangeEras(change)).await?;
         self.refresh_layouts().await
     }

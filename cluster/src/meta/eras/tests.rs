@@ -105,3 +105,29 @@ fn the_commands_of_protocol_7_apply_and_survive_a_checkpoint() {
     }
     assert_eq!((state.topology.partitions_in_use(), state.topology.placement.len()), (5, 6));
 }
+
+#[test]
+fn an_era_that_is_cancelled_during_its_preparation_changes_nothing() {
+    let mut topology = growing();
+    fence(&mut topology, 100).unwrap();
+    for _ in 0..2 {
+        topology.change_eras(EraChange::Cancel { number: 1 }).unwrap();
+    }
+    assert!(fence(&mut topology, 100).is_err() && activate(&mut topology, 100).is_err(), "these steps are outdated");
+    fence(&mut topology, 101).and_then(|()| activate(&mut topology, 101)).unwrap();
+    assert_eq!((topology.partitions_in_use(), topology.schedule().newest_change(), topology.check()), (2, 0, None));
+    assert_eq!((topology.change_eras(plan(2, era(50, 3))), topology.check()), (Ok(()), None));
+}
+
+#[test]
+fn an_active_era_is_cancelled_from_its_start_or_not_at_all() {
+    let mut topology = growing();
+    fence(&mut topology, 100).and_then(|()| activate(&mut topology, 100)).unwrap();
+    for _ in 0..2 {
+        topology.change_eras(serde_json::from_str(r#"{"cancel":{"number":1}}"#).unwrap()).unwrap();
+    }
+    let next = |topology: &Topology| topology.next_era.clone().unwrap().era;
+    assert_eq!((next(&topology), topology.is_voiding(), topology.check()), (era(100, 2), true, None));
+    topology.change_eras(EraChange::Postpone { number: 2, from_ms: 200 }).unwrap();
+    assert_eq!((next(&topology), topology.has_placeholder(), topology.check()), (era(200, 5), true, None));
+}

@@ -132,3 +132,23 @@ fn a_spread_target_is_even_and_keeps_histograms_together() {
 fn the_key_of_a_spread_series_is_pinned() {
     assert_eq!(crate::partition::spread_key(&TenantId::anonymous(), &series("m", 0, 0, 7)), 3_388_434_540_171_638_055);
 }
+
+#[test]
+fn a_void_era_routes_nothing_and_a_later_change_may_start_before_it() {
+    let era = |from_ms, partitions| Era { from_ms, partitions, spread: Default::default() };
+    let changes = |schedule: &Schedule| {
+        let layouts = schedule.clone().of_wide_tenant(&TenantId::anonymous());
+        Vec::from_iter(layouts.changes().into_iter().map(|(era, layout)| (era, layout.width())))
+    };
+    let grown = Schedule::new(2, [era(100, 4), era(900, 64)].into());
+    assert_eq!((grown.newest_change(), grown.cancellation()), (2, Some(era(900, 4))));
+
+    let cancelled = Schedule::new(2, [era(100, 4), era(900, 64), era(900, 4)].into());
+    assert_eq!((changes(&cancelled), cancelled.partitions()), (vec![(0, 2), (1, 4)], 64));
+    assert_eq!(cancelled.cancellation(), Some(era(100, 2)));
+
+    let regrown = Schedule::new(2, [era(100, 4), era(900, 64), era(900, 4), era(300, 8)].into());
+    assert_eq!(changes(&regrown), [(0, 2), (1, 4), (4, 8)]);
+    assert_eq!([299, 300, 900].map(|ts| regrown.era_at(ts)), [1, 4, 4]);
+    assert_eq!(Schedule::new(2, [era(100, 4), era(100, 2)].into()).cancellation(), None);
+}

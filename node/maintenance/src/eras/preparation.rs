@@ -7,6 +7,7 @@
 //! 4. The era becomes active.
 //!
 //! Fences would stop writes at the start, so the start is postponed whenever it comes near before all that is done.
+//! A cancellation takes the same steps, and is given up instead of postponed.
 
 use std::time::Duration;
 
@@ -30,13 +31,19 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for reading all manifests.
 const MANIFESTS_TIMEOUT: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause after samples were found in the way. Each search for them holds up the writes of the partition briefly.
+const SEARCH_PAUSE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 enum PreparationError {
     #[error("partition {0}")]
     Partition(PartitionId, #[source] ProposeError),
-    #[error("partition {0} already has samples after the planned start")]
-    HasLaterSamples(PartitionId),
+    #[error(
+        "partition {partition} already has samples after the planned start{}. If a wrong clock wrote them, delete them \
+         with `pharos series delete`, or run `pharos cluster cancel-change`",
+        if tenant.is_empty() { String::new() } else { format!(", of tenant {tenant}") }
+    )]
+    HasLaterSamples { partition: PartitionId, tenant: String },
     #[error("cannot read the manifests")]
     Manifests(#[from] CommitError),
     #[error("the manifests were not read within {MANIFESTS_TIMEOUT:?}")]
@@ -65,13 +72,15 @@ impl Eras {
             let advanced = self.advance(&topology, next, &mut fenced).await;
             cluster.set_era_obstacle(advanced.as_ref().err().map(|error| with_causes(error)));
             let Err(error) = advanced else { continue };
-            let error = with_causes(&error);
+            let (is_blocked, error) = (matches!(error, PreparationError::HasLaterSamples { .. }), with_causes(&error));
             if std::mem::replace(&mut last_error, error.clone()) != error {
                 warn!(error, "cannot prepare the change of the partitions yet, retrying");
             }
             // Partitions may be fenced at a start that has passed. A failure here is noticed in the next round.
-            if next.is_exact || self.is_near(next) {
+            if self.is_near(next) || if topology.is_voiding() { is_blocked } else { next.is_exact } {
                 drop(self.postpone(&topology).await);
+            } else if is_blocked {
+                sleep(SEARCH_PAUSE.min(self.time_left(next))).await;
             }
         }
     }
@@ -81,18 +90,26 @@ impl Eras {
         if !next.is_exact && self.is_near(next) {
             return Ok(self.postpone(topology).await?);
         }
-        // A chosen start may be past, so the fences wait until the era can follow them at once.
-        let is_replicated = are_new_partitions_replicated(topology) && self.are_new_partitions_led(topology).await;
         let end = EraEnd { era: topology.eras.len() as u64, at_ms: from_ms };
-        if *fenced != Some((end, restarts)) && (is_replicated || !next.is_exact) {
-            self.set_fences(end).await?;
-            *fenced = Some((end, restarts));
+        if topology.has_placeholder() {
+            // It moves no series, and so needs no fences. Those of its predecessor must still follow a postponement.
+            if !next.is_exact {
+                drop(self.set_fences(end).await);
+            }
+        } else {
+            // A chosen start may be past, so the fences wait until the era can follow them at once.
+            let is_replicated = topology.is_voiding()
+                || are_new_partitions_replicated(topology) && self.are_new_partitions_led(topology).await;
+            if *fenced != Some((end, restarts)) && (is_replicated || !next.is_exact) {
+                self.set_fences(end).await?;
+                *fenced = Some((end, restarts));
+            }
+            if !is_replicated {
+                return Ok(self.local.cluster.restart_unused_partitions(topology).await?);
+            }
+            let limit = if self.is_near(next) { STEP_TIMEOUT } else { MANIFESTS_TIMEOUT.min(self.time_left(next)) };
+            timeout(limit, self.check_files(from_ms)).await.map_err(|_| PreparationError::ManifestsTimeout)??;
         }
-        if !is_replicated {
-            return Ok(self.local.cluster.restart_unused_partitions(topology).await?);
-        }
-        let limit = if self.is_near(next) { STEP_TIMEOUT } else { MANIFESTS_TIMEOUT.min(self.time_left(next)) };
-        timeout(limit, self.check_files(from_ms)).await.map_err(|_| PreparationError::ManifestsTimeout)??;
         let (meta, mut backed_up) = (self.local.cluster.meta(), self.backed_up.clone());
         meta.change_eras(EraChange::Fence { number, from_ms, restarts }).await?;
         let saved = backed_up.wait_for(|saved| saved.as_ref().is_some_and(|it| it.is_fenced && it.era == next.era));
@@ -129,9 +146,14 @@ impl Eras {
     async fn set_fences(&self, end: EraEnd) -> Result<(), PreparationError> {
         let sending = SendOptions { linger: Duration::ZERO, timeout: STEP_TIMEOUT, repeat: OnUnknownOutcome::Retry };
         let set = |partition| async move {
-            let response = self.local.cluster.propose(partition, fence::end_era(end), sending).await;
+            let response = self
+                .local
+                .cluster
+                .propose(partition, fence::end_era(self.local.cluster.protocol(), end), sending)
+                .await;
             let response = response.map_err(|error| PreparationError::Partition(partition, error))?;
-            if response.is_empty() { Ok(()) } else { Err(PreparationError::HasLaterSamples(partition)) }
+            let tenant = fence::tenant_beyond_end(&response);
+            tenant.map_or(Ok(()), |tenant| Err(PreparationError::HasLaterSamples { partition, tenant }))
         };
         join_all(self.local.partitions().map(set)).await.into_iter().collect()
     }
@@ -142,7 +164,10 @@ impl Eras {
             for manifest in catalog.all_manifests().await.map_err(CommitError::from)? {
                 let manifest = manifest?;
                 if manifest.files.iter().chain(&manifest.downsampled).any(|file| file.max_ts >= from_ms) {
-                    return Err(PreparationError::HasLaterSamples(catalog.partition()));
+                    return Err(PreparationError::HasLaterSamples {
+                        partition: catalog.partition(),
+                        tenant: String::new(),
+                    });
                 }
             }
         }

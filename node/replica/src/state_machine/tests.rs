@@ -256,7 +256,7 @@ fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
 fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_era() {
     let dir = tempfile::tempdir().unwrap();
     let (machine, _) = open(dir.path());
-    let end = |era, at_ms| fence::end_era(EraEnd { era, at_ms });
+    let end = |era, at_ms| fence::end_era(7, EraEnd { era, at_ms });
     let responses = machine.apply(&[sample(100), end(0, 100), end(0, 200), end(0, 150)]);
     assert_eq!(
         [1, 2, 3].map(|at| responses[at].is_empty()),
@@ -275,4 +275,16 @@ fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_er
     assert_eq!(fence::refusal(&machine.apply(&[fence::exempt(7, sample(400))])[0]), None);
     machine.apply(&[fence::forget_end()]);
     assert!(!is_refused(0, 500));
+}
+
+#[test]
+fn only_samples_that_are_not_deleted_are_beyond_the_end_of_an_era() {
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, _) = open(dir.path());
+    let end = fence::end_era(8, EraEnd { era: 0, at_ms: 200 });
+    assert_eq!(end, &b"\x97\x00\x90\x03"[..]);
+    let (matchers, range) = ([pharos_model::Matcher::equal("__name__", "m")], pharos_model::TimeRange::new(800, 1000));
+    let deletion = record::delete_and_remove_series(&TenantId::anonymous(), &matchers, range).unwrap();
+    let responses = machine.apply(&[sample(100), sample(900), end.clone(), deletion, end]);
+    assert_eq!([2, 4].map(|at| fence::tenant_beyond_end(&responses[at])), [Some("anonymous".to_owned()), None]);
 }

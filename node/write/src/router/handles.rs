@@ -42,7 +42,7 @@ impl TenantRouting {
     /// Replaces the handles that do not fit by ones that their partitions do not know.
     pub(super) fn without_old_handles(&self, mut batch: Arc<SampleBatch>) -> Arc<SampleBatch> {
         let is_old = |sample: &KnownSample| stamp_of(sample.series) != self.stamp_for(sample.series, sample.ts);
-        if (self.has_restarts || self.has_changed_layout()) && batch.known.iter().any(is_old) {
+        if (self.has_restarts || self.newest_era > 0) && batch.known.iter().any(is_old) {
             for sample in Arc::make_mut(&mut batch).known.iter_mut().filter(|sample| is_old(sample)) {
                 sample.series = handle(PartitionId(open_handle(sample.series).0 as u16), NO_SERIES);
             }

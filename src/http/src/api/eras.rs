@@ -1,5 +1,5 @@
-//! `admin/cluster/grow`, `spread` and `unspread` change how series are assigned to partitions. They require
-//! `--web.enable-admin-api`, and respond once the metadata group has committed the request.
+//! `admin/cluster/grow`, `spread` and `unspread` change how series are assigned to partitions, and
+//! `cancel_change` takes such a change back. They require `--web.enable-admin-api`, and respond once the metadata group has committed the request.
 
 use std::sync::Arc;
 
@@ -38,6 +38,12 @@ pub(super) async fn unspread(State(app): State<Arc<App>>, params: Params) -> Res
     request(&app, &params, Reshape::Unspread { tenant, target }).await
 }
 
+pub(super) async fn cancel(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    allowed(&app)?;
+    let (era, layout) = app.node.eras().cancel().await.map_err(api_error)?;
+    Ok(success(&json!({"era": era, "layout": layout, "revision": app.node.meta().topology().borrow().revision})))
+}
+
 fn named_target(params: &Params) -> Result<(TenantId, SpreadTarget), ApiError> {
     let text = |name| params.get(name).filter(|text| !text.is_empty());
     let tenant = TenantId::new(text("tenant").unwrap_or(ANONYMOUS));
@@ -50,10 +56,16 @@ fn named_target(params: &Params) -> Result<(TenantId, SpreadTarget), ApiError> {
 async fn request(app: &App, params: &Params, change: Reshape) -> Result<Response, ApiError> {
     let from_ms = params.get("start").map(|_| params.required_time("start")).transpose()?;
     let request = EraRequest { changes: vec![change], from_ms, force: params.flag("force")? };
-    let era = app.node.eras().request(&request).await.map_err(|error| match error {
+    let era = app.node.eras().request(&request).await.map_err(api_error)?;
+    Ok(success(&json!({"era": era, "revision": app.node.meta().topology().borrow().revision})))
+}
+
+fn api_error(error: EraError) -> ApiError {
+    match error {
         EraError::Meta(error) => error.into(),
         EraError::Shrink(_) | EraError::Unspread(_) | EraError::TooFarAhead => ApiError::bad_data(error.to_string()),
-        EraError::Memory(_) => ApiError::new(ErrorType::Execution, error.to_string()),
-    })?;
-    Ok(success(&json!({"era": era, "revision": app.node.meta().topology().borrow().revision})))
+        EraError::Memory(_) | EraError::NothingToCancel | EraError::InEffect => {
+            ApiError::new(ErrorType::Execution, error.to_string())
+        }
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use pharos_maintenance::eras::{EraRequest, Reshape};
+use pharos_maintenance::eras::{EraError, EraRequest, Reshape};
 use pharos_model::causes::with_causes;
 use pharos_model::{Clock, Matcher, SpreadTarget};
 use pharos_write::tenant_limits::LIMITS_DOCUMENT;
+use tokio::time::sleep;
 
 use super::writes::Write;
 use super::{Run, tenant_id};
@@ -16,6 +18,7 @@ use crate::process::Server;
 
 /// The tenant that can be deleted and sharded.
 const SHOP: usize = 1;
+const CANCELLATIONS_MAX: usize = 3;
 
 impl Run {
     pub(super) async fn delete(&mut self, back: usize, is_one_series: bool) -> Result<(), Violation> {
@@ -58,27 +61,57 @@ impl Run {
     }
 
     pub(super) async fn grow(&mut self, added: u16) -> Result<(), Violation> {
-        let partitions = self.cluster.heal().await?.node.meta().schedule().partitions() + added;
-        self.begin_era(Reshape::Grow { partitions }).await
+        let (server, era) = self.request_growth(added).await?;
+        until_active(&server, era).await
     }
 
     pub(super) async fn spread(&mut self, Sender { tenant, job }: Sender) -> Result<(), Violation> {
         let target = SpreadTarget { job: job.to_string(), instance: None };
-        self.begin_era(Reshape::Spread { tenant: tenant_id(tenant), target }).await
+        let (server, era) = self.request_era(Reshape::Spread { tenant: tenant_id(tenant), target }).await?;
+        until_active(&server, era).await
     }
 
-    /// Starts an era at the first block boundary after all samples and all earlier eras.
-    async fn begin_era(&mut self, change: Reshape) -> Result<(), Violation> {
+    /// No sample uses the new partitions, so the cancellation must succeed (I2).
+    pub(super) async fn grow_and_cancel(&mut self, added: u16, after_ms: u64) -> Result<(), Violation> {
+        let (server, era) = self.request_growth(added).await?;
+        sleep(Duration::from_millis(after_ms)).await;
+        // The start is past, so any failure ends an attempt.
+        for _ in 0..CANCELLATIONS_MAX {
+            self.cancel_era().await?;
+            let read = async || server.node.meta().read_topology().await.map_err(|error| with_causes(&error));
+            if retry("a read of the topology", read).await?.schedule().newest_change() < era {
+                return Ok(());
+            }
+        }
+        Err("a growth without samples cannot be cancelled".to_owned())
+    }
+
+    pub(super) async fn cancel_era(&mut self) -> Result<(), Violation> {
         let server = self.cluster.heal().await?;
-        let meta = server.node.meta();
+        let cancel = async || match server.node.eras().cancel().await {
+            Ok((era, _)) => Ok(era),
+            Err(EraError::NothingToCancel | EraError::InEffect) => Ok(0),
+            Err(error) => Err(with_causes(&error)),
+        };
+        until_active(&server, retry("a cancellation", cancel).await?).await
+    }
+
+    async fn request_growth(&mut self, added: u16) -> Result<(Arc<Server>, usize), Violation> {
+        let partitions = self.cluster.heal().await?.node.meta().schedule().partitions() + added;
+        self.request_era(Reshape::Grow { partitions }).await
+    }
+
+    /// Requests an era at the first block boundary after all samples and all earlier changes.
+    async fn request_era(&mut self, change: Reshape) -> Result<(Arc<Server>, usize), Violation> {
+        let server = self.cluster.heal().await?;
         let request = async || {
-            let topology = meta.read_topology().await.map_err(|error| with_causes(&error))?;
-            let after_ms = topology.eras.iter().map(|era| era.from_ms).fold(self.senders.newest_ms(), i64::max);
+            let schedule = server.node.meta().read_topology().await.map_err(|error| with_causes(&error))?.schedule();
+            let after_ms = self.senders.newest_ms().max(schedule.times_of(schedule.newest_change()).start_ms);
             let request = EraRequest { changes: vec![change.clone()], from_ms: Some(after_ms + 1), force: true };
             server.node.eras().request(&request).await.map_err(|error| with_causes(&error))
         };
         let era = retry("a request for an era", request).await?;
-        until("the era is active", async || Ok(meta.schedule().newest_era() >= era)).await
+        Ok((server, era))
     }
 
     /// Waits until the leader of each partition reports that nothing is unshipped, and takes it at its word.
@@ -104,4 +137,8 @@ impl Run {
             None => self.cluster.heal().await,
         }
     }
+}
+
+async fn until_active(server: &Server, era: usize) -> Result<(), Violation> {
+    until("the era is active", async || Ok(server.node.meta().schedule().newest_era() >= era)).await
 }

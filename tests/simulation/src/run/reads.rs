@@ -1,6 +1,5 @@
 //! Queries all samples through a node's engine, and compares them with the model.
 
-use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use pharos_query::{QueryOptions, Value};
 
@@ -33,7 +32,7 @@ impl Run {
     }
 
     async fn query(&self, server: &Server, tenant: usize) -> Result<Vec<(Key, f64)>, String> {
-        let (id, text, now_ms) = (tenant_id(tenant), format!("{METRIC}[5d]"), self.cluster.world.clock.now_ms());
+        let (id, text, now_ms) = (tenant_id(tenant), format!("{METRIC}[5d]"), self.cluster.world.clock.true_ms());
         let outcome = Box::pin(server.engine.instant(&id, &text, now_ms, QueryOptions::default())).await;
         let outcome = outcome.map_err(|error| with_causes(&error))?;
         let Value::Matrix(matrix) = outcome.value else { panic!("a range selector returns {:?}", outcome.value) };

@@ -85,6 +85,14 @@ impl Client {
         self.send(Method::POST, path, Some("application/x-www-form-urlencoded"), body.into()).await
     }
 
+    /// Posts a form to a route that responds with status 204.
+    pub(crate) async fn post_for_no_content(&self, path: &str, form: &[(&str, String)]) -> Result<(), ClientError> {
+        match self.post(path, form).await {
+            Err(ClientError::NotJson { status: StatusCode::NO_CONTENT, .. }) => Ok(()),
+            response => response.map(drop),
+        }
+    }
+
     /// Posts a form, and returns a successful response before its body has been read.
     pub(crate) async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let url = format!("{}/{path}", self.base);

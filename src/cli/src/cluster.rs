@@ -8,6 +8,7 @@ mod config;
 mod eras;
 mod progress;
 mod recover;
+mod removal;
 mod restart;
 mod retention;
 mod safety;
@@ -84,6 +85,7 @@ pub(crate) fn command() -> Command {
                         .action(ArgAction::SetTrue)
                         .help("Remove the node even if partitions lose their quorum. THEY STOP UNTIL `restart-partitions`, AND MAY LOSE SAMPLES THAT ARE NOT YET IN THE OBJECT STORE."),
                 )
+                .args(confirm::args())
                 .arg(timeout())
                 .after_help("The node's id is never admitted again. To reuse the machine, start it with a new, empty --storage.path, and it joins as a new node."),
         )
@@ -187,13 +189,26 @@ async fn undrain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCo
 }
 
 async fn remove(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let is_forced = matches.get_flag("force");
+    // Without force, the cluster refuses a removal that would cost anything.
+    if confirm::is_attended(matches) && (is_forced || matches.get_flag("dry-run")) {
+        let name = matches.get_one::<String>("node").expect("clap requires it");
+        Output::of(matches).note(removal::preview(&fetch_status(client).await?, name))?;
+        if !confirm::proceed(matches)? {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
     let changed = change(client, "remove", matches).await?;
     let node = changed.node.clone();
     let after = format!(
         "node {} is removed, and its replicas are still being rebuilt: pharos cluster status shows the progress",
         node.as_str()
     );
-    wait(client, matches, changed.revision, after, move |status| wait_state::removal(status, &node)).await
+    let progress = move |status: &ClusterStatus| {
+        let blocked = removal::blocked(status, &node).filter(|_| is_forced);
+        blocked.map_or_else(|| wait_state::removal(status, &node), wait_state::WaitState::Failed)
+    };
+    wait(client, matches, changed.revision, after, progress).await
 }
 
 async fn rebalance(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {

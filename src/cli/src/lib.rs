@@ -24,6 +24,7 @@ mod pages;
 mod printable;
 mod query;
 mod rules;
+mod series;
 mod server;
 mod sql;
 mod store;
@@ -112,6 +113,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("convert", matches)) => convert::run(matches),
         Some(("import", matches)) => import::run(matches),
+        Some(("series", matches)) => series::run(matches),
         Some(("store", matches)) => store::run(matches),
         Some(("tenant", matches)) => tenant::run(matches),
         Some(("test", matches)) => test::run(matches),
@@ -217,6 +219,7 @@ fn command() -> Command {
         .subcommand(cluster::command())
         .subcommand(convert::command())
         .subcommand(import::command())
+        .subcommand(series::command())
         .subcommand(store::command())
         .subcommand(backup::command())
         .subcommand(tenant::command())

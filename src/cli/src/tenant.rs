@@ -65,11 +65,32 @@ fn against_limit(row: &Value, field: &str) -> String {
     }
 }
 
+/// Describes what a tenant has now. Only an operator may ask, so a failure does not stop the deletion.
+async fn holdings(client: &Client, tenant: &TenantId) -> String {
+    let response = match client.get("status/tenants").await {
+        Ok(response) => response,
+        Err(error) => return format!("Its usage is unknown: {error}"),
+    };
+    match response["data"].as_array().into_iter().flatten().find(|row| row["tenant"] == tenant.as_str()) {
+        Some(row) => {
+            let [series, rate, groups] =
+                ["series", "ingestionRate", "ruleGroups"].map(|it| row[it].as_f64().unwrap_or_default());
+            format!(
+                "It has {series:.0} series in memory and {groups:.0} rule groups, and receives {rate:.0} samples a second."
+            )
+        }
+        None => "`pharos tenant list` does not show this tenant.".to_owned(),
+    }
+}
+
 async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
     let tenant = TenantId::new(matches.get_one::<String>("tenant").expect("clap requires the tenant"))?;
     let client = client.with_tenant(Some(tenant.to_string()))?;
     let output = Output::of(matches);
     output.note(format_args!("This deletes all samples, rules, silences and the Alertmanager of tenant {tenant}."))?;
+    if confirm::is_attended(matches) {
+        output.note(holdings(&client, &tenant).await)?;
+    }
     if !confirm::proceed(matches)? {
         return Ok(());
     }

@@ -1,7 +1,6 @@
 //! `pharos store repair`: has a running cluster repair the problems that a check finds. The cluster must do this,
 //! because only a partition's leader changes its manifest.
 
-use std::io::{BufRead as _, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,12 +12,11 @@ use serde_json::{Value, json};
 
 use super::super::client::{Client, connection_args};
 use super::super::output::Output;
-use super::super::{eprint_line, print_line, print_text};
+use super::super::{confirm, print_line};
 use super::check::{Problem, table};
 
 /// Timeout of one request. It is long because the node may have to read all data.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-const PROMPT: &str = "Go on? [y/N] ";
 
 pub(super) fn command() -> Command {
     Command::new("repair")
@@ -29,7 +27,7 @@ pub(super) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Read all data and verify its checksums."),
         )
-        .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Repair without asking for confirmation."))
+        .args(confirm::args())
         .args(connection_args())
         .after_help(
             "The node must run with --web.enable-admin-api. The command lists the problems first. An index is rebuilt from its data file. A missing or corrupt data file is removed from the manifest, after which queries work again and warn that samples in its time range are lost. A removed file cannot be added back, so look for a backup first.\n\n\
@@ -63,8 +61,10 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         problems.len() - lost.len(),
         lost.len()
     ))?;
-    if !matches.get_flag("yes") && !confirmed(output)? {
-        output.failure("nothing was changed")?;
+    if !matches.get_flag("yes") && !confirm::is_attended(matches) {
+        bail!("cannot ask for confirmation because standard input is not a terminal: pass --yes to proceed");
+    }
+    if !confirm::proceed(matches)? {
         return Ok(ExitCode::FAILURE);
     }
     let (mut left, mut results) = (0, Vec::new());
@@ -99,18 +99,4 @@ fn text(done: &Value) -> String {
         // The result comes from a newer release.
         Err(_) => done.to_string(),
     }
-}
-
-fn confirmed(output: Output) -> anyhow::Result<bool> {
-    if !std::io::stdin().is_terminal() {
-        bail!("cannot ask for confirmation because standard input is not a terminal: pass --yes to proceed");
-    }
-    if output.is_json() {
-        eprint_line(PROMPT);
-    } else {
-        print_text(PROMPT)?;
-    }
-    let mut reply = String::new();
-    std::io::stdin().lock().read_line(&mut reply)?;
-    Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
 }

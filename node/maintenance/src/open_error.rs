@@ -36,6 +36,11 @@ pub enum OpenError {
          --storage.path. If the restore was a mistake, stop that cluster and run `pharos backup give-back`"
     )]
     Restored { by: String },
+    #[error(
+        "the storage path belongs to a member of a cluster with other nodes, and cannot store samples alone: start it \
+         with its --cluster flags. If the other nodes are lost for good, run `pharos cluster recover`"
+    )]
+    NotStandalone,
     #[error("--cluster.role=query: the storage path belongs to a node that stores data: use another --storage.path")]
     NotQueryNode,
     #[error("cannot read {path}")]

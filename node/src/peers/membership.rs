@@ -79,6 +79,12 @@ impl ClusterOpener<'_> {
         let Some(of_cluster) = &self.config.cluster else {
             let dir = NodeDir::lock(self.host.files(), self.dir)?;
             let cluster = Arc::new(cluster::RaftNode::open(dir, self.node_options()?, open).await?);
+            // A node that is only an Alertmanager still sends notifications without its peers.
+            let has_peers = cluster.meta_group().status().all_voters().iter().any(|node| *node != cluster.node_id());
+            if has_peers && !self.config.is_only_alertmanager {
+                cluster.shutdown().await;
+                return Err(OpenError::NotStandalone);
+            }
             return Ok(OpenedCluster { cluster, member: None, formation: None });
         };
         let of_cluster = &with_free_port(of_cluster)?;

@@ -68,6 +68,8 @@ pub struct ServerFlags {
     pub web_connections_max: u32,
     /// How long a node keeps serving requests after it has started to shut down.
     pub web_shutdown_delay: Option<Duration>,
+    /// How long a shutdown may take beyond that delay.
+    pub web_shutdown_timeout: Duration,
     pub web_external_url: String,
     /// The path prefix of the web UI as browsers see it. A reverse proxy may strip it.
     pub web_external_prefix: String,
@@ -214,6 +216,7 @@ impl ServerFlags {
             web_read_timeout: read.duration("web.read-timeout")?,
             web_connections_max: u32::try_from(read.number("web.max-connections", 1)?).unwrap_or(u32::MAX),
             web_shutdown_delay: read.duration_unless_zero("web.shutdown-delay")?,
+            web_shutdown_timeout: read.duration("web.shutdown-timeout")?,
             // Without an external URL, no proxy is assumed to rewrite the path.
             web_external_prefix: if external_url.is_empty() { route_prefix.clone() } else { external_prefix },
             web_route_prefix: route_prefix,

@@ -17,6 +17,7 @@ mod cluster_status;
 pub mod config;
 mod lifecycle;
 mod open;
+mod shutdown_deadline;
 mod start;
 mod start_error;
 
@@ -93,6 +94,7 @@ use read::query_log::QueryLogs;
 pub use read::remote_read::RemoteReadClients;
 pub use read::sql::SqlCaller;
 use read::workers::WorkerPlacement;
+pub use shutdown_deadline::enforce_shutdown_deadline;
 pub use signals::Signals;
 pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;

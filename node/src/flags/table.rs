@@ -136,6 +136,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "How long a node keeps serving requests after a shutdown signal while /-/ready reports that it is not ready. Set it to the time that load balancers need to notice. A second signal stops the node immediately.",
     ),
     text(
+        "web.shutdown-timeout",
+        "DURATION",
+        "1m",
+        "Maximum time that a shutdown takes beyond --web.shutdown-delay. The process then exits with code 1, whatever still hangs. No acknowledged sample is lost.",
+    ),
+    text(
         "web.external-url",
         "URL",
         "",

@@ -49,6 +49,8 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let access = access(&flags, &clock)?;
     let mut signals = Signals::install().map_err(ServerError::Signals)?;
     let (stop, stop_serving) = (CancellationToken::new(), CancellationToken::new());
+    let shutdown_max = flags.web_shutdown_delay.unwrap_or_default().saturating_add(flags.web_shutdown_timeout);
+    pharos_node::enforce_shutdown_deadline(stop.clone(), shutdown_max).map_err(ServerError::Signals)?;
     let phase = watch::Sender::default();
     let gate = StartupService::new(phase.subscribe());
     let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;

@@ -1,0 +1,56 @@
+"""Starts clusters, and stops, wipes and restarts their nodes."""
+
+import json
+import shutil
+from pathlib import Path
+
+from samples import ADMIN
+from servers import Server, Servers, eventually, free_port
+
+
+def store_of(group: Servers) -> Path:
+    return group.folder / "objects"
+
+
+def store_flag(group: Servers) -> str:
+    return f"--object-store=file://{store_of(group)}"
+
+
+def owner_of(store: Path) -> str:
+    return str(json.loads((store / "v1/cluster.json").read_text())["cluster"])
+
+
+def cluster(group: Servers, pharos: str, size: int, *flags: str) -> list[Server]:
+    addresses = [f"127.0.0.1:{free_port()}" for _ in range(size)]
+    common = [ADMIN, store_flag(group), "--cluster.name=test", f"--cluster.initial-nodes={','.join(addresses)}", *flags]
+    nodes = [group.pharos(pharos, *common, f"--cluster.listen-address={address}") for address in addresses]
+    return [node.ready() for node in nodes]
+
+
+def start_with(server: Server, *flags: str) -> Server:
+    """Starts a stopped node with these flags in place of those of the same names."""
+    names = {flag.partition("=")[0] for flag in flags}
+    server.command = [*(word for word in server.command if word.partition("=")[0] not in names), *flags]
+    server.start()
+    return server
+
+
+def wipe(server: Server) -> None:
+    server.kill()
+    shutil.rmtree(server.folder / "data")
+
+
+def status(server: Server) -> dict:
+    return dict(server.data("/api/v1/status/cluster"))
+
+
+def wait_until_shipped(server: Server) -> None:
+    def is_shipped() -> bool:
+        partitions = server.data("/api/v1/status/shipping")["partitions"]
+        return bool(partitions) and all(partition["unshipped_age_seconds"] == 0 for partition in partitions)
+
+    eventually("everything is shipped", is_shipped, 30)
+
+
+def log_of(server: Server) -> str:
+    return (server.folder / "log").read_text()

@@ -1,0 +1,72 @@
+"""The previews of commands that cannot be undone, and their confirmation on a terminal."""
+
+import os
+import subprocess
+
+import pytest
+from nodes import cluster, status
+from samples import ADMIN, ONE_PARTITION, compressed, now, output, query, run, series, url, write
+from servers import WRITE_HEADERS
+
+PROMPT = 'Type "yes" to continue'
+
+
+def on_terminal(reply, *command):
+    """Runs a command whose standard input is a terminal, on which `reply` is typed."""
+    keyboard, terminal = os.openpty()
+    try:
+        os.write(keyboard, f"{reply}\n".encode())
+        return subprocess.run(command, stdin=terminal, capture_output=True, text=True, timeout=120)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+
+
+def check_guards(command, preview, is_done):
+    """Checks that a dry run and a refusal show the preview and change nothing, and that a confirmation acts."""
+    assert preview in output(*command, "--dry-run")
+    refused = on_terminal("no", *command)
+    assert (refused.returncode, preview in refused.stdout, PROMPT in refused.stderr, is_done()) == (1, True, True, False)
+    assert on_terminal("yes", *command).returncode == 0
+    assert is_done()
+
+
+@pytest.fixture
+def server(group, pharos):
+    return group.pharos(pharos, "--cluster.partitions=2", ADMIN).ready()
+
+
+def test_changes_of_the_partitions_ask_on_a_terminal(server, pharos):
+    """The release grew the cluster without a question."""
+    command = [pharos, "cluster", "--url", url(server)]
+    check_guards([*command, "grow", "--partitions=3"], "from 2 to 3 partitions", lambda: len(status(server)["partitions"]) == 3)
+    check_guards([*command, "cancel-change"], "use 3 partitions", lambda: len(status(server)["eras"]) == 2)
+    check_guards([*command, "spread", "--job=big"], 'job "big"', lambda: len(status(server)["eras"]) == 3)
+
+
+def test_scripts_and_yes_are_not_asked(server, pharos):
+    command = [pharos, "cluster", "--url", url(server), "grow"]
+    for done in run(*command, "--partitions=3"), on_terminal("no", *command, "--partitions=4", "--yes"):
+        assert (done.returncode, PROMPT in done.stderr, "grows from" in done.stdout) == (0, False, False)
+    assert len(status(server)["partitions"]) == 4
+
+
+def test_a_forced_removal_asks_on_a_terminal(group, pharos):
+    nodes = cluster(group, pharos, 3, ONE_PARTITION)
+    nodes[2].kill()
+    command = [pharos, "cluster", "--url", url(nodes[0]), "remove", "--force", f"127.0.0.1:{nodes[2].port}"]
+    check_guards(command, "has 1 replica", lambda: len(status(nodes[0])["nodes"]) == 2)
+
+
+def test_the_deletion_of_series_lists_them_and_needs_a_confirmation(server, pharos):
+    write(server, series("m", [now()], site="old"), series("m", [now()], site="new"))
+    command = [pharos, "series", "delete", 'm{site="old"}', "--url", url(server)]
+    assert run(*command).returncode == 1
+    check_guards(command, "of 1 series.\n  m{", lambda: [it["metric"]["site"] for it in query(server, "m")] == ["new"])
+
+
+def test_the_preview_of_a_tenant_deletion_shows_what_the_tenant_has(server, pharos):
+    headers = {**WRITE_HEADERS, "X-Scope-OrgID": "shop"}
+    assert server.ask("POST", "/api/v1/write", compressed(series("m", [now()]), series("n", [now()])), headers)[0] == 204
+    refused = on_terminal("no", pharos, "tenant", "delete", "shop", "--url", url(server))
+    assert (refused.returncode, "It has 2 series" in refused.stdout, PROMPT in refused.stderr) == (1, True, True)

@@ -30,6 +30,8 @@ await() { comes_true "$@" || fail "not within $WAIT_SECONDS_MAX s: $*"; }
 # The port is that of the manual, in a network that has nobody else.
 get() { curl --silent --show-error --fail --noproxy '*' --max-time 60 --compressed --get "http://localhost:9090$1" "${@:2}"; }
 query() { get /api/v1/query --data-urlencode "query=$1" --data "time=${2:-}"; }
+# A statement runs in a child process, which the sandbox must allow.
+runs_sql() { get /api/v1/sql --data-urlencode "query=SELECT count(*) FROM up" | jq --exit-status '.data.rows[0][0] > 0'; }
 # The page is served, and the request of its graph has a point that says that the job's target is up.
 has_graph() {
 	get /query | grep '<script' &&

@@ -47,6 +47,8 @@ SECONDS=0
 run "${command[@]}" >"$WORK/log" 2>&1 &
 await has_graph pharos
 took "image: from nothing to a graph"
+# An emulator cannot start another program of its architecture.
+[ -n "${EMULATOR:-}" ] || await runs_sql
 mount -o remount,bind,rw "$root"
 run "${health_check[@]}" >>"$WORK/log" 2>&1 || fail "the health check fails"
 node="$(pgrep --newest --full -- "${command[*]}")"

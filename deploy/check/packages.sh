@@ -23,6 +23,9 @@ SECONDS=0
 typed "$commands"
 await has_graph pharos
 took "$WAY: from nothing to a graph"
+await runs_sql
+child="$(inside pgrep --newest --exact pharos-sql)" || fail "no SQL process is kept for the next statement"
+[ "$(inside cat "/proc/$child/oom_score_adj")" = 1000 ] || fail "the SQL process is not the first choice of the OOM killer"
 typed "systemctl is-enabled pharos"
 [ "$(inside ps --format user= --pid "$(service MainPID)")" = pharos ] || fail "the service is not its own user's"
 [ "$(service NRestarts)" = 0 ] || fail "the service has failed meanwhile"

@@ -105,6 +105,23 @@ class Server:
         status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
         return int(status["RssAnon"].split()[0]) / 1024
 
+    def children(self) -> list[dict[str, str]]:
+        """Returns the fields of `/proc/PID/status` of each running SQL process."""
+        found = []
+        for listing in Path(f"/proc/{self.process.pid}/task").glob("*/children"):
+            for pid in read_if_alive(listing).split():
+                fields = (line.split(":", 1) for line in read_if_alive(Path(f"/proc/{pid}/status")).splitlines())
+                found.append({name: value.strip() for name, value in fields})
+        # A child shares the memory of its parent until it has started its own program and named itself.
+        return [child for child in found if child.get("Name") == "pharos-sql" and "RssAnon" in child]
+
+
+def read_if_alive(path: Path) -> str:
+    try:
+        return path.read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
 
 class Servers:
     def __init__(self, folder: Path) -> None:

@@ -50,7 +50,7 @@ REFUSED = [
     ("SELECT " + "CAST(" * 31 + "1 1", "1:"),
     ("SELECT 1 FROM cpu" + " UNION ALL SELECT 1 FROM cpu" * 256, "more than 256 tables"),
     (chained("SELECT * FROM @ UNION ALL SELECT * FROM @"), "--query.max-memory"),
-    ("SELECT 1 FROM cpu GROUP BY CUBE (job" + ", job" * 40 + ")", "--query.max-memory"),
+    ("SELECT 1 FROM cpu GROUP BY CUBE (job" + "".join(f", value + {at}" for at in range(40)) + ")", "--query.max-memory"),
     ("SELECT approx_percentile_cont(value, 0.5, 10000000000) FROM cpu", "--query.max-memory"),
     ("SELECT sum(job) FROM cpu", "No function matches"),
     ("SELECT repeat(job, 1000000) FROM cpu", "--query.max-memory"),

@@ -4,8 +4,8 @@
 //! exchange `message`s.
 //!
 //! In the child, `parse` parses the statement, and `planner` resolves its tables: metrics (`table`), `promql` results,
-//! `history` and the `information_schema`. After DataFusion has optimized the plan, `aggregates` and `push_down` move
-//! partial aggregation into the scans. `encoder` writes the rows.
+//! `history` and the `information_schema`. `corrections` makes DataFusion agree with DuckDB. After the plan has been
+//! optimized, `aggregates` and `push_down` move partial aggregation into the scans. `encoder` writes the rows.
 //!
 //! The child has no data. It reads through its `client` from the node's `server`, which applies the caller's scope and
 //! limits, and reads partitions with `scans`. The node passes the result on as `output`, or as `rows` for `flight`.
@@ -17,6 +17,7 @@ mod aggregates;
 mod child;
 mod client;
 mod columns;
+mod corrections;
 mod encoder;
 mod error;
 mod filters;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use arrow::datatypes::DataType;
 use datafusion::catalog::TableProvider;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::{DFSchema, Result, TableReference, plan_err};
+use datafusion::common::{DFSchema, DataFusionError, Result, SchemaError, TableReference, plan_err};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner};
@@ -22,6 +22,7 @@ use pharos_model::TimestampMs;
 
 use super::client::Client;
 use super::columns::Columns;
+use super::corrections::{correct_syntax, has_equal_names, name_columns};
 use super::functions::REMOVED;
 use super::history::{HistoryTable, Kind};
 use super::host::PromqlCall;
@@ -34,18 +35,32 @@ use super::table::{MetricTable, labels_of};
 use crate::error::fail;
 
 pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) -> Result<LogicalPlan> {
-    let mut known = Known::default();
+    let mut statement = parse(&job.text).map_err(fail)?;
+    correct_syntax(&mut statement)?;
+    let (mut known, mut has_named_columns) = (Known::default(), false);
     loop {
-        let planned = Tables { state, client, now_ms: job.now_ms, known: &known }.plan(&job.text);
-        match known.missing.get_mut().take().filter(|_| planned.is_err()) {
-            None => return planned,
+        let tables = Tables { state, client, now_ms: job.now_ms, known: &known };
+        let error = match SqlToRel::new(&tables).sql_statement_to_plan(statement.clone()) {
+            Ok(plan) => return Ok(plan),
+            Err(error) => error,
+        };
+        match known.missing.get_mut().take() {
+            None if !has_named_columns && has_equal_names(&error) => {
+                name_columns(&mut statement);
+                has_named_columns = true;
+            }
+            None => {
+                if !known.assume_label(&error) {
+                    return Err(error);
+                }
+            }
             Some(Missing::Metric(name)) => {
                 let labels = labels_of(client, &name).await?;
                 known.metrics.insert(name, labels);
             }
             Some(Missing::Promql(call)) => {
                 let table = PromqlTable::evaluate(client, &call).await?;
-                known.results.insert(call, Arc::new(Provider(table)));
+                known.results.push((call, table));
             }
         }
     }
@@ -55,9 +70,20 @@ pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) 
 struct Known {
     /// The labels of each metric, or `None` if it does not exist.
     metrics: HashMap<String, Option<Vec<String>>>,
-    results: HashMap<PromqlCall, Arc<dyn TableProvider>>,
+    results: Vec<(PromqlCall, PromqlTable)>,
     /// The last table that an attempt lacked. Earlier ones were names of common table expressions.
     missing: Mutex<Option<Missing>>,
+}
+
+impl Known {
+    /// Gives the column that the error misses to the next empty PromQL result. Returns whether there was one.
+    fn assume_label(&mut self, error: &DataFusionError) -> bool {
+        let DataFusionError::SchemaError(error, _) = error.iter().next().unwrap_or(error).find_root() else {
+            return false;
+        };
+        let SchemaError::FieldNotFound { field, .. } = &**error else { return false };
+        self.results.iter_mut().any(|(_, table)| table.assume_label(&field.name))
+    }
 }
 
 enum Missing {
@@ -74,10 +100,6 @@ struct Tables<'a> {
 }
 
 impl Tables<'_> {
-    fn plan(&self, text: &str) -> Result<LogicalPlan> {
-        SqlToRel::new(self).sql_statement_to_plan(parse(text).map_err(fail)?)
-    }
-
     fn lack<T>(&self, missing: Missing) -> Result<T> {
         *self.known.missing.lock() = Some(missing);
         plan_err!("a table has not been looked up yet")
@@ -124,8 +146,8 @@ impl ContextProvider for Tables<'_> {
         let simplifier = ExprSimplifier::new(context.build());
         let simplify = |arg: Expr| simplifier.simplify(simplifier.coerce(arg, &DFSchema::empty())?);
         let call = call_of(&args.into_iter().map(simplify).collect::<Result<Vec<_>>>()?, self.now_ms)?;
-        match self.known.results.get(&call) {
-            Some(table) => Ok(provider_as_source(Arc::clone(table))),
+        match self.known.results.iter().find(|(known, _)| *known == call) {
+            Some((_, table)) => Ok(provider_as_source(Arc::new(Provider(table.clone())))),
             None => self.lack(Missing::Promql(call)),
         }
     }

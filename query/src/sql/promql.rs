@@ -64,13 +64,21 @@ pub(super) struct PromqlTable {
     text: String,
     columns: Columns,
     source: usize,
+    is_empty: bool,
 }
 
 impl PromqlTable {
     pub(super) async fn evaluate(client: &Arc<Client>, call: &PromqlCall) -> Result<Self> {
         let Opened { source, labels, .. } = client.open(Call::OpenPromql(call.clone())).await?;
-        let columns = Columns::of_labels(&labels.unwrap_or_default());
-        Ok(Self { client: Arc::clone(client), text: call.text.clone(), columns, source })
+        let (is_empty, columns) = (labels.is_none(), Columns::of_labels(&labels.unwrap_or_default()));
+        Ok(Self { client: Arc::clone(client), text: call.text.clone(), columns, source, is_empty })
+    }
+
+    /// Adds a label column to an empty result, which has no series to tell its labels. Returns whether it was added.
+    pub(super) fn assume_label(&mut self, name: &str) -> bool {
+        let is_new = self.is_empty && self.columns.0.iter().all(|(column, _)| column != name);
+        self.columns.0.extend(is_new.then(|| (name.to_owned(), Content::Label(name.to_owned()))));
+        is_new
     }
 }
 

@@ -23,7 +23,7 @@ use super::columns::UTC;
 use super::functions::TextOperators;
 use super::message::Job;
 use super::stream_plan::stream_plan;
-use super::{aggregates, error, planner, push_down};
+use super::{aggregates, corrections, error, planner, push_down};
 use crate::error::QueryError;
 
 pub(super) struct Session {
@@ -63,6 +63,7 @@ impl Session {
             LogicalPlan::Explain(explain) => (Arc::unwrap_or_clone(explain.plan), true),
             other => (other, false),
         };
+        let logical = corrections::correct_expressions(logical)?;
         let logical = state.optimize(&logical)?.transform_up_with_subqueries(rewrite)?.data;
         let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
         let plan = if is_explain { explanation(&*physical)? } else { physical };
@@ -104,7 +105,13 @@ fn rewrite(operator: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                 None => aggregates::with_ordered_extremes(&old)?,
                 pushed => pushed,
             };
-            Ok(new.map_or(Transformed::no(LogicalPlan::Aggregate(old)), Transformed::yes))
+            let functions = old.aggr_expr.len();
+            corrections::with_one_nan(new.unwrap_or(LogicalPlan::Aggregate(old)), functions).map(Transformed::yes)
+        }
+        LogicalPlan::Window(window) => {
+            let functions = window.window_expr.len();
+            let window = corrections::without_subtraction(LogicalPlan::Window(window))?;
+            corrections::with_one_nan(window, functions).map(Transformed::yes)
         }
         other => Ok(Transformed::no(other)),
     }

@@ -87,19 +87,22 @@ impl FlightService for FlightSql {
 
     async fn do_get(&self, request: Request<Ticket>) -> Reply<Self::DoGetStream> {
         let command = command(&request.get_ref().ticket)?;
-        let (schema, batches) = match statement(&command) {
+        let encoder = FlightDataEncoderBuilder::new();
+        let (encoder, batches) = match statement(&command) {
             Some(text) => {
                 let rows = (self.start)(text, usize::MAX).await?;
-                (rows.schema.clone(), stream::try_unfold(rows, next_batch).boxed())
+                // These batches are small already. Their columns share one buffer, which the encoder would count for each.
+                (
+                    encoder.with_schema(rows.schema.clone()).with_max_flight_data_size(usize::MAX),
+                    stream::try_unfold(rows, next_batch).boxed(),
+                )
             }
             None => {
                 let batch = metadata::respond(command, &self.start).await?;
-                (batch.schema(), stream::iter([Ok(batch)]).boxed())
+                (encoder.with_schema(batch.schema()), stream::iter([Ok(batch)]).boxed())
             }
         };
-        Ok(Response::new(
-            FlightDataEncoderBuilder::new().with_schema(schema).build(batches).map_err(Status::from).boxed(),
-        ))
+        Ok(Response::new(encoder.build(batches).map_err(Status::from).boxed()))
     }
 
     async fn do_action(&self, request: Request<Action>) -> Reply<Self::DoActionStream> {

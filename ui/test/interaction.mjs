@@ -174,7 +174,7 @@ const WIDE = {
     await button(page, "Graph").click();
     await shows(page, '.chart[aria-label="Graph of 2 series"]');
     const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
-    assert.match(await readFile(await download.path(), "utf8"), /^ts,value,job\r?\n.*,api/);
+    assert.match(await readFile(await download.path(), "utf8"), /^\uFEFFts,value,job\r?\n.*,api/);
   },
   async "a runbook link scrolls to its alert"(page) {
     const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);

@@ -3,6 +3,7 @@
 //! Invariant: the output of a statement that fails midway is not a valid document of its format.
 
 mod json;
+mod spreadsheet;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
 use self::json::JsonWriter;
+use self::spreadsheet::{BYTE_ORDER_MARK, with_protected_texts};
 use super::client::Client;
 use super::format::Format;
 use super::message::{PIECE_BYTES, ToNode, encode_batch};
@@ -69,6 +71,12 @@ fn send_in_pieces(client: &Client, mut bytes: Bytes) {
     }
 }
 
+fn csv(batch: &RecordBatch, has_header: bool, start: Vec<u8>) -> Result<Vec<u8>, EncodeError> {
+    let mut writer = arrow::csv::WriterBuilder::new().with_header(has_header).build(start);
+    writer.write(batch)?;
+    Ok(writer.into_inner())
+}
+
 fn unencodable(error: EncodeError) -> QueryError {
     QueryError::Execution(format!("the result cannot be written in this format: {error}"))
 }
@@ -76,6 +84,7 @@ fn unencodable(error: EncodeError) -> QueryError {
 enum Writer {
     Json(JsonWriter),
     Csv { needs_header: bool },
+    Spreadsheet { needs_header: bool },
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
 }
@@ -85,6 +94,7 @@ impl Writer {
         Ok(match format {
             Format::Json => Self::Json(JsonWriter::new(schema)),
             Format::Csv => Self::Csv { needs_header: true },
+            Format::Spreadsheet => Self::Spreadsheet { needs_header: true },
             Format::Arrow => Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?)),
             Format::Parquet => {
                 // Statistics of pages would stay in memory until the end of the file.
@@ -99,11 +109,10 @@ impl Writer {
     fn write(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, EncodeError> {
         match self {
             Self::Json(writer) => writer.write(batch),
-            Self::Csv { needs_header } => {
-                let mut writer =
-                    arrow::csv::WriterBuilder::new().with_header(std::mem::take(needs_header)).build(Vec::new());
-                writer.write(batch)?;
-                Ok(writer.into_inner())
+            Self::Csv { needs_header } => csv(batch, std::mem::take(needs_header), Vec::new()),
+            Self::Spreadsheet { needs_header } => {
+                let start = if *needs_header { BYTE_ORDER_MARK } else { "" };
+                csv(&with_protected_texts(batch)?, std::mem::take(needs_header), start.into())
             }
             Self::Arrow(writer) => {
                 writer.write(batch)?;
@@ -122,7 +131,7 @@ impl Writer {
     fn finish(self, warnings: &[String]) -> Result<Vec<u8>, EncodeError> {
         Ok(match self {
             Self::Json(writer) => writer.finish(warnings),
-            Self::Csv { .. } => Vec::new(),
+            Self::Csv { .. } | Self::Spreadsheet { .. } => Vec::new(),
             Self::Arrow(writer) => writer.into_inner()?,
             Self::Parquet(writer) => writer.into_inner()?,
         })

@@ -6,6 +6,8 @@ use crate::error::QueryError;
 pub enum Format {
     Json,
     Csv,
+    /// CSV in which a spreadsheet takes no text for a formula, a number or a date.
+    Spreadsheet,
     /// Arrow's IPC stream format.
     Arrow,
     Parquet,
@@ -13,14 +15,20 @@ pub enum Format {
 
 impl Format {
     pub fn named(name: &str) -> Option<Self> {
-        let all = [("json", Self::Json), ("csv", Self::Csv), ("arrow", Self::Arrow), ("parquet", Self::Parquet)];
+        let all = [
+            ("json", Self::Json),
+            ("csv", Self::Csv),
+            ("spreadsheet", Self::Spreadsheet),
+            ("arrow", Self::Arrow),
+            ("parquet", Self::Parquet),
+        ];
         all.into_iter().find(|(known, _)| *known == name).map(|(_, format)| format)
     }
 
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Json => "application/json",
-            Self::Csv => "text/csv; charset=utf-8",
+            Self::Csv | Self::Spreadsheet => "text/csv; charset=utf-8",
             Self::Arrow => "application/vnd.apache.arrow.stream",
             Self::Parquet => "application/vnd.apache.parquet",
         }
@@ -31,7 +39,7 @@ impl Format {
         let line = format!("\nerror: {}\n", error.to_string().replace('"', "'").replace('\n', " "));
         let start = match self {
             Self::Json | Self::Parquet => Vec::new(),
-            Self::Csv => b"\"".to_vec(),
+            Self::Csv | Self::Spreadsheet => b"\"".to_vec(),
             Self::Arrow => [u32::MAX, (line.len() as u32 + 1).next_multiple_of(8)].map(u32::to_le_bytes).concat(),
         };
         [start, line.into_bytes()].concat()

@@ -97,7 +97,8 @@ impl Client {
     pub(crate) async fn download(&self, path: &str, form: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let url = format!("{}/{path}", self.base);
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let headers = self.headers(Some("application/x-www-form-urlencoded"));
+        let mut headers = self.headers(Some("application/x-www-form-urlencoded"));
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
         let sent = self.http.send(Method::POST, &url, headers, body.into()).await;
         let response = sent.map_err(|source| ClientError::Unreachable { url: url.clone(), source })?;
         match response.status() {

@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgMatches, Command};
+use http_body_util::BodyExt;
+use pharos_http::SQL_WARNINGS_HEADER;
 use serde_json::Value;
 
 use super::client::{Client, connection_args, operand_args, url_and_operand};
@@ -22,11 +24,12 @@ const PARAMETERS: [(&str, &str, &str); 4] = [
 ];
 
 pub(crate) fn command() -> Command {
-    let output = output::arg().help("Output format.");
+    let output = output::arg()
+        .help("Output format. A spreadsheet may run the texts in csv as formulas, but not those in spreadsheet.");
     Command::new("sql")
         .about("Run a SQL query against a server")
         .args(operand_args("STATEMENT", "SQL, or - to read standard input."))
-        .arg(output.value_parser(["table", "json", "csv", "arrow", "parquet"]).default_value("table"))
+        .arg(output.value_parser(["table", "json", "csv", "spreadsheet", "arrow", "parquet"]).default_value("table"))
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
         .args(PARAMETERS.map(|(name, value, help)| Arg::new(name).long(name).value_name(value).help(help)))
         .args(connection_args())
@@ -72,8 +75,12 @@ fn print_table(response: &Value) -> io::Result<()> {
         shown.add_row(items(row).iter().map(cell).collect::<Vec<_>>());
     }
     print_line(table::shown(&shown))?;
-    items(&response["warnings"]).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
+    print_warnings(&response["warnings"]);
     Ok(())
+}
+
+fn print_warnings(list: &Value) {
+    items(list).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
 }
 
 fn items(list: &Value) -> &[Value] {
@@ -88,18 +95,22 @@ fn cell(value: &Value) -> String {
     }
 }
 
-async fn export(mut response: reqwest::Response) -> anyhow::Result<()> {
+async fn export(response: reqwest::Response) -> anyhow::Result<()> {
     const INCOMPLETE: &str =
         "the output is incomplete: its last line, or the server's slow queries, may give the reason";
-    let mut out = io::stdout();
-    if out.is_terminal() {
-        return Ok(print_text(response.text().await.context(INCOMPLETE)?)?);
-    }
-    while let Some(bytes) = response.chunk().await.context(INCOMPLETE)? {
-        match out.write_all(&bytes) {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            written => written?,
+    let mut warnings = response.headers().get(SQL_WARNINGS_HEADER).cloned();
+    let (mut body, mut out, mut for_terminal) = (reqwest::Body::from(response), io::stdout(), Vec::new());
+    while let Some(frame) = body.frame().await.transpose().context(INCOMPLETE)? {
+        match frame.into_data() {
+            Ok(bytes) if out.is_terminal() => for_terminal.extend_from_slice(&bytes),
+            Ok(bytes) => match out.write_all(&bytes) {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+                written => written?,
+            },
+            Err(end) => warnings = end.trailers_ref().and_then(|it| it.get(SQL_WARNINGS_HEADER)).cloned().or(warnings),
         }
     }
+    print_text(String::from_utf8_lossy(&for_terminal))?;
+    print_warnings(&warnings.and_then(|list| serde_json::from_slice(list.as_bytes()).ok()).unwrap_or_default());
     Ok(out.flush()?)
 }

@@ -51,6 +51,7 @@ use pharos_node::App;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
+pub use api::SQL_WARNINGS_HEADER;
 pub use authorization::TENANT_HEADER;
 pub use state::HttpState;
 

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{Stream, StreamExt, stream};
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderValue, header};
+use http_body::Frame;
+use http_body_util::StreamBody;
 use pharos_model::TimeRange;
 use pharos_node::{App, SqlCaller};
 use pharos_query::sql::{Format, Output, StartSql, serve_flight};
@@ -22,6 +24,11 @@ use crate::request_origin::RequestOrigin;
 
 /// The status is sent only after this much output, so that most failures get an ordinary error response.
 const BUFFERED_BYTES: usize = 1 << 20;
+/// The header and the trailer with the warnings of a result, as a JSON list.
+pub const SQL_WARNINGS_HEADER: &str = "x-pharos-warnings";
+/// Proxies refuse headers of more than a few KiB.
+const WARNINGS_MAX: usize = 5;
+const WARNING_BYTES_MAX: usize = 400;
 const FLIGHT_REQUEST_BYTES_MAX: usize = 1 << 20;
 const EMPTY_GRPC_MESSAGE: &[u8] = &[0; 5];
 
@@ -33,7 +40,7 @@ pub(crate) async fn run(
     params: Params,
 ) -> Result<Response, ApiError> {
     let format = Format::named(params.get("format").unwrap_or("json"))
-        .ok_or_else(|| ApiError::invalid_parameter("format", "must be json, csv, arrow or parquet"))?;
+        .ok_or_else(|| ApiError::invalid_parameter("format", "must be json, csv, spreadsheet, arrow or parquet"))?;
     let text =
         params.get("query").ok_or_else(|| ApiError::invalid_parameter("query", "a SQL statement is required"))?;
     let range = params.range()?;
@@ -48,36 +55,49 @@ pub(crate) async fn run(
         QueryError::Parse(reason) => ApiError::bad_data(reason),
         other => other.into(),
     })?;
-    let body = body(start, output, format).await?;
-    Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
+    Ok(respond(start, output, format).await?)
 }
 
-async fn body(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Body, QueryError> {
+async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Response, QueryError> {
+    let content_type = [(header::CONTENT_TYPE, format.content_type())];
     while start.len() < BUFFERED_BYTES {
         match output.next().await? {
             Some(bytes) => start.extend_from_slice(&bytes),
-            None => return Ok(start.into()),
+            None => return Ok((content_type, warnings(&output), start).into_response()),
         }
     }
-    Ok(Body::from_stream(stream::iter([Ok(start)]).chain(rest(output, format))))
+    let headers = warnings(&output);
+    let frames = stream::iter([Ok(Frame::data(Bytes::from(start)))]).chain(rest(output, format));
+    let trailer = [(header::TRAILER, SQL_WARNINGS_HEADER)];
+    Ok((content_type, headers, trailer, Body::new(StreamBody::new(frames))).into_response())
 }
 
 /// Streams the output. A failure is written into it, and then aborts the response.
-fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Vec<u8>, QueryError>> {
-    stream::try_unfold(Ok(output), move |state: Result<Output, QueryError>| async move {
+fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Frame<Bytes>, QueryError>> {
+    stream::try_unfold(Some(Ok(output)), move |state: Option<Result<Output, QueryError>>| async move {
+        let Some(state) = state else { return Ok(None) };
         if state.is_err() {
             // This lets the server flush the error text.
             tokio::task::yield_now().await;
         }
         let mut output = state?;
         loop {
-            match output.next().await {
-                Ok(Some(bytes)) if bytes.is_empty() => {}
-                Ok(bytes) => return Ok(bytes.map(|bytes| (bytes.into(), Ok(output)))),
-                Err(error) => return Ok(Some((format.broken_end(&error), Err(error)))),
-            }
+            return Ok(match output.next().await {
+                Ok(Some(bytes)) if bytes.is_empty() => continue,
+                Ok(Some(bytes)) => Some((Frame::data(bytes), Some(Ok(output)))),
+                Ok(None) => Some(warnings(&output)).filter(|it| !it.is_empty()).map(|it| (Frame::trailers(it), None)),
+                Err(error) => Some((Frame::data(format.broken_end(&error).into()), Some(Err(error)))),
+            });
         }
     })
+}
+
+fn warnings(output: &Output) -> HeaderMap {
+    let first = output.warnings().iter().take(WARNINGS_MAX);
+    let list: Vec<&str> = first.map(|it| &it[..it.floor_char_boundary(WARNING_BYTES_MAX)]).collect();
+    let value = HeaderValue::from_bytes(serde_json::json!(list).to_string().as_bytes());
+    let value = value.ok().filter(|_| !list.is_empty());
+    value.map(|value| (header::HeaderName::from_static(SQL_WARNINGS_HEADER), value)).into_iter().collect()
 }
 
 pub(crate) async fn flight(

@@ -75,7 +75,11 @@ def load(nodes: list[Server]) -> None:
 
 
 def expected_table(metric: str) -> pa.Table:
-    series = [one for one in series_from(OLD_MS) + series_from(NEW_MS) if one[0]["__name__"] == metric]
+    return table_of(series_from(OLD_MS) + series_from(NEW_MS), metric)
+
+
+def table_of(all_series: list[Series], metric: str) -> pa.Table:
+    series = [one for one in all_series if one[0]["__name__"] == metric]
     names = sorted({name for labels, _ in series for name in labels} - {"__name__"})
     schema = pa.schema([("ts", pa.timestamp("ms", "UTC")), ("value", pa.float64()), *((name, pa.string()) for name in names)])
     return pa.Table.from_pylist([{"ts": at, "value": value, **labels} for labels, samples in series for at, value in samples if value is not STALE], schema)

@@ -98,3 +98,65 @@ impl Outbox {
         Some(batch)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use bytes::Bytes;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Records the groups and slots of each request.
+    #[derive(Debug, Default)]
+    struct Recorder(Mutex<Vec<String>>);
+
+    #[async_trait::async_trait]
+    impl Peers for Recorder {
+        fn alive_peers(&self) -> BTreeSet<NodeId> {
+            BTreeSet::from([2])
+        }
+
+        fn members(&self) -> usize {
+            2
+        }
+
+        fn support_leases(&self) -> bool {
+            true
+        }
+
+        fn know_digests(&self) -> bool {
+            true
+        }
+
+        async fn send(&self, _: NodeId, messages: Bytes) -> Result<(), String> {
+            let name = |message: PeerMessage| match message {
+                PeerMessage::Rules { group, as_of, .. } => format!("{group}{}", as_of.slot),
+                other => panic!("{other:?}"),
+            };
+            let messages: Vec<PeerMessage> = serde_json::from_slice(&messages).unwrap();
+            self.0.lock().push(messages.into_iter().map(name).collect::<Vec<_>>().join(" "));
+            Ok(())
+        }
+
+        async fn save(&self, _: NodeId) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_message_ends_its_request_and_replaces_older_evaluations() {
+        let peers = Arc::new(Recorder::default());
+        let outbox = Outbox::new(peers.clone());
+        for (group, slot, bytes) in
+            [("a", 1, LARGE_BYTES), ("b", 1, 1), ("a", 2, LARGE_BYTES), ("c", 1, 1), ("d", 1, 1)]
+        {
+            let alert = json!({"labels": {"a": "x".repeat(bytes)}, "starts_at": 0, "end": "open", "updated_at": 0});
+            let message = json!({"rules": {"group": group, "slot": slot, "alerts": [alert]}});
+            outbox.push(2, serde_json::from_value(message).unwrap(), None);
+        }
+        outbox.empty(2).await;
+        assert_eq!(*peers.0.lock(), ["b1 a2", "c1 d1"]);
+    }
+}

@@ -8,6 +8,7 @@
 //! rejected individually.
 
 mod attributes;
+mod delta_id;
 mod exemplars;
 mod histogram;
 mod json;

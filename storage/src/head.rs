@@ -1,6 +1,6 @@
 //! The head: the newest samples of one tenant in one partition.
 //!
-//! - `append` validates and stores samples, and `deltas` accumulates delta samples.
+//! - `append` validates and stores samples, `deltas` adds deltas up, and `delta_ids` recognizes their retries.
 //! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
 //! - `expiry` seals, drops and deletes.
 //! - `late` finds the samples that belong in a late head.
@@ -16,6 +16,7 @@
 mod append;
 pub(crate) mod cardinality;
 pub(crate) mod checkpoint;
+mod delta_ids;
 mod deltas;
 pub mod exemplars;
 mod expiry;
@@ -52,6 +53,7 @@ pub(crate) use selection::Loss;
 pub(crate) use append::AppendCounts;
 pub(crate) use late::LateSamples;
 
+use delta_ids::DeltaIds;
 use exemplars::ExemplarRing;
 use histograms::OutOfOrderHistograms;
 use out_of_order::OutOfOrderBuffer;
@@ -94,6 +96,7 @@ pub(crate) struct Head {
     histograms: HashMap<Slot, Box<OpenHistogramChunk>>,
     out_of_order_histograms: HashMap<Slot, OutOfOrderHistograms>,
     start_timestamps: HeadStartTimestamps,
+    delta_ids: DeltaIds,
     /// The deleted time ranges of each series, disjoint and ascending.
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     exemplars: ExemplarRing,
@@ -124,6 +127,7 @@ impl Head {
             histograms: HashMap::new(),
             out_of_order_histograms: HashMap::new(),
             start_timestamps: HeadStartTimestamps::default(),
+            delta_ids: DeltaIds::default(),
             tombstones: HashMap::new(),
             exemplars: ExemplarRing::new(options.exemplars_max),
             min_ts: None,

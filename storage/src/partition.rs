@@ -299,6 +299,9 @@ impl Partition {
                 self.metrics.count_append(&response, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());
+                    if let Some(range) = counts.delta_totals {
+                        self.change_log.note(&record.tenant, range);
+                    }
                 }
                 response.encode()
             }

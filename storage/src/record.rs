@@ -51,6 +51,7 @@ pub enum RecordError {
 
 /// One decoded command.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all commands are appends, and only one is decoded at a time")]
 pub enum Command {
     Append(AppendRecord),
     /// Rejects the tenant's samples before `until_ms` from this point on, because they are being sealed into a data
@@ -98,6 +99,7 @@ impl Command {
             | RecordKind::AppendStarted
             | RecordKind::AppendTimed
             | RecordKind::AppendDelta
+            | RecordKind::AppendIdentifiedDelta
             | RecordKind::AppendCeiling
             | RecordKind::AppendVersion7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
             RecordKind::SealFloor => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),

@@ -52,6 +52,14 @@ pub struct BatchStartTimestamps {
     pub fresh: Vec<(usize, TimestampMs)>,
 }
 
+/// What distinguishes each delta of a batch from the other deltas of its series. A retry has the same ID. The lists are
+/// empty, or as long as those of the known and the fresh samples.
+#[derive(Clone, Debug, Default)]
+pub struct BatchDeltaIds {
+    pub known: Vec<u64>,
+    pub fresh: Vec<u64>,
+}
+
 /// The samples of one scrape or one request, for one tenant. The samples of each series are in time order.
 #[derive(Clone, Debug, Default)]
 pub struct SampleBatch {
@@ -67,9 +75,10 @@ pub struct SampleBatch {
     pub in_order_only: bool,
     /// Accepts samples that are older than the out-of-order window. This is for backfills.
     pub may_be_any_age: bool,
-    /// Whether the values are deltas, which the store adds to the newest value of their series. A sample whose
-    /// timestamp the series already has was sent twice, and counts as a duplicate.
+    /// Whether the values are deltas, which the store adds to the newest value of their series. They may be in any
+    /// order. One whose timestamp and ID the series has already counted is a duplicate.
     pub is_delta: bool,
+    pub delta_ids: BatchDeltaIds,
     /// How long the store may delay the batch to commit it together with others. Zero if a client is waiting for the
     /// response.
     pub linger: Duration,
@@ -134,6 +143,9 @@ pub enum RejectReason {
     /// The series is new, and the memory budget for series does not allow it.
     #[error("not enough memory for new series")]
     MemoryLimit,
+    /// The series no longer has the IDs of the deltas that it counted at this time.
+    #[error("delta is too far behind its series to tell whether it has been counted")]
+    UndecidableDelta,
 }
 
 impl RejectReason {
@@ -147,6 +159,7 @@ impl RejectReason {
             Self::DuplicateTimestamp => "duplicate_timestamp",
             Self::SeriesLimit => "series_limit",
             Self::MemoryLimit => "memory_limit",
+            Self::UndecidableDelta => "undecidable_delta",
         }
     }
 }

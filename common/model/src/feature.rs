@@ -120,4 +120,8 @@ features! {
     DeletionMarks = 8,
     /// Eras can be cancelled, and deleted samples do not keep one from starting.
     EraCancellation = 8,
+    /// Deltas carry IDs, by which partitions recognize retries.
+    DeltaIds = 8,
+    /// The failover of an HA pair follows the progress of its servers.
+    HaProgress = 8,
 }

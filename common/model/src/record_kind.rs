@@ -55,6 +55,8 @@ kinds! {
         DropLate = 16,
         ReadReferenceTime = 17,
         DropTenant = 20,
+        /// A prefix of an append whose samples are deltas with IDs.
+        AppendIdentifiedDelta = 24,
         /// The state of a rule group (`docs/format/alert-state.md`).
         RuleState = 128,
         /// The position of a remote write destination (`docs/format/remote-write.md`).

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::StatusCode;
 use pharos_model::TenantId;
 
-use super::json;
 use super::settings::Settings;
 use super::translation::Translation;
+use super::{delta_id, json};
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
@@ -192,7 +192,8 @@ impl Decode for Export {
         options.memory.meter().add(buffer.len())?;
         // Validate the rest first, so that nothing is stored from a request that is malformed further on.
         if self.has_more && is_first {
-            self.translation.check()?;
+            let deltas = self.translation.check()?;
+            options.memory.meter().add(deltas * delta_id::POINT_BYTES)?;
         }
         Ok(buffer)
     }

@@ -5,6 +5,7 @@ use pharos_model::binary::{self, varint_len};
 
 use pharos_model::TimestampMs;
 
+use crate::receive::request::DELTA_ID;
 use crate::wire::{put_bytes, put_fixed64, put_varint};
 
 /// The offset of the value in an encoded sample field. It follows the field's tag and length, and the value's own tag.
@@ -31,6 +32,12 @@ pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     put_fixed64(out, field, value.to_bits());
 }
 
+pub(super) fn put_delta_id(out: &mut Vec<u8>, id: Option<u64>) {
+    if let Some(id) = id {
+        put_fixed64(out, DELTA_ID, id);
+    }
+}
+
 /// An encoded sample field that holds the timestamps of one point. It is reused for all samples of that point.
 #[derive(Debug, Default)]
 pub(super) struct SampleField(Vec<u8>);
@@ -44,6 +51,11 @@ impl SampleField {
             put_varint(&mut self.0, 3, start as u64);
         }
         self.0[1] = self.0.len() as u8 - 2;
+    }
+
+    /// Adds the field with the ID of a delta, until the times are set again.
+    pub(super) fn set_delta_id(&mut self, id: Option<u64>) {
+        put_delta_id(&mut self.0, id);
     }
 
     pub(super) fn with_value(&mut self, value: f64) -> &[u8] {

@@ -14,6 +14,7 @@ use pharos_model::{MetricType, labels::METRIC_NAME};
 use points::{BucketLabels, Family};
 
 use super::attributes;
+use super::delta_id::{Identity, Occurrences};
 use super::labels::{IDENTIFYING, LabelsError, PointLabels, Shared};
 use super::message::{Data, Kind, Metric, Point, Temporality};
 use super::names::{NameError, Namer, Suffix};
@@ -37,8 +38,9 @@ pub(super) struct Translation {
 struct State {
     /// Whether only delta points remain.
     is_delta: bool,
-    /// Whether the request has delta points for the store to accumulate.
-    has_deltas: bool,
+    /// The number of delta points for the store to accumulate.
+    deltas: usize,
+    occurrences: Occurrences,
     /// The offset to resume from. Messages that end before it have been translated.
     from: usize,
     /// The time range so far of the resource at that offset.
@@ -91,7 +93,7 @@ impl Translation {
         let buffers = Buffers::default();
         let mut part = Part { settings, namer, state, out, full_at, has_points: false, buffers };
         match part.request(Reader::new(body)) {
-            Ok(()) if state.has_deltas && !state.is_delta => {
+            Ok(()) if state.deltas > 0 && !state.is_delta => {
                 (state.is_delta, state.from) = (true, 0);
                 Ok(true)
             }
@@ -109,14 +111,14 @@ impl Translation {
         self.state.is_delta
     }
 
-    /// Checks that the rest of the request can be decoded.
-    pub(super) fn check(&self) -> Result<(), WriteError> {
+    /// Checks that the rest of the request can be decoded. Returns the number of its deltas.
+    pub(super) fn check(&self) -> Result<usize, WriteError> {
         let (mut rest, mut out) = (self.clone(), Vec::new());
         // The delta points are already decoded during the first pass.
         while !rest.is_delta() && rest.next(&mut out)? {
             out.clear();
         }
-        Ok(())
+        Ok(rest.state.deltas)
     }
 
     /// Returns the number of points so far, and the rejected points.
@@ -161,6 +163,7 @@ impl<'a> Part<'a, '_> {
         while let Some(resource) = fields.next_message(1)? {
             attributes::read_into(resource, 1, &mut attributes, &mut bytes)?;
         }
+        let identity = self.state.is_delta.then(|| Identity::default().with_attributes(&attributes)).transpose()?;
         let target = Shared::of_target(&attributes)?;
         let mut shared = target.clone();
         let promoted = shared.promote(&attributes, self.settings, &self.namer)?;
@@ -168,7 +171,7 @@ impl<'a> Part<'a, '_> {
         let mut fields = message;
         while let Some(scope) = fields.next_message(2)? {
             if scope.end() > self.state.from {
-                self.scope(scope, &shared)?;
+                self.scope(scope, &shared, identity)?;
             }
         }
         if self.state.is_delta {
@@ -178,8 +181,14 @@ impl<'a> Part<'a, '_> {
         self.target_info(&mut attributes, &target, span)
     }
 
-    /// Translates a `ScopeMetrics`.
-    fn scope(&mut self, message: Reader<'a>, shared: &Result<Shared, NameError>) -> Result<(), Stop> {
+    /// Translates a `ScopeMetrics`. Only deltas need the identity of the resource.
+    fn scope(
+        &mut self,
+        message: Reader<'a>,
+        shared: &Result<Shared, NameError>,
+        resource: Option<Identity>,
+    ) -> Result<(), Stop> {
+        let identity = resource.map(|resource| resource.with_scope(message)).transpose()?;
         let with_scope = match shared {
             Ok(shared) if self.settings.config.promote_scope_metadata => {
                 self.spend(shared.bytes())?;
@@ -191,7 +200,7 @@ impl<'a> Part<'a, '_> {
         let mut fields = message;
         while let Some(metric) = fields.next_message(2)? {
             if metric.end() > self.state.from {
-                self.metric(Metric::read(metric)?, shared)?;
+                self.metric(Metric::read(metric)?, shared, identity)?;
             }
         }
         Ok(())
@@ -216,7 +225,12 @@ impl<'a> Part<'a, '_> {
         Ok(shared.add_scope(scope, schema_url, &self.namer)?.map(|()| shared))
     }
 
-    fn metric(&mut self, metric: Metric<'a>, shared: &Result<Shared, NameError>) -> Result<(), Stop> {
+    fn metric(
+        &mut self,
+        metric: Metric<'a>,
+        shared: &Result<Shared, NameError>,
+        scope: Option<Identity>,
+    ) -> Result<(), Stop> {
         let Some(mut data) = metric.data else {
             let why = "as it has unsupported metric type Empty";
             return self.refuse(0, format!("could not get aggregation temporality for {} {why}", metric.name));
@@ -226,8 +240,10 @@ impl<'a> Part<'a, '_> {
             (true, true) => data.temporality = Temporality::Cumulative,
             (true, false) => return Ok(()),
             (false, true) => {
-                self.state.has_deltas = true;
-                return self.each_point(&data, |_, _| Ok(()));
+                return self.each_point(&data, |part, _| {
+                    part.state.deltas += 1;
+                    Ok(())
+                });
             }
             (false, false) => {}
         }
@@ -264,6 +280,7 @@ impl<'a> Part<'a, '_> {
             is_delta: data.temporality == Temporality::Delta,
             shared: with_metadata.as_ref().unwrap_or(shared),
             names,
+            identity: scope.map(|scope| scope.with_bytes(metric.name.as_bytes())),
         };
         self.each_point(&data, |part, point| part.point(&family, point))
     }

@@ -8,7 +8,7 @@ mod build_batch;
 
 use std::sync::Arc;
 
-use pharos_append::{AppendOutcome, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
+use pharos_append::{AppendOutcome, BatchDeltaIds, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
 use pharos_model::{LabelSet, Metadata, Sample, TenantId, TimestampMs};
 
 use super::histogram::Histograms;
@@ -48,6 +48,8 @@ pub struct Scratch {
     histograms: Histograms,
     /// Start timestamps by sample index, in ascending order. Only samples that have one are listed.
     start_timestamps: Vec<(u32, TimestampMs)>,
+    /// The IDs of deltas by series index. Empty if the request has none.
+    delta_ids: Vec<u64>,
     keys: Vec<u128>,
     handles: Vec<Option<SeriesHandle>>,
     /// The budget of the request that is using the buffers.
@@ -115,6 +117,7 @@ impl Scratch {
             + self.series.capacity() * size_of::<SeriesPosition>()
             + self.samples.capacity() * size_of::<Sample>()
             + self.start_timestamps.capacity() * size_of::<(u32, TimestampMs)>()
+            + self.delta_ids.capacity() * size_of::<u64>()
             + self.keys.capacity() * size_of::<u128>()
             + self.handles.capacity() * size_of::<Option<SeriesHandle>>()
     }
@@ -138,6 +141,13 @@ impl Scratch {
         }
         let found = self.start_timestamps.binary_search_by_key(&sample, |(sample, _)| *sample).ok()?;
         Some(self.start_timestamps[found].1)
+    }
+
+    /// Marks a batch as one of deltas, and adds their IDs.
+    pub(super) fn identify_deltas(&self, batch: &mut SampleBatch, sent: &SampleOrigins) {
+        let id = |origin: &Origin| self.delta_ids.get(origin.series as usize).copied().unwrap_or_default();
+        let (known, fresh) = (sent.known.iter().map(id).collect(), sent.fresh.iter().map(id).collect());
+        (batch.is_delta, batch.delta_ids) = (true, BatchDeltaIds { known, fresh });
     }
 
     fn label_fields(&self, origin: Origin) -> Result<Vec<u8>, WireError> {
@@ -180,7 +190,9 @@ impl Decoder {
         let decoded = body.and_then(|body| self.decode_body(tenant, body, rejections, ts_max, scratch));
         scratch.body = buffer;
         let mut decoded = decoded?;
-        decoded.batch.is_delta = is_delta;
+        if is_delta {
+            scratch.identify_deltas(&mut decoded.batch, &decoded.sent);
+        }
         Ok(decoded)
     }
 
@@ -222,6 +234,7 @@ impl Decoder {
         scratch.samples.clear();
         scratch.histograms.clear();
         scratch.start_timestamps.clear();
+        scratch.delta_ids.clear();
         scratch.keys.clear();
         let mut walker = RequestReader::new(body).with_samples_max(samples_max);
         let mut meter = scratch.memory.meter();
@@ -256,6 +269,10 @@ impl Decoder {
                     scratch.samples.extend_from_slice(series.samples);
                     if series.histograms > 0 {
                         self.take_histograms(&series, scratch, rejections)?;
+                    }
+                    if let Some(id) = series.delta_id {
+                        scratch.delta_ids.resize(scratch.series.len(), 0);
+                        scratch.delta_ids.push(id);
                     }
                     scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, series.exemplars > 0);
                 }

@@ -248,7 +248,10 @@ impl Receiver {
             summary.duplicates += outcome.duplicates;
             self.metrics.stale.inc_by(outcome.unknown_handles.len() as u64);
             (batch, waiting) = self.finish_append(outcome, waiting).await?;
-            (batch.is_delta, batch.request) = (is_delta, request.clone());
+            batch.request = request.clone();
+            if is_delta {
+                waiting.scratch.identify_deltas(&mut batch, &waiting.sent);
+            }
         }
         self.reuse_scratch(waiting.scratch);
         if must_wait {

@@ -45,6 +45,8 @@ pub struct Series<'w> {
     pub exemplars: usize,
     /// The number of histograms. [`Series::histograms`] reads them.
     pub histograms: usize,
+    /// The ID of the series' only sample, if that is a delta.
+    pub delta_id: Option<u64>,
     message: Reader<'w>,
 }
 
@@ -71,6 +73,8 @@ const TIMESERIES: u32 = 1;
 const METADATA: u32 = 3;
 /// The field number of a series' labels.
 const LABELS: u32 = 1;
+/// The field of a series in which the translation of OTLP passes on the ID of a delta. No sender knows it.
+pub(crate) const DELTA_ID: u32 = 2_047;
 
 /// The histograms of a series are all read before they are sorted, and each takes about 250 bytes even if it is empty.
 const HISTOGRAMS: EntryLimit = EntryLimit { what: "histograms in one series", max: 100_000 };
@@ -132,7 +136,7 @@ impl<'a> RequestReader<'a> {
         // Nearly every series consists of its labels followed by one sample.
         fields.skip_run(LABELS)?;
         let mut labels = message.position()..fields.position();
-        let (mut exemplars, mut histograms) = (0, 0);
+        let (mut exemplars, mut histograms, mut delta_id) = (0, 0, None);
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 LABELS => {
@@ -158,6 +162,7 @@ impl<'a> RequestReader<'a> {
                     fields.message(tag.field)?;
                     *(if tag.field == 3 { &mut exemplars } else { &mut histograms }) += 1;
                 }
+                DELTA_ID if tag.wire_type == FIXED64 => delta_id = Some(fields.fixed64()?),
                 _ => fields.skip(tag)?,
             }
         }
@@ -179,6 +184,7 @@ impl<'a> RequestReader<'a> {
             start_timestamps: &self.start_timestamps,
             exemplars,
             histograms,
+            delta_id,
             message,
         })
     }

@@ -164,7 +164,10 @@ impl WriteRouter {
             series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing)),
         };
         let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
-        RecordRules { limits, time: self.time_for(batch), has_version_7_rules, start_timestamps: self.start_timestamps }
+        let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
+        let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
+        let (time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
+        RecordRules { limits, time, has_version_7_rules, has_delta_ids, start_timestamps }
     }
 
     /// See [`TenantRouting::copies_at`].
@@ -220,8 +223,8 @@ impl WriteRouter {
     ) -> Result<Vec<usize>, AppendError> {
         // A series that moves is stored era by era, or remote write could send its later samples first. A handle is
         // valid in only one era, so such a series has fresh samples.
-        let times = batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts));
-        let eras = if batch.fresh.is_empty() { Vec::new() } else { route.routing.divide(times) };
+        let is_divided = !batch.fresh.is_empty() || batch.is_delta;
+        let eras = if is_divided { route.routing.divide(times_of(batch)) } else { Vec::new() };
         if eras.is_empty() {
             return self.propose_together(batch, route, selection, outcome).await;
         }
@@ -240,7 +243,13 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
-        let (selection, rules) = (Arc::new(selection), self.record_rules(batch, &route.routing));
+        let (selection, mut rules) = (Arc::new(selection), self.record_rules(batch, &route.routing));
+        // The total of a late delta is stored at a later timestamp, which must belong to the same partition.
+        if rules.has_delta_ids
+            && let Some(ts) = times_of(batch).find(|ts| selection.times.is_none_or(|times| times.contains(*ts)))
+        {
+            rules.limits.max_timestamp_ms = rules.limits.max_timestamp_ms.min(route.routing.span_end_ms(ts));
+        }
         let selected = Arc::clone(&selection);
         let partitions =
             scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, rules, routing)).await?;
@@ -336,6 +345,10 @@ fn is_small(batch: &SampleBatch) -> bool {
     let label_bytes = || batch.fresh.iter().map(|fresh| fresh.labels.as_bytes().len()).sum::<usize>();
     batch.known.len() + batch.fresh.len() + batch.exemplars.len() <= SPLIT_INLINE_MAX
         && label_bytes() <= SPLIT_INLINE_LABEL_BYTES_MAX
+}
+
+fn times_of(batch: &SampleBatch) -> impl Iterator<Item = TimestampMs> {
+    batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts))
 }
 
 /// A partition's response to one part.

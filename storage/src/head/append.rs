@@ -3,10 +3,13 @@
 //! Invariant: the decision depends only on the head and the record. The time bounds come from the state of the head
 //! before the record, so that a batch of historical samples is not rejected because of its own newest samples.
 
+mod deltas;
+
 use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::histogram::packed::PackedHistogram;
-use pharos_model::{LabelSet, TimestampMs};
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
+use self::deltas::Delta;
 use super::exemplars::LateExemplars;
 use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
@@ -31,6 +34,8 @@ pub(crate) struct AppendCounts {
     pub(crate) exemplars_rejected: u64,
     /// Chunks that could not be read while storing an out-of-order sample.
     pub(crate) damaged_chunks: u64,
+    /// The timestamps at which the totals of deltas with IDs were stored. They may be later than those of the record.
+    pub(crate) delta_totals: Option<TimeRange>,
 }
 
 /// The time bounds for accepting samples while one record is applied.
@@ -199,6 +204,7 @@ impl Head {
         let mut response = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
+        let mut deltas = Vec::with_capacity(record.delta_ids.len());
         for (at, &series) in record.known_refs.iter().enumerate() {
             let value = values.at(at, record.known_value_bits[at]);
             let Some(slot) = appender.shared.refs.resolve(self.head_number, series) else {
@@ -206,7 +212,12 @@ impl Head {
                 continue;
             };
             let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
-            if let Some(start) = start_timestamps.created_zero_sample(at) {
+            let zero_sample_ts = start_timestamps.created_zero_sample(at);
+            if let Some(&id) = record.delta_ids.get(at) {
+                deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Known(at) });
+                continue;
+            }
+            if let Some(start) = zero_sample_ts {
                 self.insert_zero_sample(slot, start, sample, &mut appender);
             }
             let result = self.store_sample(slot, sample, &mut appender);
@@ -221,25 +232,23 @@ impl Head {
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
             let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut appender));
-            let result = match found {
-                Ok(slot) => {
-                    last = Some((&fresh.labels, slot));
-                    response.fresh.push(Some(self.series[slot.0 as usize].series));
-                    if let Some(start) = start_timestamps.created_zero_sample(position) {
-                        self.insert_zero_sample(slot, start, sample, &mut appender);
-                    }
-                    self.store_sample(slot, sample, &mut appender)
+            last = found.ok().map(|slot| (&fresh.labels, slot)).or(last);
+            response.fresh.push(found.ok().map(|slot| self.series_at(slot)));
+            let zero_sample_ts = start_timestamps.created_zero_sample(position);
+            if let (Ok(slot), Some(&id)) = (found, record.delta_ids.get(position)) {
+                deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Fresh(at) });
+            } else {
+                if let (Ok(slot), Some(start)) = (found, zero_sample_ts) {
+                    self.insert_zero_sample(slot, start, sample, &mut appender);
                 }
-                Err(reason) => {
-                    response.fresh.push(None);
-                    Err(reason)
-                }
-            };
+                let result = found.and_then(|slot| self.store_sample(slot, sample, &mut appender));
+                record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
+            }
             if appender.counts.series_created > created_before {
                 on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
             }
-            record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
         }
+        self.count_deltas(deltas, &mut appender, &mut response);
         let late_exemplars = match record.has_version_7_rules {
             true => LateExemplars::From(appender.bounds.out_of_order_from.unwrap_or(TimestampMs::MAX)),
             false => LateExemplars::Rejected,
@@ -343,35 +352,6 @@ impl Head {
             return Ok(StoredAs::InOrder);
         }
         self.store_sample(slot, sample, appender)
-    }
-
-    /// Adds a delta sample to the newest value of its series. If the series already has its timestamp, the sample is a
-    /// retry and is not added again.
-    fn accumulate_delta(
-        &mut self,
-        slot: Slot,
-        path: AppendPath,
-        sample: NewSample<'_>,
-        appender: &mut RecordAppender<'_, '_>,
-    ) -> Result<StoredAs, RejectReason> {
-        let NewSample { ts, value, .. } = sample;
-        let damaged = &mut appender.counts.damaged_chunks;
-        match path {
-            AppendPath::InOrder => {
-                let total = self.total_with(slot, value);
-                // The start timestamp belongs to the delta, not to the total, so it is not stored.
-                let sample = NewSample { ts, value: total.as_value(), start_ts: 0 };
-                self.append_in_order(slot, sample, appender.shared.files);
-                Ok(StoredAs::InOrder)
-            }
-            AppendPath::Newest => Ok(StoredAs::Duplicate),
-            AppendPath::OutOfOrder | AppendPath::Known => {
-                let lookup = SampleLookup { ts, value };
-                let found = self.find_sample(slot, lookup, appender.shared.files.list(), damaged);
-                // Later totals have already been read and must not change, so an out-of-order delta is rejected.
-                found.map(|_| StoredAs::Duplicate).ok_or(RejectReason::OutOfOrder)
-            }
-        }
     }
 
     /// Inserts a zero sample at the start timestamp of `sample`, if that is newer than every sample of the series.

@@ -4,6 +4,7 @@
 //! sequentially. Encoding and decoding a head is also how it reclaims the memory of removed series.
 
 mod capture;
+mod delta_ids;
 mod histograms;
 mod start_timestamps;
 
@@ -44,6 +45,18 @@ impl Head {
         self.encode_exemplars(out);
         self.encode_histograms(out);
         self.encode_start_timestamps(out);
+        self.encode_delta_ids(out);
+    }
+
+    /// Returns whether the start timestamps are written, which they also are if a later section is.
+    fn encodes_start_timestamps(&self) -> bool {
+        self.start_timestamps.any || !self.delta_ids.is_empty()
+    }
+
+    fn by_reference<'a, V>(&self, of: impl Iterator<Item = (&'a Slot, &'a V)>) -> Vec<(SeriesRef, (&'a Slot, &'a V))> {
+        let mut sorted: Vec<_> = of.map(|(slot, value)| (self.series_at(*slot), (slot, value))).collect();
+        sorted.sort_unstable_by_key(|(series, _)| *series);
+        sorted
     }
 
     fn encode_out_of_order(&self, out: &mut Vec<u8>) {
@@ -113,6 +126,7 @@ impl Head {
         head.decode_exemplars(reader, refs)?;
         head.decode_histograms(reader, refs)?;
         head.decode_start_timestamps(reader, refs)?;
+        head.decode_delta_ids(reader, refs)?;
         head.index.optimize();
         Ok(head)
     }

@@ -30,6 +30,18 @@ impl Total {
             Self::Histogram(histogram) => SampleValue::Histogram(histogram),
         }
     }
+
+    /// Returns the total plus `more`, or `None` if `more` would restart it.
+    pub(super) fn plus(&self, more: SampleValue<'_>) -> Option<Self> {
+        match (self, more) {
+            (Self::Float(total), SampleValue::Float(bits)) => {
+                let more = f64::from_bits(bits);
+                (!is_stale(*total) && !is_stale(more)).then(|| Self::Float(total + more))
+            }
+            (Self::Histogram(total), SampleValue::Histogram(more)) => sum(total, more).map(Self::Histogram),
+            _ => None,
+        }
+    }
 }
 
 impl Head {

@@ -56,6 +56,7 @@ impl Head {
 
     fn remove_series(&mut self, slot: Slot, shared: &mut Shared<'_>) {
         self.clear_samples(slot);
+        self.delta_ids.take(slot);
         shared.refs.release(self.series_at(slot));
         self.index.remove(slot);
     }

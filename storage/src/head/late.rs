@@ -31,6 +31,7 @@ impl LateSamples {
             limits: AppendLimits::NONE,
             time: RecordTime::UNKNOWN,
             is_delta: false,
+            delta_ids: Vec::new(),
             ceiling_bytes: None,
             has_version_7_rules: true,
             known_refs: Vec::new(),

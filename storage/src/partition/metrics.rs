@@ -175,7 +175,7 @@ impl Metrics {
         own.stale_references.inc_by(response.unknown_refs.len() as u64);
         for rejected in &response.rejected {
             match rejected.reason {
-                RejectReason::OutOfOrder => own.out_of_order.inc(),
+                RejectReason::OutOfOrder | RejectReason::UndecidableDelta => own.out_of_order.inc(),
                 RejectReason::TooOld => own.too_old.inc(),
                 RejectReason::OutOfBounds | RejectReason::TooFarAhead => own.out_of_bounds.inc(),
                 RejectReason::DuplicateTimestamp => own.conflicts.inc(),

@@ -85,6 +85,8 @@ pub struct AppendRecord {
     pub time: RecordTime,
     /// Whether the samples are deltas, which are added to the newest value of their series.
     pub is_delta: bool,
+    /// The ID of each known delta and then of each fresh one. Without IDs, deltas are told apart by their timestamps.
+    pub delta_ids: Vec<u64>,
     /// No series is created while the partition is charged this many bytes or more.
     pub ceiling_bytes: Option<u64>,
     /// Whether samples are stored at deleted times and before the seal floor, and exemplars are accepted out of order.
@@ -107,6 +109,8 @@ pub struct AppendRecordBuilder {
     limits: AppendLimits,
     time: RecordTime,
     is_delta: bool,
+    known_delta_ids: Vec<u64>,
+    fresh_delta_ids: Vec<u64>,
     ceiling_bytes: Option<u64>,
     has_version_7_rules: bool,
     known: usize,
@@ -133,6 +137,8 @@ impl AppendRecordBuilder {
             limits,
             time: RecordTime::UNKNOWN,
             is_delta: false,
+            known_delta_ids: Vec::new(),
+            fresh_delta_ids: Vec::new(),
             ceiling_bytes: None,
             has_version_7_rules: false,
             known: 0,
@@ -206,6 +212,17 @@ impl AppendRecordBuilder {
         self.is_delta = is_delta;
     }
 
+    /// Sets the ID of the most recently pushed known delta. Either all samples of a record have one, or none. Nodes
+    /// that do not support version 8 of the cluster protocol cannot decode such a record.
+    pub fn identify_known(&mut self, id: u64) {
+        self.known_delta_ids.push(id);
+    }
+
+    /// Sets the ID of the most recently pushed fresh delta, like [`Self::identify_known`].
+    pub fn identify_fresh(&mut self, id: u64) {
+        self.fresh_delta_ids.push(id);
+    }
+
     /// Sets the partition's charge from which no series is created. It is encoded only if the record has fresh samples.
     /// Nodes that do not support version 7 of the cluster protocol cannot decode such a record.
     pub fn set_ceiling(&mut self, bytes: Option<u64>) {
@@ -262,10 +279,15 @@ impl AppendRecordBuilder {
 
     #[inline]
     fn body_bytes(&self) -> usize {
-        let values = (self.known + self.fresh_ts.len()) * VALUE_BYTES;
+        let values = (self.known + self.fresh_ts.len() + self.delta_id_count()) * VALUE_BYTES;
         let histograms = self.known_histograms.byte_len() + self.fresh_histograms.byte_len();
         let floats = self.refs.len() + self.known_ts.bytes.len() + values;
         floats + self.fresh_labels.len() + self.exemplar_bytes.len() + histograms + self.start_timestamps.byte_len()
+    }
+
+    #[inline]
+    fn delta_id_count(&self) -> usize {
+        self.known_delta_ids.len() + self.fresh_delta_ids.len()
     }
 
     /// Returns the encoded command.
@@ -285,6 +307,7 @@ impl AppendRecordBuilder {
         if has_start_timestamps {
             self.start_timestamps.put(&mut body, self.known, self.fresh_ts.len());
         }
+        body.extend(self.known_delta_ids.iter().chain(&self.fresh_delta_ids).flat_map(|id| id.to_le_bytes()));
 
         let kind = match (has_start_timestamps, histograms) {
             (true, _) => RecordKind::AppendStarted,
@@ -300,7 +323,10 @@ impl AppendRecordBuilder {
             kinds.push(RecordKind::AppendCeiling as u8);
             put_varint(&mut kinds, bytes);
         }
-        if self.is_delta {
+        if self.delta_id_count() > 0 {
+            assert_eq!(self.delta_id_count(), self.known + self.fresh_ts.len(), "all samples have an ID, or none");
+            kinds.push(RecordKind::AppendIdentifiedDelta as u8);
+        } else if self.is_delta {
             kinds.push(RecordKind::AppendDelta as u8);
         }
         if self.time != RecordTime::UNKNOWN {

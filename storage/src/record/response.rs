@@ -86,13 +86,14 @@ impl AppendResponse {
 const NO_SERIES_STEP: i64 = i64::MAX;
 
 /// The rejection reasons of the store, indexed by their code in a response.
-const REJECT_REASONS: [RejectReason; 6] = [
+const REJECT_REASONS: [RejectReason; 7] = [
     RejectReason::OutOfOrder,
     RejectReason::TooOld,
     RejectReason::OutOfBounds,
     RejectReason::DuplicateTimestamp,
     RejectReason::SeriesLimit,
     RejectReason::MemoryLimit,
+    RejectReason::UndecidableDelta,
 ];
 
 fn number(reason: RejectReason) -> u8 {
@@ -103,6 +104,7 @@ fn number(reason: RejectReason) -> u8 {
         RejectReason::DuplicateTimestamp => 3,
         RejectReason::SeriesLimit => 4,
         RejectReason::MemoryLimit => 5,
+        RejectReason::UndecidableDelta => 6,
     }
 }
 

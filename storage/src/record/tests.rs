@@ -177,13 +177,14 @@ fn reject_reasons_keep_their_numbers() {
         RejectReason::DuplicateTimestamp,
         RejectReason::SeriesLimit,
         RejectReason::MemoryLimit,
+        RejectReason::UndecidableDelta,
     ];
     let rejected = (1..)
         .zip(rejections)
         .map(|(at, reason)| RejectedSample { position: SamplePosition::Fresh(at), reason })
         .collect();
     let response = AppendResponse { rejected, ..AppendResponse::default() };
-    assert_eq!(response.encode(), [1, 0, 0, 0, 6, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5]);
+    assert_eq!(response.encode(), [1, 0, 0, 0, 7, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5, 15, 6]);
 }
 
 /// A fixture of a record that carries the proposer's time. The file must never change.

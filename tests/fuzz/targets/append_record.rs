@@ -80,6 +80,7 @@ fn encode_append(record: &AppendRecord) -> Bytes {
             None => builder.push_known(*series, *ts, f64::from_bits(record.known_value_bits[at])),
         }
         start_at(at).into_iter().for_each(|start| builder.start_known(start));
+        record.delta_ids.get(at).into_iter().for_each(|id| builder.identify_known(*id));
     }
     for (at, fresh) in record.fresh.iter().enumerate() {
         match histogram_at(record.known_refs.len() + at) {
@@ -87,6 +88,7 @@ fn encode_append(record: &AppendRecord) -> Bytes {
             None => builder.push_fresh(&fresh.labels, fresh.ts, f64::from_bits(fresh.value_bits)),
         }
         start_at(record.known_refs.len() + at).into_iter().for_each(|start| builder.start_fresh(start));
+        record.delta_ids.get(record.known_refs.len() + at).into_iter().for_each(|id| builder.identify_fresh(*id));
     }
     for exemplar in &record.exemplars {
         builder.push_exemplar(&exemplar.series, &exemplar.exemplar);

@@ -4,11 +4,12 @@ use pharos_model::number::format_f;
 use pharos_model::sample::stale_nan;
 
 use super::{Buffers, Part, SERIES_BYTES, Stop};
+use crate::otlp::delta_id::Identity;
 use crate::otlp::exemplars::{self, Exemplar};
 use crate::otlp::histogram::{put_explicit, put_exponential};
 use crate::otlp::labels::{LabelsError, Shared};
 use crate::otlp::message::{Kind, Point, to_ms};
-use crate::otlp::series::{put_label, put_series};
+use crate::otlp::series::{put_delta_id, put_label, put_series};
 use crate::wire::WireError;
 
 /// Caches the encoded `le` labels of a histogram's buckets, because its points nearly always have the same bounds.
@@ -25,6 +26,8 @@ pub(super) struct Family<'s> {
     pub(super) shared: &'s Shared,
     /// The encoded metric name labels: the plain name, and the names with the `_sum`, `_count` and `_bucket` suffixes.
     pub(super) names: [Vec<u8>; 4],
+    /// The identity of the metric, if the store accumulates its points.
+    pub(super) identity: Option<Identity>,
 }
 
 const WHOLE: usize = 0;
@@ -39,6 +42,7 @@ impl<'a> Part<'a, '_> {
             Kind::Summary => "quantile",
             _ => "",
         };
+        let delta_id = family.identity.map(|metric| self.state.occurrences.identify(metric, point)).transpose()?;
         let labels = &mut self.buffers.labels;
         match labels.build(&mut point.attributes, family.shared, &self.namer, &[], replaced) {
             Ok(()) => {}
@@ -50,16 +54,19 @@ impl<'a> Part<'a, '_> {
         self.spend(bytes)?;
         let Buffers { labels, sample, content, .. } = &mut self.buffers;
         sample.set_times(to_ms(point.time_ns), to_ms(point.start_ns));
+        sample.set_delta_id(delta_id);
         content.clear();
         match family.kind {
             Kind::Gauge | Kind::Sum => content.extend_from_slice(sample.with_value(value(point, point.value))),
             Kind::Histogram if self.settings.config.convert_histograms_to_nhcb => {
                 put_explicit(content, point, family.is_delta);
+                put_delta_id(content, delta_id);
             }
             Kind::ExponentialHistogram => {
                 if let Err(error) = put_exponential(content, point, family.is_delta) {
                     return self.refuse(1, error);
                 }
+                put_delta_id(content, delta_id);
             }
             Kind::Histogram => return Ok(self.classic_histogram(family, point)?),
             Kind::Summary => {

@@ -66,6 +66,11 @@ impl TenantRouting {
         self.spans.iter().rfind(|span| span.from_ms <= ts).unwrap_or(&self.spans[0])
     }
 
+    /// Returns the last timestamp of the span that has `ts`.
+    pub(super) fn span_end_ms(&self, ts: TimestampMs) -> TimestampMs {
+        self.spans[1..].iter().find(|span| span.from_ms > ts).map_or(TimestampMs::MAX, |span| span.from_ms - 1)
+    }
+
     pub(super) fn partition_of(&self, labels: &LabelSet, ts: TimestampMs) -> PartitionId {
         self.span_at(ts).layout.of_series(&self.tenant, labels)
     }

@@ -39,6 +39,7 @@ pub(super) struct RecordRules {
     pub time: RecordTime,
     pub start_timestamps: StartTimestampMode,
     pub has_version_7_rules: bool,
+    pub has_delta_ids: bool,
 }
 
 /// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
@@ -102,6 +103,9 @@ pub(super) fn split(
         if let Some((_, start)) = start {
             open.record.start_known(*start);
         }
+        if rules.has_delta_ids {
+            open.record.identify_known(batch.delta_ids.known[position]);
+        }
         open.positions.known.push(position);
     }
     let mut histograms = batch.histograms.fresh.iter().peekable();
@@ -121,6 +125,9 @@ pub(super) fn split(
         }
         if let Some(start) = start {
             open.record.start_fresh(start);
+        }
+        if rules.has_delta_ids {
+            open.record.identify_fresh(batch.delta_ids.fresh[position]);
         }
         open.positions.fresh.push(position);
     }

@@ -1,7 +1,7 @@
 //! Serialization of the histograms of a head.
 //!
-//! This section follows all sections of the older format. It is written only if the head has histograms or start
-//! timestamps, which come after it. The encoding of a head without either is therefore unchanged.
+//! This section follows all sections of the older format. It is written only if the head has histograms, or if a
+//! later section is written. The encoding of other heads is therefore unchanged.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::histogram::wire;
@@ -14,7 +14,7 @@ use crate::chunk::histogram::OpenHistogramChunk;
 
 impl Head {
     pub(super) fn encode_histograms(&self, out: &mut Vec<u8>) {
-        if self.histograms.is_empty() && self.out_of_order_histograms.is_empty() && !self.start_timestamps.any {
+        if self.histograms.is_empty() && self.out_of_order_histograms.is_empty() && !self.encodes_start_timestamps() {
             return;
         }
         let mut open: Vec<_> = self.histograms.iter().map(|(&slot, chunk)| (self.series_at(slot), chunk)).collect();

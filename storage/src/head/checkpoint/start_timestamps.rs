@@ -1,5 +1,5 @@
 //! Serialization of the start timestamps of a head. This section follows the histograms and is written only if the head
-//! has ever had a start timestamp.
+//! has ever had a start timestamp, or if a later section is written.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
@@ -7,13 +7,11 @@ use super::super::Head;
 use super::super::refs::SeriesRefTable;
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
 use super::bounded;
-use crate::index::Slot;
-use crate::record::SeriesRef;
 use crate::start_timestamps::StartTimestampColumn;
 
 impl Head {
     pub(super) fn encode_start_timestamps(&self, out: &mut Vec<u8>) {
-        if !self.start_timestamps.any {
+        if !self.encodes_start_timestamps() {
             return;
         }
         let open = self.by_reference(self.start_timestamps.open.iter());
@@ -32,12 +30,6 @@ impl Head {
                 put_signed(out, *start);
             }
         }
-    }
-
-    fn by_reference<'a, V>(&self, of: impl Iterator<Item = (&'a Slot, &'a V)>) -> Vec<(SeriesRef, (&'a Slot, &'a V))> {
-        let mut sorted: Vec<_> = of.map(|(slot, value)| (self.series_at(*slot), (slot, value))).collect();
-        sorted.sort_unstable_by_key(|(series, _)| *series);
-        sorted
     }
 
     pub(super) fn decode_start_timestamps(

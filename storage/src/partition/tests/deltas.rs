@@ -6,8 +6,21 @@ use pharos_model::histogram::Span;
 use super::*;
 use crate::record::StartTimestampMode;
 
-/// Appends delta samples to one series. Returns the number of duplicates and the reasons for rejections.
+const UNDECIDABLE: RejectReason = RejectReason::UndecidableDelta;
+
+/// Appends deltas without IDs to one series. Returns the number of duplicates and the reasons for rejections.
 fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
+    outcome(&partition.apply(&builder(window_ms, samples).finish()))
+}
+
+/// Like [`add`], with the bits of each value as its ID.
+fn count(partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
+    let mut builder = builder(0, samples);
+    samples.iter().for_each(|(_, bits)| builder.identify_fresh(*bits));
+    outcome(&partition.apply(&builder.finish()))
+}
+
+fn builder(window_ms: i64, samples: &[(i64, u64)]) -> AppendRecordBuilder {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(window_ms));
     builder.set_delta(true);
     builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: true });
@@ -18,7 +31,11 @@ fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, V
         }
         builder.start_fresh(ts - 900);
     }
-    let response = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
+    builder
+}
+
+fn outcome(response: &[u8]) -> (u64, Vec<RejectReason>) {
+    let response = AppendResponse::decode(response).unwrap();
     (response.duplicates.into(), response.rejected.into_iter().map(|rejected| rejected.reason).collect())
 }
 
@@ -104,4 +121,62 @@ fn totals_go_on_after_a_restart_and_on_a_copy() {
         assert_eq!(add(&partition, HOUR_MS, &floats(&[(240_000, 1.0), (241_000, 1.0)])), (1, vec![]));
         assert_eq!(stored(&partition).values.last(), Some(&241.0));
     }
+}
+
+#[test]
+fn deltas_with_ids_are_counted_once_in_any_order() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    let first = floats(&[(3_000, 300.0), (2_000, 1.0), (3_000, 20.0)]);
+    let late = floats(&[(3_000, 4_000.0), (2_500, 50_000.0)]);
+    assert_eq!([count(&partition, &first), count(&partition, &late)], [(0, vec![]), (0, vec![])]);
+    assert_eq!([count(&partition, &late), count(&partition, &first)], [(2, vec![]), (3, vec![])]);
+    let marker = pharos_model::sample::stale_nan();
+    assert_eq!(count(&partition, &floats(&[(2_900, marker)])), (0, vec![RejectReason::OutOfOrder]));
+    assert_eq!(count(&partition, &floats(&[(4_000, marker), (5_000, 3.0)])), (0, vec![]));
+    let expected = [(1_100, 0.0), (2_000, 1.0), (3_000, 321.0), (3_001, 54_321.0), (4_000, marker), (5_000, 3.0)];
+    assert_eq!(bits_of(&stored(&partition)), floats(&expected));
+}
+
+#[test]
+fn the_ids_of_histograms_survive_a_restart_and_a_copy() {
+    let (dir, copied) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let partition = open(dir.path()).partition;
+    let deltas = [(3_000, histogram_bits(1)), (3_000, histogram_bits(2)), (2_000, histogram_bits(3))];
+    count(&partition, &deltas[..2]);
+    let copy = open(copied.path()).partition;
+    copy.install_checkpoint(&partition.export_checkpoint(), b"").unwrap();
+    partition.checkpoint(b"").unwrap();
+    drop(partition);
+    for partition in [open(dir.path()).partition, copy] {
+        assert_eq!(count(&partition, &deltas), (2, vec![]));
+        let samples = stored(&partition);
+        assert_eq!(samples.histograms.last().unwrap().count, counter(1).count + counter(2).count + counter(3).count);
+        assert!(samples.histogram_start_ts.is_empty());
+    }
+}
+
+#[test]
+fn a_delta_from_a_time_whose_ids_are_unknown_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    add(&partition, 0, &floats(&[(1_000, 1.0)]));
+    assert_eq!(count(&partition, &floats(&[(1_000, 1.0)])), (0, vec![UNDECIDABLE]));
+    let many: Vec<_> = (1..=1_025).rev().map(|i| (1_000 + i * 10, 1.0)).collect();
+    assert_eq!(count(&partition, &floats(&many)), (0, vec![]));
+    assert_eq!(count(&partition, &floats(&many)), (1_024, vec![UNDECIDABLE]));
+    assert_eq!(count(&partition, &floats(&[(1_011, 1.0)])), (0, vec![]));
+    add(&partition, 0, &floats(&[(20_000, 1.0)]));
+    assert_eq!(count(&partition, &floats(&[(20_000, 1.0), (21_000, 1.0)])), (0, vec![UNDECIDABLE]));
+    assert_eq!(stored(&partition).values.last(), Some(&1_029.0));
+}
+
+#[test]
+fn the_kept_snapshot_with_ids_recognizes_the_kept_record_as_a_retry() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    partition.install_checkpoint(include_bytes!("../../../testdata/delta-ids.snapshot"), b"").unwrap();
+    assert_eq!(outcome(&partition.apply(include_bytes!("../../../testdata/append-delta-ids.bin"))), (2, vec![]));
+    assert_eq!(count(&partition, &floats(&[(2_000, 1.0)])), (0, vec![]));
+    assert_eq!(stored(&partition).values, [0.0, 12.0, 13.0]);
 }

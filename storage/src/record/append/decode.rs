@@ -30,7 +30,8 @@ impl AppendRecord {
             ceiling_bytes = Some(reader.varint("memory ceiling")?);
             kind = next_kind(reader)?;
         }
-        let is_delta = kind == RecordKind::AppendDelta;
+        let has_ids = kind == RecordKind::AppendIdentifiedDelta;
+        let is_delta = has_ids || kind == RecordKind::AppendDelta;
         if is_delta {
             kind = next_kind(reader)?;
         }
@@ -44,10 +45,16 @@ impl AppendRecord {
         if !matches!(kind, RecordKind::Append | RecordKind::AppendMixed | RecordKind::AppendStarted) {
             return Err(Malformed("kind of append").into());
         }
-        Ok(Self { has_version_7_rules, ceiling_bytes, is_delta, time, ..Self::decode_body(kind, tenant, reader)? })
+        let body = Self::decode_body(kind, has_ids, tenant, reader)?;
+        Ok(Self { has_version_7_rules, ceiling_bytes, is_delta, time, ..body })
     }
 
-    fn decode_body(kind: RecordKind, tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    fn decode_body(
+        kind: RecordKind,
+        has_ids: bool,
+        tenant: TenantId,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, RecordError> {
         let limits = AppendLimits {
             out_of_order_window_ms: reader.signed("out-of-order window")?,
             max_timestamp_ms: reader.signed("newest allowed time")?,
@@ -88,6 +95,8 @@ impl AppendRecord {
             Some(rule) => SampleStartTimestamps::take(&mut body, rule, known_ts.len(), fresh.len())?,
             None => SampleStartTimestamps::default(),
         };
+        let ids = if has_ids { samples } else { 0 };
+        let delta_ids = (0..ids).map(|_| body.u64("ID of a delta")).collect::<Result<_, _>>()?;
         if !body.is_empty() {
             return Err(Malformed("end of record").into());
         }
@@ -96,6 +105,7 @@ impl AppendRecord {
             limits,
             time: RecordTime::UNKNOWN,
             is_delta: false,
+            delta_ids,
             ceiling_bytes: None,
             has_version_7_rules: false,
             known_refs,

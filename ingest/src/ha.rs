@@ -1,21 +1,24 @@
-//! Decides which server of a Prometheus HA pair owns each timestamp (ADR 34).
+//! Decides which server of a Prometheus HA pair has its samples stored (ADR 34).
 //!
-//! The Raft log of a tenant's home partition grants slices of sample time. [`Elections`] is the state of that log, and
+//! The Raft log of a tenant's home partition elects a server, and follows its progress. [`Elections`] is the state of that log, and
 //! each node asks it through a [`Tracker`]. Filtering requests is left to [`crate::receive`]. In this module, "cluster"
 //! and "replica" are the values of the labels that name a pair and one of its servers.
 //!
-//! Invariant: a timestamp never gets a second owner while its pair is known, so an outdated copy of a pair is safe.
+//! Invariant: the elected server's samples are stored only within its slice, and only before it can have been replaced.
 
 mod elections;
 mod pair;
+mod progress;
+mod sent;
 mod settings;
 mod tracker;
 
 pub use elections::Elections;
 pub use pair::{Pair, Slice};
+pub(crate) use sent::Sent;
 pub use settings::Settings;
-pub(crate) use tracker::Verdict;
 pub use tracker::{ElectionLog, Tracker};
+pub(crate) use tracker::{Treatment, Verdict};
 
 #[cfg(test)]
 pub(crate) mod tests;

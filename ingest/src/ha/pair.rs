@@ -2,6 +2,8 @@
 
 use pharos_model::TimestampMs;
 
+use super::progress::{Progress, Report};
+
 /// Maximum number of slices before the current one. Samples that are older than all slices have no owner.
 const EARLIER_SLICES_MAX: usize = 15;
 /// A pair without a claim for this long has expired.
@@ -24,6 +26,9 @@ pub(super) struct Claim {
     /// The tenant's limit of pairs, or 0 for none.
     #[prost(uint64, tag = "6")]
     pub clusters_max: u64,
+    /// A claim of format 1 has none, and is judged by the slices alone.
+    #[prost(message, optional, tag = "7")]
+    pub report: Option<Report>,
 }
 
 /// The timestamps that one replica owns, including both ends.
@@ -51,15 +56,23 @@ pub struct Pair {
     pub renewed_ms: TimestampMs,
     #[prost(int64, tag = "5")]
     claimed_ms: TimestampMs,
-    /// When another replica first had samples beyond the current slice, since the last renewal.
+    /// When another replica first had to wait, since the last renewal.
     #[prost(int64, optional, tag = "6")]
     contested_ms: Option<TimestampMs>,
+    /// It is missing until the first claim of format 2.
+    #[prost(message, optional, tag = "7")]
+    progress: Option<Progress>,
 }
 
 impl Claim {
-    /// Returns the end of the slice that the claim asks for. If the replica fails, the unused rest becomes a gap.
+    /// Returns the end of the slice that the claim asks for.
     fn until_ms(&self) -> TimestampMs {
-        self.newest_ms.saturating_add_unsigned(self.failover_timeout_ms / 2)
+        self.newest_ms.saturating_add_unsigned(self.lead_max_ms())
+    }
+
+    /// Returns how far a standby may run ahead of the elected replica. If that has failed, this becomes a gap.
+    fn lead_max_ms(&self) -> u64 {
+        self.failover_timeout_ms / 2
     }
 
     fn renewal_interval_ms(&self) -> u64 {
@@ -75,30 +88,89 @@ impl Pair {
     /// Elects the replica of a pair's first claim, which also owns all earlier time.
     pub(super) fn new(claim: &Claim) -> Self {
         let (current, now_ms) = (claim.slice_from(TimestampMs::MIN), claim.now_ms);
-        Self { current, elected_ms: now_ms, renewed_ms: now_ms, claimed_ms: now_ms, ..Self::default() }
+        let progress = claim.report.as_ref().map(|report| Progress::new(report.reached_ms, claim.failover_timeout_ms));
+        Self { current, progress, elected_ms: now_ms, renewed_ms: now_ms, claimed_ms: now_ms, ..Self::default() }
     }
 
     /// Applies a claim, and returns whether it elected another replica.
     pub(super) fn apply(&mut self, claim: &Claim) -> bool {
         self.claimed_ms = claim.now_ms;
+        match &claim.report {
+            Some(report) => self.apply_report(claim, report),
+            None => self.apply_format_1(claim),
+        }
+    }
+
+    fn apply_report(&mut self, claim: &Claim, report: &Report) -> bool {
+        let timeout_ms = claim.failover_timeout_ms;
+        let known_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms()).min(self.renewed_ms);
+        let progress = self.progress.get_or_insert_with(|| Progress::new(known_ms, timeout_ms));
+        if claim.replica == self.current.replica {
+            self.current.until_ms = self.current.until_ms.max(claim.until_ms());
+            if report.reached_ms > progress.reached_ms {
+                progress.advance(report.reached_ms, timeout_ms);
+                (self.renewed_ms, self.contested_ms) = (claim.now_ms, None);
+            }
+            return false;
+        }
+        progress.observe(report);
+        if progress.may_be_waiting() {
+            return false;
+        }
+        // Other signs of a failure than a standby that is ahead are less certain, and have to last longer.
+        let is_certain = !progress.is_quiet() && is_ahead(claim, report, progress);
+        let wait_ms = if is_certain { claim.renewal_interval_ms() } else { claim.lead_max_ms() };
+        if self.is_duplicate(claim) || !self.contest(claim, wait_ms) {
+            return false;
+        }
+        // The slice may stay empty, but its end has to remain after all samples of the replicas before.
+        let until_ms = self.current.until_ms.max(claim.until_ms());
+        self.elect(claim);
+        self.current.until_ms = until_ms;
+        if let Some(progress) = &mut self.progress {
+            progress.advance(report.reached_ms, timeout_ms);
+        }
+        true
+    }
+
+    fn apply_format_1(&mut self, claim: &Claim) -> bool {
         if claim.replica == self.current.replica {
             if claim.until_ms() > self.current.until_ms {
                 (self.current.until_ms, self.renewed_ms, self.contested_ms) = (claim.until_ms(), claim.now_ms, None);
             }
             return false;
         }
-        if self.covers(claim.newest_ms) {
-            return false;
-        }
-        // After an outage of this cluster, the elected replica needs a moment to come back. The differences are
-        // absolute, so that a node's clock that was once far ahead cannot prevent a failover.
-        let contested_ms = *self.contested_ms.get_or_insert(claim.now_ms);
-        let is_abandoned = claim.now_ms.abs_diff(self.renewed_ms) >= claim.failover_timeout_ms
-            && claim.now_ms.abs_diff(contested_ms) >= claim.renewal_interval_ms();
+        let is_abandoned = !self.covers(claim.newest_ms) && self.contest(claim, claim.renewal_interval_ms());
         if is_abandoned {
             self.elect(claim);
         }
         is_abandoned
+    }
+
+    /// Notes that a standby is waiting, and returns whether it is to be elected.
+    fn contest(&mut self, claim: &Claim, wait_ms: u64) -> bool {
+        // After an outage of this cluster, the elected replica needs a moment to come back. The differences are
+        // absolute, so that a node's clock that was once far ahead cannot prevent a failover.
+        let contested_ms = *self.contested_ms.get_or_insert(claim.now_ms);
+        self.has_timed_out(claim) && claim.now_ms.abs_diff(contested_ms) >= wait_ms
+    }
+
+    /// Returns whether another replica can be elected by now.
+    pub(super) fn has_timed_out(&self, claim: &Claim) -> bool {
+        claim.now_ms.abs_diff(self.renewed_ms) >= claim.failover_timeout_ms
+    }
+
+    /// Returns whether the samples of a standby can be dropped, because the elected replica keeps up with them. The
+    /// time of the node counts too, because series whose timestamps trail the others never get ahead.
+    pub(super) fn is_duplicate(&self, claim: &Claim) -> bool {
+        let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
+        !is_ahead(claim, report, progress)
+            && claim.now_ms <= self.renewed_ms.saturating_add_unsigned(claim.lead_max_ms())
+    }
+
+    /// Returns whether the samples of a standby are dropped once the log has seen them.
+    pub(super) fn may_be_waiting(&self) -> bool {
+        self.progress.as_ref().is_some_and(Progress::may_be_waiting)
     }
 
     fn elect(&mut self, claim: &Claim) {
@@ -115,17 +187,29 @@ impl Pair {
         ts <= self.current.until_ms
     }
 
-    pub(crate) fn is_owner(&self, replica: &str, ts: TimestampMs) -> bool {
+    pub(super) fn is_owner(&self, replica: &str, ts: TimestampMs) -> bool {
         let mut slices = std::iter::once(&self.current).chain(&self.earlier);
         slices.any(|slice| (slice.from_ms..=slice.until_ms).contains(&ts) && slice.replica == replica)
     }
 
     pub(super) fn needs_renewal(&self, claim: &Claim) -> bool {
+        let has_passed = |from: i64, to: i64| to >= from.saturating_add_unsigned(claim.renewal_interval_ms());
         claim.replica == self.current.replica
-            && claim.until_ms() >= self.current.until_ms.saturating_add_unsigned(claim.renewal_interval_ms())
+            && match (&claim.report, &self.progress) {
+                (None, _) => has_passed(self.current.until_ms, claim.until_ms()),
+                (Some(_), None) => true,
+                (Some(report), Some(progress)) => {
+                    has_passed(progress.reached_ms, report.reached_ms)
+                        || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
+                }
+            }
     }
 
     pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {
         now_ms.saturating_sub(self.claimed_ms) >= IDLE_MS
     }
+}
+
+fn is_ahead(claim: &Claim, report: &Report, progress: &Progress) -> bool {
+    report.reached_ms > progress.reached_ms.saturating_add_unsigned(claim.lead_max_ms())
 }

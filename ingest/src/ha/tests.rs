@@ -1,3 +1,4 @@
+mod progress;
 mod simulation;
 
 use std::sync::Arc;
@@ -8,12 +9,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use pharos_append::AppendError;
-use pharos_model::TenantId;
 use pharos_model::clock::ManualClock;
+use pharos_model::{Clock, TenantId};
 use prometheus::Registry;
 
 use super::pair::IDLE_MS;
-use super::{ElectionLog, Elections, Settings, Tracker, Verdict};
+use super::{ElectionLog, Elections, Sent, Settings, Tracker, Treatment, Verdict};
 
 /// A log that restarts from a checkpoint before each record.
 #[derive(Debug, Default)]
@@ -22,6 +23,13 @@ pub(crate) struct MemoryLog {
     records: AtomicUsize,
     is_down: AtomicBool,
     loses_responses: AtomicBool,
+    has_old_nodes: bool,
+}
+
+impl MemoryLog {
+    fn of_format_1() -> Arc<Self> {
+        Arc::new(Self { has_old_nodes: true, ..Self::default() })
+    }
 }
 
 impl ElectionLog for MemoryLog {
@@ -32,16 +40,21 @@ impl ElectionLog for MemoryLog {
         let response = response.filter(|_| !self.loses_responses.load(Ordering::Relaxed));
         ready(response.ok_or(AppendError::Timeout(timeout))).boxed()
     }
+
+    fn accepts_reports(&self) -> bool {
+        !self.has_old_nodes
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Kept,
+    KeptIfNewest,
     Dropped,
     Retried,
     Refused,
 }
-use Fate::{Dropped, Kept, Refused, Retried};
+use Fate::{Dropped, Kept, KeptIfNewest, Refused, Retried};
 
 struct Node {
     tracker: Tracker,
@@ -55,14 +68,25 @@ impl Node {
     }
 
     fn send(&self, cluster: &str, replica: &str, ts: i64) -> Fate {
+        self.send_all(cluster, replica, &[(0, ts)])[0]
+    }
+
+    /// Sends one request with pairs of a series and a timestamp.
+    fn send_all(&self, cluster: &str, replica: &str, samples: &[(u64, i64)]) -> Vec<Fate> {
         let (tenant, settings) = (TenantId::anonymous(), Settings { clusters_max: 2, ..Settings::default() });
-        let verdict = self.tracker.decide(&tenant, &settings, cluster, replica, ts).now_or_never().unwrap();
-        match verdict {
-            Ok(Verdict::Decided(pair)) if pair.is_owner(replica, ts) => Kept,
-            Ok(Verdict::Decided(_)) => Dropped,
+        let mut sent = Sent::new(self.clock.now_ms());
+        samples.iter().for_each(|(series, ts)| sent.add(*ts, || *series));
+        let verdict = self.tracker.decide(&tenant, &settings, cluster, replica, &sent).now_or_never().unwrap();
+        let fate = |(_, ts): &(u64, i64)| match &verdict {
             Ok(Verdict::Refused(_)) => Refused,
             Ok(Verdict::Undecided) | Err(_) => Retried,
-        }
+            Ok(verdict) => match verdict.treatment(replica, *ts) {
+                Treatment::Store => Kept,
+                Treatment::Continue => KeptIfNewest,
+                Treatment::Drop => Dropped,
+            },
+        };
+        samples.iter().map(fate).collect()
     }
 
     fn after(&self, ms: i64) -> &Self {
@@ -77,7 +101,7 @@ impl Node {
 
 #[test]
 fn the_standby_takes_over_after_the_timeout_from_the_end_of_the_slice() {
-    let node = Node::new(&Arc::default(), 0);
+    let node = Node::new(&MemoryLog::of_format_1(), 0);
     assert_eq!(
         [node.send("c", "a", 0), node.send("c", "b", 15_000), node.send("c", "b", 15_001)],
         [Kept, Dropped, Retried]
@@ -89,7 +113,7 @@ fn the_standby_takes_over_after_the_timeout_from_the_end_of_the_slice() {
 
 #[test]
 fn a_healthy_pair_needs_few_records_and_outlasts_an_outage_of_the_log() {
-    let log = Arc::new(MemoryLog::default());
+    let log = MemoryLog::of_format_1();
     let node = Node::new(&log, 0);
     for ts in (0..60_000).step_by(100) {
         assert_eq!([node.after(100).send("c", "a", ts), node.send("c", "b", ts + 9_000)], [Kept, Dropped]);
@@ -104,7 +128,7 @@ fn a_healthy_pair_needs_few_records_and_outlasts_an_outage_of_the_log() {
 
 #[test]
 fn a_clock_that_was_far_ahead_does_not_prevent_a_failover() {
-    let log = Arc::new(MemoryLog::default());
+    let log = MemoryLog::of_format_1();
     assert_eq!(Node::new(&log, i64::MAX / 2).send("c", "a", 0), Kept);
     let node = Node::new(&log, 0);
     assert_eq!([node.send("c", "b", 20_000), node.after(30_000).send("c", "b", 20_000)], [Retried, Kept]);
@@ -112,7 +136,7 @@ fn a_clock_that_was_far_ahead_does_not_prevent_a_failover() {
 
 #[test]
 fn idle_pairs_make_room_and_a_deleted_tenant_leaves_nothing() {
-    let log = Arc::new(MemoryLog::default());
+    let log = MemoryLog::of_format_1();
     let node = Node::new(&log, 0);
     assert_eq!(["x", "y", "z"].map(|cluster| node.send(cluster, "a", 0)), [Kept, Kept, Refused]);
     assert_eq!(node.send("x", &"r".repeat(257), 0), Refused);
@@ -129,6 +153,6 @@ fn the_record_and_the_state_of_protocol_7_are_read() {
     let elections = Elections::decode(include_bytes!("tests/state-7.bin")).unwrap();
     assert!(elections.apply(&record[..record.len() - 1]).is_empty());
     elections.apply(record);
-    let node = Node::new(&Arc::new(MemoryLog { elections, ..MemoryLog::default() }), 0);
+    let node = Node::new(&Arc::new(MemoryLog { elections, has_old_nodes: true, ..MemoryLog::default() }), 0);
     assert_eq!([15_000, 15_001, 50_000, 50_001].map(|ts| node.send("c", "a", ts)), [Kept, Dropped, Dropped, Kept]);
 }

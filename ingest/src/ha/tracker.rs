@@ -1,4 +1,4 @@
-//! A node's cache of the elections. It asks the log only to renew a slice, or for time that the cache does not cover.
+//! A node's cache of the elections. It asks the log only to renew a slice, or if the cache cannot decide.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -16,6 +16,8 @@ use tracing::info;
 
 use super::elections::{Record, Response};
 use super::pair::{Claim, Pair};
+use super::progress::Report;
+use super::sent::Sent;
 use super::settings::Settings;
 
 /// How long a cached pair is used. It is far below the time after which a pair expires and can be elected afresh.
@@ -31,16 +33,62 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub trait ElectionLog: fmt::Debug + Send + Sync {
     /// Commits a record, possibly more than once, and returns the response of the tenant's `Elections`.
     fn commit(&self, tenant: &TenantId, record: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, AppendError>>;
+
+    /// Returns whether all nodes can apply claims of format 2.
+    fn accepts_reports(&self) -> bool;
 }
 
 /// What happens to the samples of one replica in a request.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// The pair tells the owner of each of them.
-    Decided(Arc<Pair>),
-    /// Some are beyond the slice of another replica, which may have failed. The sender has to retry.
+    /// The replica is elected. Other replicas may have stored samples before this time.
+    Elected {
+        from_ms: TimestampMs,
+    },
+    Standby,
+    /// The slices tell the owner of each sample, as in format 1.
+    BySlices(Arc<Pair>),
+    /// The elected replica may have failed. The sender has to retry.
     Undecided,
     Refused(String),
+}
+
+/// What happens to one sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Treatment {
+    Store,
+    /// It is stored only if it is newer than its series, so that each series changes its replica at its own end.
+    Continue,
+    Drop,
+}
+
+impl Verdict {
+    /// Returns the verdict on a claim by the state of its pair, which has applied it or does not need to.
+    fn of(pair: &Arc<Pair>, claim: &Claim) -> Self {
+        match claim.report {
+            None if pair.covers(claim.newest_ms) => Self::BySlices(Arc::clone(pair)),
+            Some(_) if pair.current.replica == claim.replica => Self::Elected { from_ms: pair.current.from_ms },
+            Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
+            _ => Self::Undecided,
+        }
+    }
+
+    pub(crate) fn treatment(&self, replica: &str, ts: TimestampMs) -> Treatment {
+        match self {
+            Self::Elected { from_ms } if ts < *from_ms => Treatment::Continue,
+            Self::Elected { .. } => Treatment::Store,
+            Self::BySlices(pair) if pair.is_owner(replica, ts) => Treatment::Store,
+            _ => Treatment::Drop,
+        }
+    }
+
+    /// An exemplar has the time of the target's clock, which may be beyond all slices.
+    pub(crate) fn keeps_exemplar(&self, replica: &str, ts: TimestampMs) -> bool {
+        match self {
+            Self::BySlices(pair) => pair.is_owner(replica, ts.min(pair.current.until_ms)),
+            other => matches!(other, Self::Elected { .. }),
+        }
+    }
 }
 
 /// Finds the owners of timestamps for all tenants of a node.
@@ -85,14 +133,14 @@ impl Tracker {
         Ok(pairs)
     }
 
-    /// Decides about the samples of a replica, up to `newest_ms`.
+    /// Decides about the samples of a replica.
     pub(crate) async fn decide(
         &self,
         tenant: &TenantId,
         settings: &Settings,
         cluster: &str,
         replica: &str,
-        newest_ms: TimestampMs,
+        sent: &Sent,
     ) -> Result<Verdict, AppendError> {
         if cluster.len().max(replica.len()) > NAME_BYTES_MAX {
             let labels = format!("{} and {}", settings.cluster_label, settings.replica_label);
@@ -101,16 +149,20 @@ impl Tracker {
         let claim = Claim {
             cluster: cluster.to_owned(),
             replica: replica.to_owned(),
-            newest_ms,
+            newest_ms: sent.newest_ms,
             now_ms: self.clock.now_ms(),
             failover_timeout_ms: settings.failover_timeout_ms,
             clusters_max: settings.clusters_max,
+            report: self
+                .log
+                .accepts_reports()
+                .then(|| Report { reached_ms: sent.reached_ms(), sightings: sent.sightings.clone() }),
         };
-        match self.cached(tenant, cluster).filter(|pair| pair.covers(newest_ms)) {
+        match self.cached(tenant, cluster).filter(|pair| can_decide(pair, &claim)) {
             Some(pair) if pair.needs_renewal(&claim) => {
-                Ok(self.claim(tenant, &claim, RENEWAL_TIMEOUT).await.unwrap_or(Verdict::Decided(pair)))
+                Ok(self.claim(tenant, &claim, RENEWAL_TIMEOUT).await.unwrap_or_else(|_| Verdict::of(&pair, &claim)))
             }
-            Some(pair) => Ok(Verdict::Decided(pair)),
+            Some(pair) => Ok(Verdict::of(&pair, &claim)),
             None => self.claim(tenant, &claim, COMMIT_TIMEOUT).await,
         }
     }
@@ -119,9 +171,9 @@ impl Tracker {
         let response = self.commit(tenant, Some(claim.clone()), timeout).await;
         let verdict = response.and_then(|response| self.learn(tenant, claim, response));
         let outcome = match &verdict {
-            Ok(Verdict::Decided(_)) => "decided",
             Ok(Verdict::Undecided) => "undecided",
             Ok(Verdict::Refused(_)) => "refused",
+            Ok(_) => "decided",
             Err(_) => "failed",
         };
         self.claims.with_label_values(&[outcome]).inc();
@@ -155,12 +207,21 @@ impl Tracker {
             cache.next_sweep = expires;
         }
         cache.pairs.insert((tenant.clone(), claim.cluster.clone()), CachedPair { pair: Arc::clone(&pair), expires });
-        Ok(if pair.covers(claim.newest_ms) { Verdict::Decided(pair) } else { Verdict::Undecided })
+        Ok(Verdict::of(&pair, claim))
     }
 
     fn cached(&self, tenant: &TenantId, cluster: &str) -> Option<Arc<Pair>> {
         let (key, now) = ((tenant.clone(), cluster.to_owned()), self.clock.monotonic());
         self.cache.lock().pairs.get(&key).filter(|cached| now < cached.expires).map(|cached| Arc::clone(&cached.pair))
+    }
+}
+
+/// Returns whether a cached pair, which may be outdated, is enough to decide about a claim.
+fn can_decide(pair: &Pair, claim: &Claim) -> bool {
+    match claim.report {
+        None => pair.covers(claim.newest_ms),
+        Some(_) if pair.current.replica == claim.replica => pair.covers(claim.newest_ms) && !pair.has_timed_out(claim),
+        Some(_) => pair.is_duplicate(claim) && !pair.may_be_waiting(),
     }
 }
 

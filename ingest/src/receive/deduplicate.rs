@@ -1,11 +1,9 @@
-//! Rewrites a request from HA pairs: drops the samples that their sender does not own, and removes the replica label.
+//! Rewrites a request from HA pairs: drops the samples of standbys, and removes the replica label.
 //!
 //! This happens before the series cache is consulted. Later steps therefore never see the replica label, and both
 //! servers of a pair share their cache entries.
 
 mod survey;
-
-use std::sync::Arc;
 
 use pharos_model::TimestampMs;
 
@@ -13,7 +11,7 @@ pub(super) use self::survey::Survey;
 use self::survey::{EXEMPLARS, HISTOGRAMS, HaSeries, TIMESERIES, read_timestamp};
 use super::rejections::{HA_CLUSTER, Rejections};
 use super::{Decode, DecodeOptions, Deduplicated, WriteError};
-use crate::ha::{Pair, Settings};
+use crate::ha::{Settings, Treatment, Verdict};
 use crate::wire::{Reader, WireError, put_bytes};
 
 /// One part of a request in remote write 1.0 encoding. Decoding it yields what is to be stored.
@@ -24,8 +22,10 @@ pub(super) struct HaPart {
     is_delta: bool,
     ts_max: TimestampMs,
     pub(super) survey: Survey,
-    /// For each sender of the survey, its pair or the reason why it is refused. The caller fills it before decoding.
-    pub(super) pairs: Vec<Result<Arc<Pair>, String>>,
+    /// One for each sender of the survey. The caller fills it before decoding.
+    pub(super) verdicts: Vec<Verdict>,
+    /// Whether decoding yields only the samples that [continue](Treatment::Continue) their series, or all others.
+    pub(super) yields_continuations: bool,
     pub(super) dropped: Deduplicated,
 }
 
@@ -35,13 +35,14 @@ impl HaPart {
         request: &mut dyn Decode,
         options: DecodeOptions<'_>,
         settings: &Settings,
+        now_ms: TimestampMs,
         ts_max: TimestampMs,
     ) -> Result<Self, WriteError> {
         let (is_long, is_delta) = (request.is_long(), request.is_delta());
         let (mut body, mut rejections) = (Vec::new(), Rejections::default());
         let length = request.decode(options, &mut body, &mut rejections)?.len();
         body.truncate(length);
-        let survey = Survey::of(&body, options, settings, ts_max)?;
+        let survey = Survey::of(&body, options, settings, now_ms, ts_max)?;
         Ok(Self {
             body,
             rejections,
@@ -49,9 +50,24 @@ impl HaPart {
             is_delta,
             ts_max,
             survey,
-            pairs: Vec::new(),
+            verdicts: Vec::new(),
+            yields_continuations: false,
             dropped: Deduplicated::default(),
         })
+    }
+
+    pub(super) fn has_continuations(&self) -> bool {
+        let mut senders = self.survey.senders.iter().enumerate();
+        senders.any(|(at, sender)| self.treatment(at, sender.sent.oldest_ms) == Treatment::Continue)
+    }
+
+    fn treatment(&self, sender: usize, ts: TimestampMs) -> Treatment {
+        match self.verdicts[sender].treatment(&self.survey.senders[sender].replica, ts) {
+            _ if ts > self.ts_max => Treatment::Store,
+            // A delta is counted even if it is not newer than its series.
+            Treatment::Continue if self.is_delta => Treatment::Drop,
+            treatment => treatment,
+        }
     }
 
     /// Copies the fields of a series that remain to `out`. Returns whether a sample or an exemplar is among them.
@@ -59,27 +75,31 @@ impl HaPart {
         let replica = self.survey.senders[series.sender].replica.as_str();
         let (mut fields, mut has_data) = (Reader::within(&self.body, series.fields.start, series.fields.end), false);
         while let Some(tag) = fields.tag()? {
-            let is_kept = match (read_timestamp(&mut fields, tag)?, &self.pairs[series.sender]) {
+            let ts = read_timestamp(&mut fields, tag)?;
+            let is_kept = match (ts, &self.verdicts[series.sender]) {
                 (None, _) => tag.at != series.replica_label_at,
-                (Some(_), Err(reason)) => {
+                (Some(ts), _) if self.yields_continuations => {
+                    tag.field != EXEMPLARS && self.treatment(series.sender, ts) == Treatment::Continue
+                }
+                (Some(_), Verdict::Undecided) => false,
+                (Some(_), Verdict::Refused(reason)) => {
                     self.rejections.add(HA_CLUSTER, usize::from(tag.field != EXEMPLARS), || reason.clone());
                     false
                 }
-                (Some(ts), Ok(pair)) => {
-                    let is_kept = match tag.field {
-                        // An exemplar has the time of the target's clock, which may be beyond all slices.
-                        EXEMPLARS => pair.is_owner(replica, ts.min(pair.current.until_ms)),
-                        _ => ts > self.ts_max || pair.is_owner(replica, ts),
-                    };
-                    match tag.field {
-                        _ if is_kept => has_data = true,
-                        EXEMPLARS => self.dropped.exemplars += 1,
-                        HISTOGRAMS => self.dropped.histograms += 1,
-                        _ => self.dropped.floats += 1,
-                    }
+                (Some(ts), verdict) if tag.field == EXEMPLARS => {
+                    let is_kept = verdict.keeps_exemplar(replica, ts);
+                    self.dropped.exemplars += usize::from(!is_kept);
                     is_kept
                 }
+                (Some(ts), _) => {
+                    let treatment = self.treatment(series.sender, ts);
+                    let dropped =
+                        if tag.field == HISTOGRAMS { &mut self.dropped.histograms } else { &mut self.dropped.floats };
+                    *dropped += usize::from(treatment == Treatment::Drop);
+                    treatment == Treatment::Store
+                }
             };
+            has_data |= is_kept && ts.is_some();
             if is_kept {
                 out.extend_from_slice(fields.slice(tag.at, fields.position()));
             }
@@ -103,16 +123,23 @@ impl Decode for HaPart {
         buffer.clear();
         buffer.reserve(self.body.len());
         let (mut copied, mut filtered) = (0, Vec::new());
-        for series in std::mem::take(&mut self.survey.series) {
-            buffer.extend_from_slice(&self.body[copied..series.at]);
+        let all_series = std::mem::take(&mut self.survey.series);
+        for series in &all_series {
+            if !self.yields_continuations {
+                buffer.extend_from_slice(&self.body[copied..series.at]);
+            }
             copied = series.fields.end;
             filtered.clear();
-            if self.filter(&series, &mut filtered)? {
+            if self.filter(series, &mut filtered)? {
                 put_bytes(buffer, TIMESERIES, &filtered);
             }
         }
-        buffer.extend_from_slice(&self.body[copied..]);
-        *rejections = std::mem::take(&mut self.rejections);
+        if self.yields_continuations {
+            self.survey.series = all_series;
+        } else {
+            buffer.extend_from_slice(&self.body[copied..]);
+            *rejections = std::mem::take(&mut self.rejections);
+        }
         Ok(buffer)
     }
 

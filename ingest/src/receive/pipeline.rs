@@ -190,7 +190,7 @@ impl Receiver {
                 }
             }
             if !request.has_more() {
-                return Ok((request, total));
+                return total.retry.take().map_or(Ok((request, total)), Err);
             }
         }
     }
@@ -233,7 +233,7 @@ impl Receiver {
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
-        let (is_delta, request) = (batch.is_delta, batch.request.clone());
+        let (is_delta, in_order_only, request) = (batch.is_delta, batch.in_order_only, batch.request.clone());
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary =
@@ -244,11 +244,18 @@ impl Receiver {
         let mut waiting = PendingAppend { sent, rejections, scratch };
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
-            let outcome = self.sink.append(Arc::new(batch)).await?;
+            let mut outcome = self.sink.append(Arc::new(batch)).await?;
+            if in_order_only {
+                // The other server of an HA pair has already stored these times.
+                use RejectReason::{DuplicateTimestamp, OutOfBounds, OutOfOrder};
+                let is_behind =
+                    |(_, reason): &mut (_, _)| matches!(reason, OutOfOrder | DuplicateTimestamp | OutOfBounds);
+                outcome.duplicates += outcome.rejected.extract_if(.., is_behind).count();
+            }
             summary.duplicates += outcome.duplicates;
             self.metrics.stale.inc_by(outcome.unknown_handles.len() as u64);
             (batch, waiting) = self.finish_append(outcome, waiting).await?;
-            batch.request = request.clone();
+            (batch.in_order_only, batch.request) = (in_order_only, request.clone());
             if is_delta {
                 waiting.scratch.identify_deltas(&mut batch, &waiting.sent);
             }

@@ -42,6 +42,8 @@ pub(crate) struct Total {
     samples: usize,
     refused: usize,
     first: Option<String>,
+    /// The reason why some samples were left out, for which the request fails once all others are stored.
+    pub(super) retry: Option<WriteError>,
 }
 
 impl Total {

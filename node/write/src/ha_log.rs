@@ -24,10 +24,14 @@ impl ElectionLog for HomePartitions {
             if !self.0.supports(Feature::HaElections) {
                 return Err(unavailable("nodes of an older release do not know HA pairs: upgrade all nodes".into()));
             }
-            // A retry is safe, because no claim changes the owner of a timestamp.
+            // A retry is safe, because a repeated claim reports nothing new.
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Retry };
             let response = self.0.propose(home, record, sending).await;
             response.map_err(|error| unavailable(format!("the HA elections in partition {home}: {error}")))
         })
+    }
+
+    fn accepts_reports(&self) -> bool {
+        self.0.supports(Feature::HaProgress)
     }
 }

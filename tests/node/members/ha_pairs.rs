@@ -85,7 +85,8 @@ fn a_pair_is_one_series_through_a_failover_and_restarts() {
     }
 
     nodes[2].kill();
-    assert_eq!(write(&nodes[1], "b", &[(start + 900, 9.0), (start + 2000, 2.0)]), 204);
+    // The new server continues the series after its last sample.
+    assert_eq!(write(&nodes[1], "b", &[(start + 50, 9.0), (start + 2000, 2.0)]), 204);
     assert_eq!(write(&nodes[0], "a", &[(start + 2500, 9.0)]), 202, "this node's cache still had the first election");
 
     // One node restarts from a checkpoint, and the others from their WAL.

@@ -1,7 +1,6 @@
-//! Two servers send through three nodes, with lag, clock skew, crashes, an unreliable log and outdated caches.
+//! Two servers send through three nodes in format 1, with lag, clock skew, crashes, an unreliable log and outdated caches.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Fate, MemoryLog, Node};
@@ -12,10 +11,10 @@ const STEPS: i64 = FAULTY_STEPS + 180;
 const TIMEOUT_MS: i64 = 30_000;
 
 /// A linear congruential generator, so that a seed means the same run for ever.
-struct Random(u64);
+pub(super) struct Random(pub u64);
 
 impl Random {
-    fn below(&mut self, end: i64) -> i64 {
+    pub(super) fn below(&mut self, end: i64) -> i64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as i64 % end
     }
@@ -31,7 +30,7 @@ struct Server {
 
 /// Returns the server of each stored timestamp.
 fn run(seed: u64, interval_ms: i64) -> BTreeMap<i64, &'static str> {
-    let (mut random, log) = (Random(seed), Arc::new(MemoryLog::default()));
+    let (mut random, log) = (Random(seed), MemoryLog::of_format_1());
     let nodes = [(); 3].map(|()| Node::new(&log, random.below(10_000)));
     let mut servers = ["a", "b"].map(|name| Server {
         name,
@@ -64,7 +63,7 @@ fn run(seed: u64, interval_ms: i64) -> BTreeMap<i64, &'static str> {
                     Fate::Kept => assert_eq!(stored.insert(ts, server.name), None, "seed {seed}: {ts} has two owners"),
                     Fate::Dropped => {}
                     Fate::Retried => break,
-                    Fate::Refused => panic!("seed {seed}: one pair is within the limits"),
+                    other => panic!("seed {seed}: {other:?}"),
                 }
                 server.queue.pop_front();
             }

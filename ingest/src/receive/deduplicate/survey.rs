@@ -1,11 +1,12 @@
-//! Finds the series of HA pairs in a request, and the newest sample of each server.
+//! Finds the series of HA pairs in a request, and summarizes the samples of each server.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pharos_model::TimestampMs;
+use twox_hash::XxHash3_64;
 
-use crate::ha::Settings;
+use crate::ha::{Sent, Settings};
 use crate::receive::{DecodeOptions, WriteError};
 use crate::wire::{BYTES, EntryLimit, Reader, Tag, VARINT, WireError, label_pair};
 
@@ -29,7 +30,7 @@ pub(in crate::receive) struct Survey {
 pub(in crate::receive) struct Sender {
     pub cluster: String,
     pub replica: String,
-    pub newest_ms: TimestampMs,
+    pub sent: Sent,
 }
 
 /// A series with both HA labels. The positions are offsets in the body.
@@ -46,7 +47,8 @@ struct Found<'b> {
     cluster: &'b str,
     replica: &'b str,
     replica_label_at: usize,
-    newest_ms: TimestampMs,
+    /// The start of the series up to its last label.
+    labels: &'b [u8],
 }
 
 impl Survey {
@@ -54,6 +56,7 @@ impl Survey {
         body: &[u8],
         options: DecodeOptions<'_>,
         settings: &Settings,
+        now_ms: TimestampMs,
         ts_max: TimestampMs,
     ) -> Result<Self, WriteError> {
         let (mut survey, mut numbers, mut meter) = (Self::default(), BTreeMap::new(), options.memory.meter());
@@ -66,17 +69,23 @@ impl Survey {
             }
             tag.expect(BYTES)?;
             let message = request.message(TIMESERIES)?;
-            let Some(found) = read_series(message, settings, ts_max)? else { continue };
-            let Found { cluster, replica, replica_label_at, newest_ms } = found;
+            let Some(found) = read_labels(message, settings)? else { continue };
+            let Found { cluster, replica, replica_label_at, labels } = found;
             let sender = *numbers.entry((cluster, replica)).or_insert(survey.senders.len());
-            if let Some(known) = survey.senders.get_mut(sender) {
-                known.newest_ms = known.newest_ms.max(newest_ms);
-            } else {
+            if sender == survey.senders.len() {
                 meter.add(cluster.len() + replica.len())?;
                 SENDERS.push(
                     &mut survey.senders,
-                    Sender { cluster: cluster.into(), replica: replica.into(), newest_ms },
+                    Sender { cluster: cluster.into(), replica: replica.into(), sent: Sent::new(now_ms) },
                 )?;
+            }
+            let (mut fields, mut hash) = (message, None);
+            fields.skip_run(LABELS)?;
+            while let Some(tag) = fields.tag()? {
+                if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
+                {
+                    survey.senders[sender].sent.add(ts, || *hash.get_or_insert_with(|| XxHash3_64::oneshot(labels)));
+                }
             }
             meter.add(size_of::<HaSeries>())?;
             let fields = message.position()..message.end();
@@ -87,17 +96,14 @@ impl Survey {
 }
 
 /// Returns `None` unless the series has both HA labels. Repeated or invalid ones are left for the decoder to reject.
-fn read_series<'b>(
-    mut fields: Reader<'b>,
-    settings: &Settings,
-    ts_max: TimestampMs,
-) -> Result<Option<Found<'b>>, WireError> {
-    let mut found = Found { cluster: "", replica: "", replica_label_at: 0, newest_ms: TimestampMs::MIN };
-    let mut ha_labels = 0;
+fn read_labels<'b>(mut fields: Reader<'b>, settings: &Settings) -> Result<Option<Found<'b>>, WireError> {
+    let mut found = Found { cluster: "", replica: "", replica_label_at: 0, labels: &[] };
+    let (mut ha_labels, start) = (0, fields.position());
     while let Some(tag) = fields.tag()? {
         if tag.field == LABELS {
             tag.expect(BYTES)?;
             let (name, value) = label_pair(fields.message(LABELS)?)?;
+            found.labels = fields.slice(start, fields.position());
             if name == settings.cluster_label.as_bytes() {
                 found.cluster = std::str::from_utf8(value).unwrap_or_default();
                 ha_labels += 1;
@@ -105,9 +111,8 @@ fn read_series<'b>(
                 (found.replica, found.replica_label_at) = (std::str::from_utf8(value).unwrap_or_default(), tag.at);
                 ha_labels += 1;
             }
-        } else if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
-        {
-            found.newest_ms = found.newest_ms.max(ts);
+        } else {
+            fields.skip(tag)?;
         }
     }
     Ok((ha_labels == 2 && !found.cluster.is_empty() && !found.replica.is_empty()).then_some(found))

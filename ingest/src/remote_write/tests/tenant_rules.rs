@@ -36,14 +36,27 @@ async fn a_pair_becomes_one_series_also_through_the_cache_and_stale_handles() {
     let standby = vec![of_replica("b", &[(15_000, 9.0), (15_001, 2.0)])];
     assert_eq!(bench.send_under(&rules, standby.clone()).await.unwrap_err().status().as_u16(), 503);
     bench.clock.advance(Duration::from_secs(30));
+    // The store finds that the first sample is not newer than its series.
+    bench.store.0.lock().refuse = Some((9.0, RejectReason::OutOfOrder));
     let summary = bench.send_under(&rules, standby).await.unwrap();
-    assert_eq!((summary.samples, summary.deduplicated.floats), (1, 1));
+    assert_eq!((summary.samples, summary.duplicates), (2, 1));
+    bench.store.0.lock().refuse = None;
     bench.store.0.lock().stale_below = 1;
     let both = vec![of_replica("a", &[(16_000, 9.0)]), of_replica("b", &[(17_000, 3.0)])];
     bench.send_under(&rules, both).await.unwrap();
-    assert_eq!(bench.appends(), [(0, 1), (1, 0), (1, 0), (0, 1)]);
+    assert_eq!(bench.appends(), [(0, 1), (1, 0), (1, 0), (1, 0), (0, 1)]);
     assert_eq!(bench.values(), [1.0, 2.0, 3.0]);
     assert!(bench.stored().iter().all(|line| line.contains("cluster") && !line.contains("replica")));
+}
+
+#[tokio::test]
+async fn a_server_that_has_to_retry_does_not_hold_up_the_rest_of_its_request() {
+    let bench = Bench::new();
+    let rules = bench.ha_rules();
+    bench.send_under(&rules, vec![of_replica("a", &[(0, 1.0)])]).await.unwrap();
+    let mixed = vec![of_replica("b", &[(NOW_MS, 9.0)]), series(&[("__name__", "other")], &[(1, 2.0)])];
+    assert!(matches!(bench.send_under(&rules, mixed).await, Err(WriteError::AwaitsElection { .. })));
+    assert_eq!(bench.values(), [1.0, 2.0]);
 }
 
 #[tokio::test]

@@ -1,0 +1,80 @@
+//! Follows the elected replica, to tell whether it has failed or is merely quiet.
+//!
+//! These rules and their constants are part of format 2 of the elections.
+
+use pharos_model::TimestampMs;
+
+use super::sent::{SIGHTINGS_MAX, Sighting};
+
+/// A replica that pauses for longer than this is not quiet, but down. A pair also counts as quiet for at most this long.
+const PAUSE_MAX_MS: i64 = 10 * 60_000;
+/// After a pause, a pair counts as quiet for this many times its length.
+const QUIET_PAUSES: i64 = 10;
+
+/// What a claim says about the progress of its replica.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Report {
+    #[prost(int64, tag = "1")]
+    pub reached_ms: TimestampMs,
+    #[prost(message, repeated, tag = "2")]
+    pub sightings: Vec<Sighting>,
+}
+
+/// The progress of the elected replica, in the time of its samples.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Progress {
+    #[prost(int64, tag = "1")]
+    pub reached_ms: TimestampMs,
+    /// The pair counts as quiet until it has come this far.
+    #[prost(int64, tag = "2")]
+    quiet_until_ms: TimestampMs,
+    /// What the standbys of a quiet pair have sent since the last progress.
+    #[prost(message, repeated, tag = "3")]
+    sightings: Vec<Sighting>,
+    /// Whether a standby has scraped a target twice since then.
+    #[prost(bool, tag = "4")]
+    is_overdue: bool,
+}
+
+impl Progress {
+    /// A new pair counts as quiet until it has shown otherwise.
+    pub(super) fn new(reached_ms: TimestampMs, failover_timeout_ms: u64) -> Self {
+        Self { reached_ms, quiet_until_ms: reached_ms.saturating_add_unsigned(failover_timeout_ms), ..Self::default() }
+    }
+
+    pub(super) fn advance(&mut self, reached_ms: TimestampMs, failover_timeout_ms: u64) {
+        let pause_ms = reached_ms.saturating_sub(self.reached_ms);
+        let mut quiet_until_ms = self.quiet_until_ms.min(reached_ms.saturating_add(PAUSE_MAX_MS));
+        if ((failover_timeout_ms / 3 * 2) as i64..=PAUSE_MAX_MS).contains(&pause_ms) {
+            quiet_until_ms = quiet_until_ms.max(reached_ms.saturating_add(PAUSE_MAX_MS.min(pause_ms * QUIET_PAUSES)));
+        }
+        *self = Self { reached_ms, quiet_until_ms, ..Self::default() };
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.reached_ms < self.quiet_until_ms
+    }
+
+    /// Returns whether the elected replica may just be waiting for its next scrape.
+    pub(super) fn may_be_waiting(&self) -> bool {
+        self.is_quiet() && !self.is_overdue
+    }
+
+    /// Notes what a standby has sent. A retry changes nothing, and neither does a backlog.
+    pub(super) fn observe(&mut self, report: &Report) {
+        if !self.may_be_waiting() {
+            return;
+        }
+        self.is_overdue = report.reached_ms.saturating_sub(self.reached_ms) > PAUSE_MAX_MS;
+        for new in report.sightings.iter().filter(|new| new.ts > self.reached_ms) {
+            match self.sightings.iter().find(|known| known.series == new.series) {
+                Some(known) => self.is_overdue |= known.ts != new.ts,
+                None => self.sightings.push(*new),
+            }
+        }
+        self.is_overdue |= self.sightings.len() > SIGHTINGS_MAX;
+        if self.is_overdue {
+            self.sightings = Vec::new();
+        }
+    }
+}

@@ -124,4 +124,6 @@ features! {
     DeltaIds = 8,
     /// The failover of an HA pair follows the progress of its servers.
     HaProgress = 8,
+    /// Workers accept a scope whose tenants have different lookback limits.
+    TenantLookbacks = 8,
 }

@@ -3,6 +3,7 @@
 //! A scope turns what a caller asks for into requests to storage, and stored labels into those that the caller sees.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -30,8 +31,6 @@ pub struct TenantScope {
 pub struct ReadLimits {
     pub series_max: Option<u64>,
     pub chunk_bytes_max: Option<u64>,
-    /// Earlier samples are not read.
-    pub oldest_ms: Option<TimestampMs>,
 }
 
 /// The series that a read may see, and its limits. It is cheap to clone.
@@ -40,6 +39,8 @@ pub struct ReadScope {
     /// Sorted, distinct and not empty.
     tenants: Arc<[TenantScope]>,
     pub limits: ReadLimits,
+    /// For the tenants that have a lookback limit, the time before which their samples are not read.
+    pub oldest_ms: BTreeMap<TenantId, TimestampMs>,
 }
 
 impl From<TenantId> for TenantScope {
@@ -51,13 +52,17 @@ impl From<TenantId> for TenantScope {
 impl ReadScope {
     /// Returns the scope of all series of a tenant.
     pub fn of(tenant: TenantId) -> Self {
-        Self { tenants: Arc::new([TenantScope::from(tenant)]), limits: ReadLimits::default() }
+        Self::unlimited(Arc::new([TenantScope::from(tenant)]))
+    }
+
+    fn unlimited(tenants: Arc<[TenantScope]>) -> Self {
+        Self { tenants, limits: ReadLimits::default(), oldest_ms: BTreeMap::new() }
     }
 
     /// Returns `None` unless there are 1 to [`TENANTS_MAX`] tenants, sorted and distinct.
     pub fn new(tenants: Vec<TenantScope>) -> Option<Self> {
         let is_valid = (1..=TENANTS_MAX).contains(&tenants.len()) && tenants.is_sorted_by(|a, b| a.tenant < b.tenant);
-        is_valid.then(|| Self { tenants: tenants.into(), limits: ReadLimits::default() })
+        is_valid.then(|| Self::unlimited(tenants.into()))
     }
 
     pub fn tenants(&self) -> &[TenantScope] {
@@ -75,7 +80,8 @@ impl ReadScope {
 
     /// Returns whether the scope is one tenant, without matchers and limits.
     pub fn is_whole_tenant(&self) -> bool {
-        !self.is_cross_tenant() && self.tenants[0].matchers.is_empty() && self.limits == ReadLimits::default()
+        let is_unlimited = self.limits == ReadLimits::default() && self.oldest_ms.is_empty();
+        !self.is_cross_tenant() && self.tenants[0].matchers.is_empty() && is_unlimited
     }
 
     /// Returns the tenants that a selector reads, each with the matchers to send to storage.
@@ -101,10 +107,30 @@ impl ReadScope {
         Some(stored)
     }
 
-    /// Returns the part of a time range that may be read, or `None` if all of it is too old.
-    pub fn range(&self, requested: TimeRange) -> Option<TimeRange> {
-        let oldest_ms = self.limits.oldest_ms.unwrap_or(TimestampMs::MIN);
+    /// Returns the part of a time range that may be read of a tenant, or `None` if all of it is too old.
+    pub fn range(&self, tenant: &TenantId, requested: TimeRange) -> Option<TimeRange> {
+        let oldest_ms = self.oldest_ms.get(tenant).copied().unwrap_or(TimestampMs::MIN);
         (requested.end_ms >= oldest_ms).then(|| TimeRange::new(requested.start_ms.max(oldest_ms), requested.end_ms))
+    }
+
+    /// Returns a warning for each tenant of which one of the selectors asks for samples that are too old to be read. Each
+    /// selector comes with its oldest time.
+    pub fn lookback_warnings<'a>(
+        &self,
+        selectors: impl IntoIterator<Item = (&'a [Matcher], TimestampMs)>,
+    ) -> Vec<String> {
+        let selectors: Vec<_> = selectors.into_iter().collect();
+        let is_cut = |part: &&TenantScope| {
+            let Some(oldest_ms) = self.oldest_ms.get(&part.tenant) else { return false };
+            selectors.iter().any(|(matchers, start_ms)| start_ms < oldest_ms && self.matchers(part, matchers).is_some())
+        };
+        let warning = |part: &TenantScope| {
+            format!(
+                "the result leaves out the samples of tenant {} that are older than its max_query_lookback",
+                part.tenant
+            )
+        };
+        self.tenants.iter().filter(is_cut).map(warning).collect()
     }
 
     /// Returns the labels that the caller sees on a series of `tenant`.
@@ -203,6 +229,18 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_lookback_limit_cuts_only_its_own_tenant_and_is_reported_only_if_that_is_read() {
+        let mut scope = scope("a|b");
+        let [a, b] = [0, 1].map(|at| scope.tenants()[at].tenant.clone());
+        scope.oldest_ms.insert(b.clone(), 10);
+        let range = TimeRange::new(0, 20);
+        assert_eq!([scope.range(&a, range), scope.range(&b, range)], [Some(range), Some(TimeRange::new(10, 20))]);
+        let warnings =
+            |tenant, start_ms| scope.lookback_warnings([(&[Matcher::equal(TENANT_LABEL, tenant)][..], start_ms)]).len();
+        assert_eq!([warnings("a", 9), warnings("b", 9), warnings("b", 10)], [0, 1, 0]);
     }
 
     #[test]

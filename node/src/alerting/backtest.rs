@@ -64,9 +64,9 @@ impl Backtest {
         if federated.iter().any(|it| it.group.rules.iter().any(|rule| self.selects(it, rule))) {
             return Err(ReplayRefused::Invalid("a group with source_tenants cannot be backtested".to_owned()));
         }
-        let scope = app.node.limits().limit_reads(ReadScope::of(self.tenant.clone()));
+        let scope = app.node.limit_reads(ReadScope::of(self.tenant.clone()));
         // Hidden samples would look like an outage.
-        if scope.limits.oldest_ms.is_some_and(|oldest_ms| self.range.start_ms < oldest_ms) {
+        if scope.oldest_ms.values().any(|oldest_ms| self.range.start_ms < *oldest_ms) {
             return Err(ReplayRefused::Invalid("the range begins before the tenant's max_query_lookback".to_owned()));
         }
         let options = QueryOptions { scope: Some(scope), origin: Some(self.origin.clone()), ..QueryOptions::default() };

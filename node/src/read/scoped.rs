@@ -23,6 +23,17 @@ impl Node {
         ScopedIndex { node: self, scope }
     }
 
+    /// Returns the scope with the limits of its tenants, as far as all nodes can apply them.
+    pub fn limit_reads(&self, scope: ReadScope) -> ReadScope {
+        let mut scope = self.limits().limit_reads(scope);
+        if let Some(&strictest) = scope.oldest_ms.values().max()
+            && !self.cluster.supports(Feature::TenantLookbacks)
+        {
+            scope.oldest_ms = scope.tenants().iter().map(|part| (part.tenant.clone(), strictest)).collect();
+        }
+        scope
+    }
+
     pub fn has_scoped_reads(&self) -> bool {
         self.cluster.supports(Feature::ScopedReads)
     }
@@ -139,7 +150,7 @@ impl ScopedIndex<'_> {
         let sets = if request.matcher_sets.is_empty() { &everything[..] } else { &request.matcher_sets[..] };
         let requests = self.scope.tenants().iter().filter_map(|part| {
             let matcher_sets: Vec<_> = sets.iter().filter_map(|set| self.scope.matchers(part, set)).collect();
-            let range = self.scope.range(request.range).filter(|_| !matcher_sets.is_empty())?;
+            let range = self.scope.range(&part.tenant, request.range).filter(|_| !matcher_sets.is_empty())?;
             let (tenant, memory) = (part.tenant.clone(), request.memory.clone());
             Some(IndexRequest { tenant, matcher_sets, range, limit: request.limit, memory })
         });

@@ -146,7 +146,7 @@ impl QueryRun<'_> {
         let Some(scope) = &self.options.scope else { return Some(String::new()) };
         let [only] = scope.tenants() else { return None };
         // The oldest readable sample moves with the clock, and so do the results of the steps that reach it.
-        let too_old = scope.limits.oldest_ms.map(|oldest_ms| TimeRange::new(TimestampMs::MIN, oldest_ms));
+        let too_old = scope.oldest_ms.get(&only.tenant).map(|oldest_ms| TimeRange::new(TimestampMs::MIN, *oldest_ms));
         let is_cut = too_old.and_then(|old| reach.steps_of(old)).is_some_and(|cut| cut.overlaps(range_of(steps)));
         let matchers: Vec<String> = only.matchers.iter().map(ToString::to_string).collect();
         (only.tenant == *self.tenant && !is_cut).then(|| matchers.join(","))

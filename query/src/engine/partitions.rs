@@ -14,7 +14,7 @@ use crate::exec::{QueryContext, leaf_request, raw_request};
 use crate::functions::Grid;
 use crate::plan::{Op, Plan, Query, Scan, SubqueryWindow};
 use crate::read_plan::{ReadKind, ReadPlan};
-use crate::source::{ScopedSource, partitions_since};
+use crate::source::{ScopedSource, SelectRequest, partitions_since};
 
 /// What one attempt of a query reads, and where.
 pub(super) struct Assignment {
@@ -35,7 +35,10 @@ impl QueryRun<'_> {
     }
 
     pub(super) fn partitions_of_plan(&self, plan: &Plan) -> Vec<PartitionId> {
-        self.partitions_since(plan, self.unless_one_era(|| self.start_of_plan(plan, self.times.start_ms)))
+        self.partitions_since(
+            plan,
+            self.unless_one_era(|| start_of(&self.first_requests_of_plan(plan, self.times.start_ms))),
+        )
     }
 
     /// Spares small queries the search for their start in a cluster that has never changed.
@@ -68,29 +71,38 @@ impl QueryRun<'_> {
 
     /// Returns the oldest sample time that a query reads.
     fn start_of_query(&self, query: &Query) -> TimestampMs {
+        start_of(&self.first_requests(query))
+    }
+
+    /// Returns a warning for each tenant whose lookback limit hides samples from a query.
+    pub(super) fn lookback_warnings(&self, query: &Query) -> Vec<String> {
+        let Some(scope) = self.scope().filter(|scope| !scope.oldest_ms.is_empty()) else { return Vec::new() };
+        let requests = self.first_requests(query);
+        scope.lookback_warnings(requests.iter().map(|request| (&request.matchers[..], request.range.start_ms)))
+    }
+
+    /// Returns what each selector of a query reads for its first step.
+    fn first_requests(&self, query: &Query) -> Vec<SelectRequest> {
         let at = self.times.start_ms;
         match query {
-            Query::Rows(plan) => self.start_of_plan(plan, at),
-            Query::Subquery { window, inner } => self.start_of_plan(inner, first_step(window, at)),
-            Query::Raw { selector, range, .. } => raw_request(selector, *range, at, self.tenant).range.start_ms,
-            Query::Text(_) => TimestampMs::MAX,
+            Query::Rows(plan) => self.first_requests_of_plan(plan, at),
+            Query::Subquery { window, inner } => self.first_requests_of_plan(inner, first_step(window, at)),
+            Query::Raw { selector, range, .. } => vec![raw_request(selector, *range, at, self.tenant)],
+            Query::Text(_) => Vec::new(),
         }
     }
 
-    /// Returns the oldest sample time that a plan reads if its first step is `at`.
-    fn start_of_plan(&self, plan: &Plan, at: TimestampMs) -> TimestampMs {
-        let (mut start_ms, mut left) = (TimestampMs::MAX, vec![(plan, at)]);
+    fn first_requests_of_plan(&self, plan: &Plan, at: TimestampMs) -> Vec<SelectRequest> {
+        let (mut requests, mut left) = (Vec::new(), vec![(plan, at)]);
         while let Some((plan, mut at)) = left.pop() {
             match &plan.op {
-                Op::Scan(_) | Op::Raw { .. } => {
-                    start_ms = start_ms.min(leaf_request(&plan.op, &Grid::instant(at), self.tenant).range.start_ms);
-                }
+                Op::Scan(_) | Op::Raw { .. } => requests.push(leaf_request(&plan.op, &Grid::instant(at), self.tenant)),
                 Op::RangeOverSubquery { window, .. } => at = at.min(first_step(window, at)),
                 _ => {}
             }
             left.extend(plan.inputs.iter().map(|input| (input, at)));
         }
-        start_ms
+        requests
     }
 
     pub(super) fn read_plan(&self, query: &Query) -> ReadPlan {
@@ -125,4 +137,8 @@ impl QueryRun<'_> {
 
 fn first_step(window: &SubqueryWindow, at: TimestampMs) -> TimestampMs {
     window.shift.reference(at).saturating_sub(window.range_ms)
+}
+
+fn start_of(requests: &[SelectRequest]) -> TimestampMs {
+    requests.iter().map(|request| request.range.start_ms).min().unwrap_or(TimestampMs::MAX)
 }

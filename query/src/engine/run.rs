@@ -81,6 +81,7 @@ impl QueryRun<'_> {
         let (value, _) = evaluated?;
         let (mut warnings, infos) = query.annotations.render(self.expression.text);
         warnings.extend(remote.warnings);
+        warnings.extend(self.lookback_warnings(&lowered.query));
         let stats = QueryStats {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),

@@ -18,7 +18,7 @@ impl RemoteScope<'_> {
     /// Returns the selector to send to the tenant's stores, or `None` if it can match nothing.
     pub fn selector(self, requested: &RemoteSelector) -> Option<RemoteSelector> {
         let matchers = self.scope.matchers(self.part, &requested.matchers)?;
-        Some(RemoteSelector { matchers, range: self.scope.range(requested.range)? })
+        Some(RemoteSelector { matchers, range: self.scope.range(&self.part.tenant, requested.range)? })
     }
 
     /// Returns the labels that the caller sees, or `None` if the store has ignored an enforced matcher.
@@ -28,7 +28,7 @@ impl RemoteScope<'_> {
 
     fn series(self, remote: Series) -> Option<Series> {
         let Series { labels, mut samples, mut histograms } = remote;
-        let oldest_ms = self.scope.limits.oldest_ms.unwrap_or(TimestampMs::MIN);
+        let oldest_ms = self.scope.oldest_ms.get(&self.part.tenant).copied().unwrap_or(TimestampMs::MIN);
         samples.retain(|sample| sample.ts >= oldest_ms);
         histograms.retain(|sample| sample.ts >= oldest_ms);
         Some(Series { labels: self.labels(labels)?, samples, histograms })

@@ -33,6 +33,11 @@ struct Share {
 impl Scans {
     pub(super) fn plan(context: Arc<SqlContext>, scan: TableScan, threads: usize) -> Result<Arc<Self>> {
         let request = plain_request(&context.query.tenant, &scan.matchers, scan.range);
+        if let Some(scope) = context.query.scope().filter(|_| !scan.range.is_empty()) {
+            for warning in scope.lookback_warnings([(&scan.matchers[..], scan.range.start_ms)]) {
+                context.query.annotations.warn(warning, pharos_promql::Span::default());
+            }
+        }
         let may_match = partitions_of(&*context.query.source, &request);
         let units: Vec<ReadUnit> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();

@@ -205,7 +205,7 @@ fn write_samples(out: &mut Vec<u8>, writer: &mut SampleWriter, all: &[Series], a
 }
 
 /// Returns the body of a `query_exemplars` response, with exemplars grouped by series.
-pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], infos: &[String]) -> Vec<u8> {
+pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], warnings: &[String], infos: &[String]) -> Vec<u8> {
     let mut out = br#"{"status":"success","data":"#.to_vec();
     write_list(&mut out, found, |out, (series, exemplars)| {
         out.extend_from_slice(br#"{"seriesLabels":"#);
@@ -222,6 +222,7 @@ pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], infos: &[Strin
         });
         out.push(b'}');
     });
+    write_annotations(&mut out, "warnings", "warning", warnings);
     write_annotations(&mut out, "infos", "info", infos);
     out.push(b'}');
     out
@@ -396,7 +397,8 @@ mod tests {
     fn exemplars_print_like_samples() {
         let exemplar = Exemplar { labels: LabelSet::from_pairs([("trace", "x")]), value: 6.0, ts: 1_600_096_945_050 };
         assert_eq!(
-            String::from_utf8(exemplars_body(&[(LabelSet::from_pairs([("job", "a")]), vec![exemplar])], &[])).unwrap(),
+            String::from_utf8(exemplars_body(&[(LabelSet::from_pairs([("job", "a")]), vec![exemplar])], &[], &[]))
+                .unwrap(),
             r#"{"status":"success","data":[{"seriesLabels":{"job":"a"},"exemplars":[{"labels":{"trace":"x"},"value":"6","timestamp":1600096945.050}]}]}"#
         );
     }

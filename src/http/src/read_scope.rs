@@ -2,7 +2,8 @@
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use pharos_model::ReadScope;
+use http::{HeaderMap, HeaderValue};
+use pharos_model::{Matcher, ReadScope, TimestampMs};
 
 use super::HttpState;
 use super::authorization::Authorized;
@@ -20,6 +21,21 @@ impl FromRequestParts<HttpState> for Scope {
         if scope.is_cross_tenant() && !state.app.node.has_scoped_reads() {
             return Err(ApiError::bad_data("X-Scope-OrgID: upgrade all nodes before you read several tenants"));
         }
-        Ok(Self(state.app.node.limits().limit_reads(scope)))
+        Ok(Self(state.app.node.limit_reads(scope)))
     }
+}
+
+/// Returns the warnings about hidden samples for a lookup from `start_ms` on. One without selectors reads all series.
+pub(crate) fn lookback_warnings(scope: &ReadScope, selectors: &[Vec<Matcher>], start_ms: TimestampMs) -> Vec<String> {
+    let everything = selectors.is_empty().then_some(&[][..]);
+    scope.lookback_warnings(selectors.iter().map(Vec::as_slice).chain(everything).map(|matchers| (matchers, start_ms)))
+}
+
+/// Returns the headers that carry warnings if the format of the body cannot.
+pub(crate) fn warning_headers(warnings: Vec<String>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for value in warnings.into_iter().filter_map(|warning| HeaderValue::try_from(warning).ok()) {
+        headers.append("x-pharos-warning", value);
+    }
+    headers
 }

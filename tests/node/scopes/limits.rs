@@ -43,7 +43,7 @@ impl Tenants {
         let old_labels = format!("/api/v1/labels?end={}", self.now_ms / 1000 - 20 * 60);
         for path in [self.instant("m offset 20m"), old_labels] {
             let has_series = |tenant| read(node, &self.root, tenant, &path).to_string().contains("instance");
-            assert_eq!(["b", "other", "b|other"].map(has_series), [true, false, false], "{path}");
+            assert_eq!(["b", "other", "b|other"].map(has_series), [true, false, true], "{path}");
         }
     }
 }

@@ -161,8 +161,8 @@ impl Worker {
 
 /// Applies the tenant's limits, except for its lookback: hiding samples from a rule would store wrong results.
 fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
-    let mut scope = app.node.limits().limit_reads(ReadScope::of(tenant.clone()));
-    scope.limits.oldest_ms = None;
+    let mut scope = app.node.limit_reads(ReadScope::of(tenant.clone()));
+    scope.oldest_ms.clear();
     QueryOptions { scope: Some(scope), ..QueryOptions::default() }
 }
 

@@ -138,7 +138,7 @@ impl ClusterStore {
     /// Rule files belong to the operator, so the limits of tenants apply only to uploaded rules.
     fn scope(&self) -> Option<ReadScope> {
         let scope = || self.sources.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
-        self.has_uploaded_rules().then(|| self.node.limits().limit_reads(scope()))
+        self.has_uploaded_rules().then(|| self.node.limit_reads(scope()))
     }
 
     fn has_uploaded_rules(&self) -> bool {

@@ -17,11 +17,11 @@ use pharos_query::{QueryError, QueryOptions};
 use pharos_replica::off_thread;
 use serde_json::{Value as Json, json};
 
-use super::success;
+use super::warned;
 use crate::error::ApiError;
 use crate::params::Params;
 use crate::patterns::parse_params;
-use crate::read_scope::Scope;
+use crate::read_scope::{Scope, lookback_warnings};
 use crate::request_origin::RequestOrigin;
 
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -50,13 +50,14 @@ pub(super) async fn alert_history(
     // A silence may have been created long before the range, and changed after it.
     reader.read(SILENCES, &[], TimeRange::new(range.start_ms - RANGE_DAYS_MAX * DAY_MS, now_ms)).await?;
     let Reader { mut history, scope, .. } = reader;
+    let warnings = lookback_warnings(&scope, &[matchers], range.start_ms);
     let render = move || {
         if *scope.first() == TenantId::anonymous() {
             history.remove_external_labels(&app.external_labels());
         }
         let mut data = render(&history, range, read, limit);
         data["recording"] = app.flags.alertmanager.records_history.into();
-        success(&data)
+        warned(&data, &warnings)
     };
     Ok(off_thread(render).await)
 }

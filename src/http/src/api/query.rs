@@ -22,7 +22,7 @@ use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success};
-use crate::read_scope::Scope;
+use crate::read_scope::{Scope, lookback_warnings};
 
 /// Maximum number of points per series in a range query.
 const POINTS_MAX: i64 = 11_000;
@@ -184,7 +184,8 @@ pub(crate) async fn exemplars(
         look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
-    Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))
+    let warnings = lookback_warnings(&scope, &selectors, range.start_ms);
+    Ok(until_sent(json_response(json::exemplars_body(&found, &warnings, &infos)), memory))
 }
 
 fn collect_selectors(expr: &Expr, out: &mut Vec<Vec<pharos_model::Matcher>>) {

@@ -18,7 +18,7 @@ use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, truncate};
-use crate::read_scope::Scope;
+use crate::read_scope::{Scope, lookback_warnings};
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).
 const ESCAPED_PREFIX: &str = "U__";
@@ -114,7 +114,8 @@ impl SeriesRequest {
     }
 
     /// Builds the response, which stays charged to `memory` until it is sent.
-    fn respond(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
+    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<String>, memory: Arc<Account>) -> Response {
+        warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
         until_sent(json_response(json::list_response(list, warnings, annotation.into_iter().collect())), memory)
     }

@@ -19,7 +19,7 @@ use crate::HttpState;
 use crate::authorization::credentials::as_bearer;
 use crate::error::ApiError;
 use crate::params::Params;
-use crate::read_scope::Scope;
+use crate::read_scope::{Scope, lookback_warnings, warning_headers};
 use crate::request_origin::RequestOrigin;
 
 /// The status is sent only after this much output, so that most failures get an ordinary error response.
@@ -47,6 +47,8 @@ pub(crate) async fn run(
     if range.is_empty() {
         return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
     }
+    // The headers are sent before all scans are known, so they do not depend on the statement.
+    let warnings = warning_headers(lookback_warnings(&scope, &[], range.start_ms));
     let options =
         QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
     let rows_max = params.limit()?.unwrap_or(usize::MAX);
@@ -55,7 +57,7 @@ pub(crate) async fn run(
         QueryError::Parse(reason) => ApiError::bad_data(reason),
         other => other.into(),
     })?;
-    Ok(respond(start, output, format).await?)
+    Ok((warnings, respond(start, output, format).await?).into_response())
 }
 
 async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Response, QueryError> {
@@ -119,9 +121,11 @@ pub(crate) async fn flight(
         .await?;
     let resolution = resolution(&state.app, &Params::default())?;
     let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
+    let warnings = warning_headers(lookback_warnings(&scope, &[], TimeRange::ALL.start_ms));
     let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
     let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
     let mut response = serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await;
     response.headers_mut().extend(bearer.map(|bearer| (header::AUTHORIZATION, bearer)));
+    response.headers_mut().extend(warnings);
     Ok(response.map(Body::new))
 }

@@ -20,6 +20,9 @@ pub struct NodeHealth {
     /// Whether the node refuses some new series, because the heads are near their memory budget.
     #[serde(default)]
     pub refuses_new_series: bool,
+    /// Whether the node holds back queries, because its process is near the memory limit.
+    #[serde(default)]
+    pub sheds_queries: bool,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,

@@ -454,6 +454,11 @@ impl RaftNode {
         self.refuses_new_series.store(refuses, Ordering::Relaxed);
     }
 
+    /// Records whether the application holds back queries for lack of memory.
+    pub fn set_sheds_queries(&self, sheds: bool) {
+        self.reported_health.lock().sheds_queries = sheds;
+    }
+
     /// Returns the open groups, including the metadata group.
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
         self.groups.all()

@@ -4,6 +4,8 @@
 //! assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
+mod resident;
+mod watch;
 
 use pharos_ingest::scrape::BODIES_BYTES_MAX as SCRAPE_BODIES_BYTES_MAX;
 use pharos_memory::MemoryBudget;
@@ -13,6 +15,7 @@ use pharos_storage::datafile::FILE_CACHE_BYTES_MAX;
 use prometheus::Registry;
 use tracing::{info, warn};
 
+pub(crate) use self::watch::MemoryWatch;
 use crate::flags::ServerFlags;
 
 /// More memory than this does not help request bodies.
@@ -56,13 +59,17 @@ struct Requested {
 impl MemoryShares {
     /// Divides `--memory.limit`, or else the memory of the cgroup or the machine.
     pub fn of(flags: &ServerFlags) -> Self {
+        Self::within(flags.memory_limit_bytes.unwrap_or_else(available::bytes), flags)
+    }
+
+    fn within(limit: usize, flags: &ServerFlags) -> Self {
         let requested = Requested {
             heads: flags.head_memory_bytes,
             queries: flags.query_total_memory_bytes,
             alerts: flags.alert_memory_bytes,
             one_query: flags.is_query_memory_given.then_some(flags.query_memory_bytes_max),
         };
-        Self::divide(flags.memory_limit_bytes.unwrap_or_else(available::bytes), flags.node.partitions, requested)
+        Self::divide(limit, flags.node.partitions, requested)
     }
 
     /// A share that is set below its default leaves the difference to the heads or the queries. One that is set above

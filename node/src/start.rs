@@ -42,6 +42,7 @@ use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
 use crate::alerting::tenants::Tenants;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
+use crate::memory_budget::MemoryWatch;
 use crate::query_threads::QueryThreads;
 use crate::read::active_queries;
 use crate::read::lookup::LookupGate;
@@ -277,6 +278,7 @@ pub async fn open(
         limits,
     });
     backfill::start(&app, led)?;
+    MemoryWatch::start(&app)?;
     Ok(app)
 }
 

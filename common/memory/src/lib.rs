@@ -10,6 +10,7 @@
 
 mod loan;
 mod metrics;
+mod real_limit;
 mod waiting;
 
 use std::fmt;
@@ -79,6 +80,8 @@ struct Shared {
     used: AtomicUsize,
     /// The size of all [`Loan`]s.
     lent: AtomicUsize,
+    /// How much of the budget the real memory of the process has room for.
+    real_limit: AtomicUsize,
     waiting: Queue,
     cache: RwLock<Option<Weak<dyn Reclaimable>>>,
     metrics: Metrics,
@@ -115,6 +118,7 @@ impl MemoryBudget {
             limit: limit_bytes,
             used: AtomicUsize::new(0),
             lent: AtomicUsize::new(0),
+            real_limit: AtomicUsize::new(usize::MAX),
             waiting,
             cache: RwLock::default(),
             metrics,
@@ -181,7 +185,7 @@ impl MemoryBudget {
             return false;
         }
         let is_small = total <= limit / SMALL_ACCOUNT_DIVISOR && !kind.is_cache();
-        let ceiling = self.ceiling(is_small);
+        let ceiling = self.ceiling(is_small).min(self.real_ceiling(is_small));
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
         // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`
         // ensures that at least one sees the other.

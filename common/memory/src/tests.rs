@@ -133,3 +133,21 @@ fn memory_that_a_query_holds_cannot_be_borrowed() {
     assert!(loan.try_grow(1));
     assert_eq!(budget.metrics().lent.get() as usize, LIMIT - ONE + 1);
 }
+
+#[test]
+fn without_real_memory_the_cache_is_evicted_and_only_a_few_small_requests_run() {
+    let budget = MemoryBudget::new(LIMIT);
+    let cache = Arc::new(Cache(budget.account(MemoryKind::ResultsCache), AtomicBool::new(false)));
+    cache.0.try_grow(ONE).unwrap();
+    let weak = Arc::downgrade(&cache);
+    budget.set_cache(weak);
+    budget.set_real_limit(0);
+    assert_eq!(budget.used(), 0);
+    assert_eq!(budget.account(MemoryKind::Query).try_grow(SMALL + 1), busy());
+    let small = [(); 5].map(|()| budget.account(MemoryKind::Query));
+    assert_eq!(small.iter().filter(|account| account.try_grow(SMALL).is_ok()).count(), 4);
+    let mut waiting = Box::pin(budget.reserve(MemoryKind::Query, ONE));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    budget.set_real_limit(LIMIT);
+    assert!(waiting.now_or_never().flatten().is_some());
+}

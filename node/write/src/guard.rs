@@ -21,6 +21,7 @@ mod test_plan;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -52,7 +53,7 @@ pub struct MemoryGuard {
     local: Arc<LocalPartitions>,
     liveness: Liveness,
     clock: Arc<dyn Clock>,
-    limit_bytes: u64,
+    limit_bytes: AtomicU64,
     state: Mutex<State>,
     plan: watch::Sender<Arc<Plan>>,
     /// Notified when a write waits for the next plan.
@@ -92,7 +93,7 @@ impl MemoryGuard {
             local,
             liveness,
             clock,
-            limit_bytes,
+            limit_bytes: limit_bytes.into(),
             state,
             plan,
             wanted,
@@ -101,6 +102,11 @@ impl MemoryGuard {
         };
         guard.measure(Vec::new());
         Ok(Arc::new(guard))
+    }
+
+    /// Changes the budget for this node's heads, from the next measurement on.
+    pub fn set_limit(&self, bytes: u64) {
+        self.limit_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub fn plan(&self) -> Arc<Plan> {
@@ -145,7 +151,7 @@ impl MemoryGuard {
             *report = Report { limit_bytes: report.limit_bytes, ..Report::default() };
         }
         let mut own = Report {
-            limit_bytes: self.limit_bytes,
+            limit_bytes: self.limit_bytes.load(Ordering::Relaxed),
             uncharged_bytes: state.estimate_uncharged(&stores, now),
             partitions: stores.iter().map(|(id, store)| (id.0, store.charged_bytes())).collect(),
             ..Report::default()

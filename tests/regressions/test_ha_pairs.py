@@ -1,0 +1,70 @@
+"""Failovers of Prometheus HA pairs."""
+
+import itertools
+import time
+
+import pytest
+from samples import MINUTE, compressed, label_fields, metric, now, push_document, query, sample_fields, series, total
+from servers import eventually
+from wire import field
+
+TIMEOUT_MS = 2000
+INTERVAL_MS = 250
+
+
+@pytest.fixture
+def server(group, pharos):
+    server = group.pharos(pharos).ready()
+    push_document(server, "limits.yml", f"default: {{accept_ha_samples: true, ha_tracker_failover_timeout: {TIMEOUT_MS}ms}}")
+    eventually("the limits apply", lambda: b'"accept_ha_samples":true' in server.ask("GET", "/api/v1/user_limits")[1], 10)
+    return server
+
+
+def sample(replica, name, at):
+    """The value is the number of the replica."""
+    return field(1, label_fields({"__name__": name, "cluster": "c", "__replica__": str(replica)}) + sample_fields([at], float(replica)))
+
+
+def stored(server, name):
+    return [(round(at * 1000), value) for at, value in query(server, f"{name}[20m]", now() + 10 * MINUTE)[0]["values"]]
+
+
+@pytest.mark.parametrize("is_sharded", [False, True])
+def test_the_gap_of_a_failover_does_not_depend_on_the_timestamps_of_other_series(server, is_sharded):
+    """In the release, the series that was furthest ahead decided from when the standby's samples were stored."""
+    skews = {"up": 0, "ahead": 25_000, "behind": -5 * MINUTE}
+    queues = {(replica, name if is_sharded else ""): [] for replica in (1, 2) for name in skews}
+    scrapes = []
+    while len(scrapes) < 14 or any(queues.values()) or scrapes[-1] - scrapes[11] < 2 * TIMEOUT_MS:
+        scrapes.append(now())
+        for replica, (name, skew) in itertools.product((1, 2) if len(scrapes) <= 12 else (2,), skews.items()):
+            queues[replica, name if is_sharded else ""].append(sample(replica, name, scrapes[-1] + skew - replica))
+        for queue in filter(None, queues.values()):
+            status, body = server.write(compressed(*queue))
+            assert status in (202, 204, 503), body
+            if status != 503:
+                queue.clear()
+        time.sleep(INTERVAL_MS / 1000)
+
+    interval = max(after - before for before, after in itertools.pairwise(scrapes))
+    for name in skews:
+        samples = stored(server, name)
+        assert [value for value, _ in itertools.groupby(value for _, value in samples)] == ["1", "2"], name
+        assert max(after - before for (before, _), (after, _) in itertools.pairwise(samples)) <= TIMEOUT_MS / 2 + 2 * interval, name
+
+
+def test_a_quiet_pair_does_not_fail_over(server):
+    """In the release, each scrape of either server got 503 and then caused a failover."""
+    for replica, status in [(1, 204), (2, 202)] * 2:
+        assert server.write(compressed(sample(replica, "logs", now())))[0] == status
+        time.sleep(1.2 * TIMEOUT_MS / 1000)
+    assert [value for _, value in stored(server, "logs")] == ["1", "1"]
+    assert metric(server, "pharos_ha_failovers_total") == 0
+
+
+def test_an_undecided_pair_does_not_hold_up_the_rest_of_its_request(server):
+    """The release stored nothing of such a request."""
+    at = now()
+    assert server.write(compressed(sample(1, "up", at - MINUTE)))[0] == 204
+    assert server.write(compressed(sample(2, "up", at - 1000), sample(2, "up", at), series("other", [at])))[0] == 503
+    assert total(server, "other") == 1

@@ -4,7 +4,7 @@ import itertools
 import time
 
 import pytest
-from samples import MINUTE, compressed, label_fields, metric, now, push_document, query, sample_fields, series, total
+from samples import ADMIN, MINUTE, compressed, label_fields, metric, now, push_document, query, sample_fields, series, total
 from servers import eventually
 from wire import field
 
@@ -14,7 +14,7 @@ INTERVAL_MS = 250
 
 @pytest.fixture
 def server(group, pharos):
-    server = group.pharos(pharos).ready()
+    server = group.pharos(pharos, ADMIN).ready()
     push_document(server, "limits.yml", f"default: {{accept_ha_samples: true, ha_tracker_failover_timeout: {TIMEOUT_MS}ms}}")
     eventually("the limits apply", lambda: b'"accept_ha_samples":true' in server.ask("GET", "/api/v1/user_limits")[1], 10)
     return server

@@ -5,7 +5,7 @@ from urllib.parse import urlencode
 
 import cramjam
 import pytest
-from samples import HOUR, MINUTE, compressed, now, push_document, series
+from samples import ADMIN, HOUR, MINUTE, compressed, now, push_document, series
 from servers import WRITE_HEADERS, eventually
 from wire import field
 
@@ -16,7 +16,7 @@ WARNING = "the result leaves out the samples of tenant small that are older than
 @pytest.fixture
 def server(group, pharos):
     """A node on which both tenants have `orders` for five hours, and `ended` only four hours ago."""
-    server = group.pharos(pharos, "--web.enable-remote-write-receiver").ready()
+    server = group.pharos(pharos, ADMIN).ready()
     first = now() - 5 * HOUR + MINUTE // 2
     body = compressed(series("ended", [first + HOUR]), series("orders", range(first, first + 5 * HOUR, MINUTE)))
     for tenant in ("small", "large"):

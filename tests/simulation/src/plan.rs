@@ -85,6 +85,12 @@ pub(crate) enum Step {
         crash: Crash,
         after_ms: u64,
     },
+    /// Crashes a machine while deltas are in flight, and then sends them again between late ones.
+    CrashDuringDeltas {
+        sender: Sender,
+        crash: Crash,
+        after_ms: u64,
+    },
     Delete {
         back: usize,
         is_one_series: bool,
@@ -262,7 +268,8 @@ impl Planner {
             Kind::Wait => vec![Step::Wait { seconds: pick(random, &[1, 5, 20]) }],
             Kind::Fault => {
                 let during = Step::CrashDuringWrite { crash, after_ms: random.u64(..12) };
-                let faults = [Step::Crash(crash), during, Step::Isolate { machine }, Step::StoreOutage];
+                let deltas = Step::CrashDuringDeltas { sender, crash, after_ms: random.u64(..12) };
+                let faults = [Step::Crash(crash), during, deltas, Step::Isolate { machine }, Step::StoreOutage];
                 vec![pick(random, &[&faults[..], &[Step::JumpClocks, Step::Blackout, Step::Heal]].concat())]
             }
             Kind::Restart => vec![Step::Restart { machine, settings: Settings::random(random) }],

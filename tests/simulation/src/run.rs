@@ -1,6 +1,7 @@
 //! Runs the steps of a plan, and compares a query with the model after each.
 
 mod backups;
+mod deltas;
 mod disasters;
 mod operations;
 mod reads;
@@ -112,6 +113,10 @@ impl Run {
             Step::CrashDuringWrite { crash, after_ms } => {
                 self.spare(crash.machine).await?;
                 self.rewrite(0, 10 + after_ms as i64, Some((crash, Duration::from_millis(after_ms)))).await?;
+            }
+            Step::CrashDuringDeltas { sender, crash, after_ms } => {
+                self.spare(crash.machine).await?;
+                self.count_deltas(sender, (crash, Duration::from_millis(after_ms))).await?;
             }
             Step::Delete { back, is_one_series } => self.delete(back, is_one_series).await?,
             Step::DeleteTenant => self.delete_tenant().await?,

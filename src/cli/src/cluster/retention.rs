@@ -7,6 +7,7 @@ use clap::{ArgMatches, Command};
 use serde_json::Value;
 
 use super::super::client::Client;
+use super::super::confirm;
 use super::super::output::Output;
 
 pub(super) fn command() -> Command {
@@ -16,7 +17,11 @@ pub(super) fn command() -> Command {
         .subcommand(
             Command::new("status").about("Show the retention in force, that of each node, and an announced change"),
         )
-        .subcommand(Command::new("confirm").about("Apply the announced change now. IT DELETES DATA PERMANENTLY."))
+        .subcommand(
+            Command::new("confirm")
+                .about("Apply the announced change now. IT DELETES DATA PERMANENTLY.")
+                .args(confirm::args()),
+        )
         .subcommand(Command::new("cancel").about("Keep the data that the announced change would delete"))
         .after_help(
             "A change that deletes data is announced for 24 hours. A cancelled change stays a problem in the status \
@@ -37,6 +42,9 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
     }
     let id = report["change"]["id"].as_i64().context("no change of the retention is announced")?;
     output.note(report["change"]["description"].as_str().unwrap_or_default())?;
+    if command == "confirm" && confirm::is_attended(matches) && !confirm::proceed(matches)? {
+        return Ok(ExitCode::SUCCESS);
+    }
     client.post(&format!("admin/retention/{command}"), &[("id", id.to_string())]).await?;
     output.success(match command {
         "confirm" => "the change is confirmed, and the data will be deleted",

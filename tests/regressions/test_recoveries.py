@@ -138,7 +138,7 @@ def test_the_status_names_a_member_that_does_not_ship(group, pharos):
 
 
 @pytest.mark.parametrize("absence", ["paused", "stopped"])
-def test_members_that_a_recovery_has_left_out_exit(group, pharos, absence):
+def test_members_that_a_recovery_has_left_out_say_so_and_do_not_serve(group, pharos, absence):
     """In the release, paused members stayed ready, and stopped ones were advised to restore from the live cluster."""
     survivor, *others = cluster(group, pharos, 3, ONE_PARTITION)
     for node in others:
@@ -149,8 +149,8 @@ def test_members_that_a_recovery_has_left_out_exit(group, pharos, absence):
         node.process.send_signal(signal.SIGCONT) if absence == "paused" else node.start()
 
     for node in others:
-        assert node.process.wait(30) == 1
-        assert "was recovered without this node" in log_of(node)
+        eventually("the node says why", lambda node=node: "was recovered without this node" in log_of(node), 20)
+        assert node.ask("GET", "/-/ready")[0] != 200
 
 
 def test_a_forced_removal_does_not_wait_for_another_lost_node(group, pharos):

@@ -98,7 +98,7 @@ impl Node {
             Box::pin(restore::check_flags(config, &open_bucket(config, &*host, object_metrics.clone())?)).await?;
         }
         let cluster_dir = cluster_dir(config, host.files())?;
-        let (stores, opened) = open_groups(config, &cluster_dir, &context, &handlers).await?;
+        let (stores, opened) = Box::pin(open_groups(config, &cluster_dir, &context, &handlers)).await?;
         let clock_file = ClockFile::new(host.files(), &cluster_dir, context.clock.clone());
         context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 

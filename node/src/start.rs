@@ -123,7 +123,7 @@ pub async fn open(
         web: begun.web,
     };
     cluster_move::resume(&mut flags.node).map_err(StartError::Move)?;
-    let node = Node::open(&flags.node, retention, context).await?;
+    let node = Box::pin(Node::open(&flags.node, retention, context)).await?;
     let limits = AppliedVersion::default();
     let documents = node.meta().documents().borrow().clone();
     let (config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);

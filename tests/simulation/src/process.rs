@@ -115,7 +115,7 @@ impl Server {
             phase: watch::Sender::default(),
             web: SocketAddr::from(([0, 0, 0, 0], 9090)),
         };
-        let node = Node::open(&flags.node, Retention::new(&flags.node), context).await?;
+        let node = Box::pin(Node::open(&flags.node, Retention::new(&flags.node), context)).await?;
         node.retention().apply(&Config::default());
         node.router().set_out_of_order_window(window);
         let mut engine = Engine::new(node.source().clone(), EngineOptions { memory, ..Default::default() }, clock)?;

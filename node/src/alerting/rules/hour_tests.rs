@@ -174,7 +174,7 @@ impl Bench {
             phase: watch::Sender::default(),
             web: SocketAddr::from(([127, 0, 0, 1], 0)),
         };
-        let node = Node::open(&flags.node, Retention::new(&flags.node), context).await.unwrap();
+        let node = Box::pin(Node::open(&flags.node, Retention::new(&flags.node), context)).await.unwrap();
         let options = EngineOptions { memory: memory.clone(), ..EngineOptions::default() };
         let engine = Engine::new(node.source().clone(), options, agreed).unwrap();
         let engine = Arc::new(engine.with_runtime(threads.runtime().clone()));

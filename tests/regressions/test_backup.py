@@ -130,3 +130,29 @@ def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, sta
         (copy / key).write_bytes(content)
     assert count(start(copy, restore_from(copy)).ready()) == 6
     assert "is not a copy" in run(pharos, "backup", "copy", store, copy).stderr
+
+
+def test_a_copy_of_a_copy_does_not_hide_what_that_has_lost(group, pharos, live):
+    first = group.folder / "first"
+    output(pharos, "backup", "copy", group.folder / "live", first)
+    output(pharos, "backup", "copy", first, group.folder / "whole")
+    max((first / "wal-v1/00000").glob("e*")).unlink()
+    copied = run(pharos, "backup", "copy", first, group.folder / "second")
+    assert (copied.returncode, "is missing or damaged" in copied.stderr) == (1, True)
+
+
+def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(group, pharos, live):
+    store, copy = group.folder / "live", group.folder / "copy"
+    live.kill()
+    markers = store / "deleted-tenants-v1/anonymous"
+    markers.mkdir(parents=True)
+    # This deletion is older than the manifest.
+    (markers / "0.finished").touch()
+    output(pharos, "backup", "copy", store, copy)
+    shutil.rmtree(store / "v1/anonymous")
+    assert run(pharos, "backup", "copy", store, copy).returncode == 1
+    assert list(copy.rglob("*.parquet"))
+
+    (markers / "1000.finished").touch()
+    output(pharos, "backup", "copy", store, copy)
+    assert not list(copy.rglob("*.parquet"))

@@ -19,7 +19,7 @@ use super::error::BackupError;
 use super::inventory::{Inventory, PartitionInventory};
 use super::stored_manifest::StoredManifest;
 use super::survey::partitions_in;
-use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key};
+use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key, version_of};
 use crate::manifest::{Catalog, FileEntry};
 use crate::object::{Bucket, Claim, ObjectError};
 use crate::restore::{STATE_DIRECTORY, StateObjects, stored_partitions};
@@ -60,15 +60,22 @@ impl From<ObjectError> for CopyError {
 /// which it begins. The future may be dropped at any time.
 pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: TimestampMs) -> Result<(), CopyError> {
     let claim = read_claim(from).await?.ok_or(CopyError::NoStore)?;
+    let of_source = Inventory::read(from).await?;
     // A copy of a copy is as old as that.
-    let began_ms = Inventory::read(from).await?.map_or(Some(now_ms), |inventory| inventory.began_ms);
+    let began_ms = of_source.as_ref().map_or(Some(now_ms), |inventory| inventory.began_ms);
     let is_cluster = claim.cluster.bytes().all(|digit| digit.is_ascii_hexdigit());
     if began_ms.is_none() || !claim.restoring_from.is_empty() || !is_cluster {
         return Err(CopyError::UnfinishedSource);
     }
     let transfer = Transfer::open(from, to, progress).await?;
     let previous = prepare_target(&transfer, &claim).await?;
-    let mut run = Run { transfer, previous, next: Inventory::default(), needed: BTreeMap::new() };
+    let (of_source, next) = (of_source.unwrap_or_default(), Inventory::default());
+    for key in &of_source.objects {
+        if !from.exists(key).await? {
+            return Err(BackupError::Damaged { key: key.clone() }.into());
+        }
+    }
+    let mut run = Run { transfer, of_source, previous, next, needed: BTreeMap::new(), deleted: Vec::new() };
     Box::pin(run.copy_all()).await?;
     if read_claim(from).await?.as_ref() != Some(&claim) {
         return Err(CopyError::SourceChanged);
@@ -103,10 +110,14 @@ async fn prepare_target(transfer: &Transfer<'_>, claim: &Claim) -> Result<Invent
 
 struct Run<'a> {
     transfer: Transfer<'a>,
+    /// Empty unless the source is a copy. Nothing else shows what such a source has lost.
+    of_source: Inventory,
     previous: Inventory,
     next: Inventory,
     /// The keys that the new copy consists of, for each partition that is done.
     needed: BTreeMap<PartitionId, BTreeSet<String>>,
+    /// The markers of deleted tenants that the source had before those partitions were read.
+    deleted: Vec<String>,
 }
 
 /// The manifests of one partition.
@@ -130,12 +141,18 @@ impl Run<'_> {
     /// Copies the partitions that are not done. Returns whether the copy is complete.
     async fn pass(&mut self) -> Result<bool, BackupError> {
         let from = self.transfer.from;
-        let deleted_before = from.list(DELETED_TENANTS).await?;
+        let deleted_now = from.list(DELETED_TENANTS).await?;
+        // A chain from before the deletion of a tenant would bring some of its samples back.
+        if deleted_now != self.deleted {
+            self.needed.clear();
+            self.deleted = deleted_now;
+        }
         let mut partitions: BTreeSet<_> = partitions_in(from, &self.previous).await?.into_keys().collect();
+        partitions.extend(self.of_source.partitions.keys().copied().map(PartitionId));
         partitions.retain(|partition| !self.needed.contains_key(partition));
         let mut chains = BTreeMap::new();
         for partition in partitions {
-            let expected = recorded_end(from, partition).await?;
+            let expected = recorded_end(from, partition).await?.max(self.of_source.chain_end(partition));
             chains.insert(partition, (expected, current_chain(from, partition).await?));
         }
         let stored = stored_partitions(from).await?;
@@ -163,11 +180,7 @@ impl Run<'_> {
                 copied => copied?,
             }
         }
-        // A chain from before the deletion of a tenant would bring some of its samples back.
-        if deleted != deleted_before {
-            self.needed.clear();
-        }
-        failure.map_or(Ok(deleted == deleted_before), Err)
+        failure.map_or(Ok(deleted == self.deleted), Err)
     }
 
     /// Checks the chain, and returns the manifests that go with it.
@@ -236,7 +249,7 @@ impl Run<'_> {
         needed.extend(keys.iter().cloned());
         transfer.copy_chain(keys).await?;
         for key in transfer.from.list(&deletions_folder(partition)).await? {
-            transfer.copy_unless_present(&key).await?;
+            transfer.put(&key, transfer.from.get(&key).await?).await?;
             needed.insert(key);
         }
         let chain_end = chain.last().map(ObjectName::to_string);
@@ -245,33 +258,40 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the versions of the manifests. Fails if the source has lost what the target has, which would otherwise be
-    /// deleted from the target too.
+    /// Returns the versions that the manifests have at least from now on. Fails if the source has lost what the target
+    /// has, which would otherwise be deleted from the target too.
     fn check_versions(
         &self,
         partition: PartitionId,
         manifests: &Manifests,
     ) -> Result<BTreeMap<String, u64>, BackupError> {
-        let versions: BTreeMap<_, _> =
-            manifests.iter().map(|(tenant, manifest)| (tenant.to_string(), manifest.pointer.version)).collect();
-        for (tenant, copied) in self.previous.partitions.get(&partition.0).into_iter().flat_map(|of| &of.manifests) {
+        let found: BTreeMap<_, _> = manifests.iter().map(|(tenant, manifest)| (tenant.as_str(), manifest)).collect();
+        let inventories = [&self.previous, &self.of_source].into_iter();
+        let mut versions = BTreeMap::new();
+        for (tenant, copied) in
+            inventories.filter_map(|of| of.partitions.get(&partition.0)).flat_map(|of| &of.manifests)
+        {
             let Ok(id) = TenantId::new(tenant) else { continue };
             let key = format!("{}/manifests", folder(&id, partition));
-            match versions.get(tenant) {
-                // The copy may have a manifest whose commit then failed.
-                Some(version) if version.saturating_add(1) >= *copied => {}
-                None if *copied == 1 || self.is_deleted(tenant) => {}
-                Some(_) if self.is_deleted(tenant) => {}
+            match found.get(tenant.as_str()) {
+                _ if self.is_deleted(tenant, *copied) => {}
+                Some(manifest) if manifest.pointer.version >= *copied => _ = versions.insert(tenant.clone(), *copied),
                 Some(_) => return Err(BackupError::OlderSource { key: format!("version {copied} in {key}") }),
                 None => return Err(BackupError::Damaged { key }),
             }
         }
+        // A manifest whose commit fails disappears again. In a copy it looks committed, so only the inventory counts.
+        let is_original = self.of_source.began_ms.is_none();
+        let committed = manifests.iter().filter(|(_, manifest)| is_original && manifest.is_committed);
+        versions.extend(committed.map(|(tenant, manifest)| (tenant.to_string(), manifest.pointer.version)));
         Ok(versions)
     }
 
-    fn is_deleted(&self, tenant: &str) -> bool {
+    /// Returns whether a deletion of the tenant covers this version of its manifests. The name of a marker starts with
+    /// the highest version that it covers.
+    fn is_deleted(&self, tenant: &str, version: u64) -> bool {
         let markers = format!("{DELETED_TENANTS}/{tenant}/");
-        self.next.objects.iter().any(|key| key.starts_with(&markers))
+        self.next.objects.iter().any(|key| key.starts_with(&markers) && version_of(key) >= Some(version))
     }
 
     /// Deletes what the new copy does not need. An object is deleted before those that it relies on.

@@ -4,7 +4,7 @@ import json
 import shutil
 
 import pytest
-from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, run, series, total, write
+from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
 from servers import eventually
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
@@ -95,15 +95,15 @@ def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, l
     store = group.folder / "live"
     rehearsal = start(store, restore_from(store), "--object-store.restore-force").ready()
     eventually("the replaced node is not ready", lambda: b"backup give-back" in live.ask("GET", "/-/ready")[1], 30)
-    # Both write to the block of minute 3, which the rehearsal then seals.
-    write(live, series("m", [START + 3 * MINUTE + 1], late="yes"))
-    seal(rehearsal, 69, 2)
+    # Both write to the block of minute 67, which the rehearsal then seals.
+    write(live, series("m", [START + 67 * MINUTE + 1]))
+    seal(rehearsal, 134, 3)
     assert "is still running" in run(pharos, "backup", "give-back", store, "--yes").stderr
     rehearsal.kill()
 
     output(pharos, "backup", "give-back", store, "--yes")
     live.ready()
-    seal(live, 70, 5)
+    seal(live, 135, 6)
     assert count(live) == 7
     live.kill()
     assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 7
@@ -112,7 +112,6 @@ def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, l
 def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, start, live):
     store, copy = group.folder / "live", group.folder / "copy"
     output(pharos, "backup", "copy", store, copy)
-    push_document(live, "retention.yml", "retention: []\n")
     seal(live, 69, 4)
     output(pharos, "backup", "copy", store, copy)
     assert "is not a copy" in run(pharos, "backup", "copy", copy, store).stderr

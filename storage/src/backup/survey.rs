@@ -126,8 +126,8 @@ impl Survey<'_> {
         findings.shipped_until_ms = last.map(|last| last.until_ms);
         let missing = |end: ObjectName| format!("the shipped WAL ends before {}, which is missing", end.key(partition));
         if let Some(reason) = damage.as_ref().map(describe).or(expected.filter(|end| Some(*end) > last).map(missing)) {
-            // Names have the time of arrival. The timestamps are older than that if the senders lag.
-            let newest_ms = heads.values().filter_map(|head| Some(head.samples?.max_time_ms)).max();
+            // Names have the time of arrival. The timestamps are older than that if a tenant's senders lag.
+            let newest_ms = heads.values().filter_map(|head| Some(head.samples?.max_time_ms)).min();
             let from_ms = findings.shipped_until_ms.map(|until_ms| until_ms.min(newest_ms.unwrap_or(until_ms)));
             let until_ms = expected.max(listed_end).map(|end| end.until_ms);
             findings.holes.push(Hole::new(HoleKind::ShippedWal, reason).between(from_ms, until_ms));

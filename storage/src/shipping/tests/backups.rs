@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use object_store::memory::InMemory;
 
 use super::*;
-use crate::backup::{BackupError, CopyError, CopyProgress, Hole, HoleKind, Inventory, Survey, copy, partitions_in};
-use crate::object::{Bucket, Claim};
+use crate::backup::{
+    BackupError, CopyError, CopyProgress, Hole, HoleKind, Inventory, Survey, Takeover, copy, partitions_in,
+};
+use crate::object::{Bucket, Claim, ObjectMetrics};
 use crate::test_node::{BLOCK_MS, Dump, memory_bucket, tenant};
 
 /// Returns a leader that has sealed and shipped block 0, and has shipped a sample of block 1.
@@ -161,4 +163,19 @@ async fn a_copy_overwrites_neither_a_store_nor_a_newer_copy_nor_the_copy_of_anot
     live.replace_claim(&Claim::new("bb", "restored", Vec::new())).await.unwrap();
     assert!(matches!(back_up(live, &newer).await, Err(CopyError::OtherStore)));
     assert_eq!(restored(&newer).await, leader.node.dump().await);
+}
+
+#[tokio::test]
+async fn the_kept_copy_of_format_1_is_read_with_its_chain_of_format_2() {
+    let url = format!("file://{}/testdata/backup-v1", env!("CARGO_MANIFEST_DIR"));
+    let kept = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&Registry::new()).unwrap()).unwrap();
+    assert_eq!(holes(&kept).await, []);
+    assert_eq!(Inventory::read(&kept).await.unwrap().unwrap().began_ms, Some(1_798_595_684_005));
+    assert_eq!(recorded_end(&kept, PartitionId(0)).await.unwrap().map(|end| end.number), Some(2));
+    let takeover = Takeover::read(&kept).await.unwrap().unwrap();
+    assert_eq!(Some(takeover.previous), kept.read_claim().await.unwrap());
+
+    let only_wal = empty_bucket();
+    sync(&kept, &only_wal, "wal-v1").await;
+    assert_eq!(Vec::from_iter(holes(&only_wal).await.iter().map(|hole| hole.kind)), [HoleKind::ManifestOutdated]);
 }

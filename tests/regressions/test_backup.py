@@ -155,3 +155,16 @@ def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(gr
     (markers / "1000.finished").touch()
     output(pharos, "backup", "copy", store, copy)
     assert not list(copy.rglob("*.parquet"))
+
+
+def test_verify_names_a_partition_whose_shipped_wal_is_absent(group, pharos):
+    store = group.folder / "live"
+    flags = (f"--object-store=file://{store}", "--object-store.ship-interval=1s")
+    server = group.pharos(pharos, "--cluster.partitions=2", QUICK_SEALS, *flags).ready()
+    for times in (minutes(0, 1), minutes(69, 70)):
+        write(server, *(series("m", times, instance=instance) for instance in "abcdef"))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 6, 30)
+    eventually("both partitions have shipped", lambda: len({path.parent for path in store.glob("wal-v1/*/chain.end")}) == 2, 30)
+    server.kill()
+    shutil.rmtree(store / "wal-v1/00001")
+    assert "only the samples that are in data files: 1" in output(pharos, "backup", "verify", store)

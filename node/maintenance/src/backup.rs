@@ -54,10 +54,13 @@ impl Rehearsal<'_> {
         if let Some(inventory) = &inventory {
             report.findings.holes = inventory.holes(self.bucket).await?;
         }
-        let (inventory, mut with_samples) = (inventory.unwrap_or_default(), Vec::new());
+        let (inventory, mut with_samples, mut unshipped) = (inventory.unwrap_or_default(), Vec::new(), Vec::new());
         for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
             let found = self.of_partition(&inventory, partition, &tenants).await?;
             with_samples.extend(found.tenants.iter().map(|(tenant, range)| (partition, tenant.clone(), *range)));
+            if found.shipped_until_ms.is_none() && !found.tenants.is_empty() {
+                unshipped.push(partition.0.to_string());
+            }
             report.findings.merge(found);
         }
         // The state is read last, because a running cluster backs up a partition before it uses it.
@@ -66,6 +69,12 @@ impl Rehearsal<'_> {
         let Findings { holes, notes, shipped_until_ms, .. } = &mut report.findings;
         if shipped_until_ms.is_none() {
             notes.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
+        } else if !unshipped.is_empty() {
+            // This is no proof of a hole, because a partition that has only imported samples ships nothing.
+            notes.push(format!(
+                "these partitions have no shipped WAL, so they have only the samples that are in data files: {}",
+                unshipped.join(", ")
+            ));
         }
         let Some(state) = state else {
             notes.push("the store has no backup of documents and silences".to_owned());

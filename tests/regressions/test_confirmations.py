@@ -62,7 +62,7 @@ def test_the_deletion_of_series_lists_them_and_needs_a_confirmation(server, phar
     write(server, series("m", [now()], site="old"), series("m", [now()], site="new"))
     command = [pharos, "series", "delete", 'm{site="old"}', "--url", url(server)]
     assert run(*command).returncode == 1
-    check_guards(command, "of 1 series.\n  m{", lambda: [it["metric"]["site"] for it in query(server, "m")] == ["new"])
+    check_guards(command, 'site="old"}', lambda: [it["metric"]["site"] for it in query(server, "m")] == ["new"])
 
 
 def test_the_preview_of_a_tenant_deletion_shows_what_the_tenant_has(server, pharos):

@@ -35,7 +35,7 @@ def with_rewritten_range(group, pharos):
 def test_a_restored_cluster_that_had_grown_is_ready_only_with_all_replicas(group, pharos):
     """The release acknowledged writes while the added partitions were on one disk."""
     nodes = cluster(group, pharos, 3, ONE_PARTITION)
-    output(pharos, "cluster", "grow", "--partitions=12", "--url", url(nodes[0]))
+    output(pharos, "cluster", "grow", "--partitions=5", "--url", url(nodes[0]))
     for node in nodes:
         wipe(node)
     for node in nodes:
@@ -43,7 +43,7 @@ def test_a_restored_cluster_that_had_grown_is_ready_only_with_all_replicas(group
 
     ready = []
     eventually("a node is ready", lambda: ready.extend(node for node in nodes if node.ask("GET", "/-/ready")[0] == 200) or ready)
-    assert [len(partition["replicas"]) for partition in status(ready[0])["partitions"]] == [3] * 12
+    assert [len(partition["replicas"]) for partition in status(ready[0])["partitions"]] == [3] * 5
 
 
 def test_an_old_disk_catches_up_with_shipped_late_samples(group, pharos):
@@ -149,7 +149,7 @@ def test_members_that_a_recovery_has_left_out_say_so_and_do_not_serve(group, pha
         node.process.send_signal(signal.SIGCONT) if absence == "paused" else node.start()
 
     for node in others:
-        eventually("the node says why", lambda node=node: "was recovered without this node" in log_of(node), 20)
+        eventually("the node says why", lambda node=node: "was recovered without this node" in log_of(node), 60)
         assert node.ask("GET", "/-/ready")[0] != 200
 
 

@@ -19,13 +19,14 @@ export function Growth({ status }: { status: Cluster }) {
       <thead><tr><th>Samples from</th><th>State</th><th>Partitions</th><th>Spread targets</th></tr></thead>
       <tbody>
         {next && <Row era={next.era} state="being prepared" />}
-        {eras.map((era, at) => <Row key={era.from_ms} era={era} state={stateOf(era, eras[at + 1])} />).toReversed()}
+        {eras.map((era, at) => <Row key={at} era={era} state={stateOf(era, eras[at + 1])} />).toReversed()}
       </tbody>
     </table>}
   </section>;
 }
 
 function stateOf(era: Era, later: Era | undefined): string {
+  if (later?.from_ms === era.from_ms) return "cancelled";
   if (era.from_ms > Date.now()) return "scheduled";
   return later && later.from_ms <= Date.now() ? "ended" : "current";
 }

@@ -22,7 +22,8 @@ def server(group, pharos):
     for tenant in ("small", "large"):
         assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | {"X-Scope-OrgID": tenant})[0] == 204
     push_document(server, "limits.yml", "tenants: {small: {max_query_lookback: 1h}, large: {max_query_lookback: 1d}}")
-    eventually("the limits apply", lambda: b'"1h"' in server.ask("GET", "/api/v1/user_limits", headers={"X-Scope-OrgID": "small"})[1], 10)
+    small = {"X-Scope-OrgID": "small"}
+    eventually("the limits apply", lambda: b'"max_query_lookback":"1h"' in server.ask("GET", "/api/v1/user_limits", headers=small)[1], 10)
     return server
 
 
@@ -56,9 +57,9 @@ def test_sql_and_remote_read_cut_only_the_tenant_with_the_limit(server):
     assert get(server, "/api/v1/sql", query=statement, start=start / 1000)[1] == [WARNING]
     parameters = urlencode({"query": statement, "start": start / 1000, "format": "csv"})
     _, headers, body = server.exchange("GET", f"/api/v1/sql?{parameters}", b"", BOTH)
-    assert (body.split(), headers.get("x-pharos-warning")) == ([b"n", b"360"], WARNING)
+    assert (body.split(), json.loads(headers["x-pharos-warnings"])) == ([b"n", b"360"], [WARNING])
 
     request = compressed(field(1, field(1, start) + field(2, start + 3 * HOUR) + field(3, field(2, "__name__") + field(3, "ended"))))
     _, headers, body = server.exchange("POST", "/api/v1/read", request, BOTH)
     body = bytes(cramjam.snappy.decompress_raw(body))
-    assert (b"large" in body, b"small" in body, headers.get("x-pharos-warning")) == (True, False, WARNING)
+    assert (b"large" in body, b"small" in body, json.loads(headers["x-pharos-warnings"])) == (True, False, [WARNING])

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgMatches, Command};
 use http_body_util::BodyExt;
-use pharos_http::SQL_WARNINGS_HEADER;
+use pharos_http::WARNINGS_HEADER;
 use serde_json::Value;
 
 use super::client::{Client, connection_args, operand_args, url_and_operand};
@@ -98,7 +98,7 @@ fn cell(value: &Value) -> String {
 async fn export(response: reqwest::Response) -> anyhow::Result<()> {
     const INCOMPLETE: &str =
         "the output is incomplete: its last line, or the server's slow queries, may give the reason";
-    let mut warnings = response.headers().get(SQL_WARNINGS_HEADER).cloned();
+    let mut warnings = response.headers().get(WARNINGS_HEADER).cloned();
     let (mut body, mut out, mut for_terminal) = (reqwest::Body::from(response), io::stdout(), Vec::new());
     while let Some(frame) = body.frame().await.transpose().context(INCOMPLETE)? {
         match frame.into_data() {
@@ -107,7 +107,7 @@ async fn export(response: reqwest::Response) -> anyhow::Result<()> {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
                 written => written?,
             },
-            Err(end) => warnings = end.trailers_ref().and_then(|it| it.get(SQL_WARNINGS_HEADER)).cloned().or(warnings),
+            Err(end) => warnings = end.trailers_ref().and_then(|it| it.get(WARNINGS_HEADER)).cloned().or(warnings),
         }
     }
     print_text(String::from_utf8_lossy(&for_terminal))?;

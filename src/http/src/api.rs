@@ -46,8 +46,6 @@ use super::json;
 use crate::route_table::{Mount, RouteTable, by_method};
 use crate::{HttpState, metrics, otlp, remote_read, trace, write};
 
-pub use self::sql::SQL_WARNINGS_HEADER;
-
 /// Returns the routes below `/api/v1`.
 pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
     let read_or_admin = by_method(Tenant(Read), Tenant(Admin));

@@ -19,7 +19,8 @@ use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
 use super::patterns::parse_params;
-use super::read_scope::{Scope, lookback_warnings, warning_headers};
+use super::read_scope::{Scope, lookback_warnings};
+use crate::warning_header::warning_headers;
 pub(crate) use protobuf::is_preferred as prefers_protobuf;
 
 /// Serves `/federate`. Errors are plain text, which is easier to read in a scraper's log.
@@ -61,7 +62,7 @@ async fn exposed(
         (exposition(found, &app.external_labels(), names).into_response(), names.content_type())
     };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response.headers_mut().extend(warning_headers(lookback_warnings(&scope, &matcher_sets, range.start_ms)));
+    response.headers_mut().extend(warning_headers(&lookback_warnings(&scope, &matcher_sets, range.start_ms)));
     Ok(until_sent(response, memory))
 }
 

@@ -36,6 +36,7 @@ mod state;
 mod timed_writes;
 mod trace;
 mod unread;
+mod warning_header;
 pub mod web_config;
 mod write;
 
@@ -51,9 +52,9 @@ use pharos_node::App;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
-pub use api::SQL_WARNINGS_HEADER;
 pub use authorization::TENANT_HEADER;
 pub use state::HttpState;
+pub use warning_header::WARNINGS_HEADER;
 
 /// At the default level, compressing a matrix costs more than computing it. Level 1 would not shorten digits at all.
 const GZIP_LEVEL: CompressionLevel = CompressionLevel::Precise(2);

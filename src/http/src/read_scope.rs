@@ -2,7 +2,6 @@
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue};
 use pharos_model::{Matcher, ReadScope, TimestampMs};
 
 use super::HttpState;
@@ -29,13 +28,4 @@ impl FromRequestParts<HttpState> for Scope {
 pub(crate) fn lookback_warnings(scope: &ReadScope, selectors: &[Vec<Matcher>], start_ms: TimestampMs) -> Vec<String> {
     let everything = selectors.is_empty().then_some(&[][..]);
     scope.lookback_warnings(selectors.iter().map(Vec::as_slice).chain(everything).map(|matchers| (matchers, start_ms)))
-}
-
-/// Returns the headers that carry warnings if the format of the body cannot.
-pub(crate) fn warning_headers(warnings: Vec<String>) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    for value in warnings.into_iter().filter_map(|warning| HeaderValue::try_from(warning).ok()) {
-        headers.append("x-pharos-warning", value);
-    }
-    headers
 }

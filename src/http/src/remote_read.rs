@@ -26,7 +26,8 @@ use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::patterns;
-use super::read_scope::{Scope, warning_headers};
+use super::read_scope::Scope;
+use super::warning_header::warning_headers;
 use crate::HttpState;
 use request::{BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, ResponseType, Selection};
 
@@ -91,7 +92,7 @@ async fn respond(
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let selectors = request.queries.iter().map(|query| (&query.matchers[..], query.range.start_ms));
-    let warnings = warning_headers(scope.lookback_warnings(selectors));
+    let warnings = warning_headers(&scope.lookback_warnings(selectors));
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
         outcomes.push(select(app, &scope, read_path, selection).await?);

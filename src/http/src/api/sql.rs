@@ -6,7 +6,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{Stream, StreamExt, stream};
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use pharos_model::TimeRange;
@@ -19,16 +19,12 @@ use crate::HttpState;
 use crate::authorization::credentials::as_bearer;
 use crate::error::ApiError;
 use crate::params::Params;
-use crate::read_scope::{Scope, lookback_warnings, warning_headers};
+use crate::read_scope::{Scope, lookback_warnings};
 use crate::request_origin::RequestOrigin;
+use crate::warning_header::{WARNINGS_HEADER, warning_headers};
 
 /// The status is sent only after this much output, so that most failures get an ordinary error response.
 const BUFFERED_BYTES: usize = 1 << 20;
-/// The header and the trailer with the warnings of a result, as a JSON list.
-pub const SQL_WARNINGS_HEADER: &str = "x-pharos-warnings";
-/// Proxies refuse headers of more than a few KiB.
-const WARNINGS_MAX: usize = 5;
-const WARNING_BYTES_MAX: usize = 400;
 const FLIGHT_REQUEST_BYTES_MAX: usize = 1 << 20;
 const EMPTY_GRPC_MESSAGE: &[u8] = &[0; 5];
 
@@ -47,8 +43,6 @@ pub(crate) async fn run(
     if range.is_empty() {
         return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
     }
-    // The headers are sent before all scans are known, so they do not depend on the statement.
-    let warnings = warning_headers(lookback_warnings(&scope, &[], range.start_ms));
     let options =
         QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
     let rows_max = params.limit()?.unwrap_or(usize::MAX);
@@ -57,7 +51,7 @@ pub(crate) async fn run(
         QueryError::Parse(reason) => ApiError::bad_data(reason),
         other => other.into(),
     })?;
-    Ok((warnings, respond(start, output, format).await?).into_response())
+    Ok(respond(start, output, format).await?)
 }
 
 async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Response, QueryError> {
@@ -65,12 +59,12 @@ async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Resu
     while start.len() < BUFFERED_BYTES {
         match output.next().await? {
             Some(bytes) => start.extend_from_slice(&bytes),
-            None => return Ok((content_type, warnings(&output), start).into_response()),
+            None => return Ok((content_type, warning_headers(output.warnings()), start).into_response()),
         }
     }
-    let headers = warnings(&output);
+    let headers = warning_headers(output.warnings());
     let frames = stream::iter([Ok(Frame::data(Bytes::from(start)))]).chain(rest(output, format));
-    let trailer = [(header::TRAILER, SQL_WARNINGS_HEADER)];
+    let trailer = [(header::TRAILER, WARNINGS_HEADER)];
     Ok((content_type, headers, trailer, Body::new(StreamBody::new(frames))).into_response())
 }
 
@@ -87,19 +81,13 @@ fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Frame<Bytes
             return Ok(match output.next().await {
                 Ok(Some(bytes)) if bytes.is_empty() => continue,
                 Ok(Some(bytes)) => Some((Frame::data(bytes), Some(Ok(output)))),
-                Ok(None) => Some(warnings(&output)).filter(|it| !it.is_empty()).map(|it| (Frame::trailers(it), None)),
+                Ok(None) => Some(warning_headers(output.warnings()))
+                    .filter(|it| !it.is_empty())
+                    .map(|it| (Frame::trailers(it), None)),
                 Err(error) => Some((Frame::data(format.broken_end(&error).into()), Some(Err(error)))),
             });
         }
     })
-}
-
-fn warnings(output: &Output) -> HeaderMap {
-    let first = output.warnings().iter().take(WARNINGS_MAX);
-    let list: Vec<&str> = first.map(|it| &it[..it.floor_char_boundary(WARNING_BYTES_MAX)]).collect();
-    let value = HeaderValue::from_bytes(serde_json::json!(list).to_string().as_bytes());
-    let value = value.ok().filter(|_| !list.is_empty());
-    value.map(|value| (header::HeaderName::from_static(SQL_WARNINGS_HEADER), value)).into_iter().collect()
 }
 
 pub(crate) async fn flight(
@@ -121,7 +109,8 @@ pub(crate) async fn flight(
         .await?;
     let resolution = resolution(&state.app, &Params::default())?;
     let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
-    let warnings = warning_headers(lookback_warnings(&scope, &[], TimeRange::ALL.start_ms));
+    // The headers are sent before the scans are known, so they do not depend on the statement.
+    let warnings = warning_headers(&lookback_warnings(&scope, &[], TimeRange::ALL.start_ms));
     let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
     let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
     let mut response = serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await;

@@ -1,0 +1,17 @@
+//! Carries warnings in a header, for responses whose format has no place for them.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+/// The header and the trailer with the warnings of a result, as a JSON list.
+pub const WARNINGS_HEADER: &str = "x-pharos-warnings";
+/// Proxies refuse headers of more than a few KiB.
+const WARNINGS_MAX: usize = 5;
+const WARNING_BYTES_MAX: usize = 400;
+
+pub(crate) fn warning_headers(warnings: &[String]) -> HeaderMap {
+    let first = warnings.iter().take(WARNINGS_MAX);
+    let list: Vec<&str> = first.map(|it| &it[..it.floor_char_boundary(WARNING_BYTES_MAX)]).collect();
+    let value = HeaderValue::from_bytes(serde_json::json!(list).to_string().as_bytes());
+    let value = value.ok().filter(|_| !list.is_empty());
+    value.map(|value| (HeaderName::from_static(WARNINGS_HEADER), value)).into_iter().collect()
+}

@@ -1,17 +1,17 @@
 """The budget is checked against the real memory of the process."""
 
-from samples import MINUTE, compressed, metric, now, series, total
+from samples import MINUTE, ONE_PARTITION, compressed, metric, now, series, total
 from servers import eventually
 
 
 def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
     """The release ran large queries and reported no problem, however much memory its process had."""
     # The heads may take far more than the limit, which stands for memory that no share accounts for.
-    server = group.pharos(pharos, "--memory.limit=256MB", "--storage.head.max-memory=10GB", "--query.timeout=2s").ready()
+    server = group.pharos(pharos, "--memory.limit=64MB", "--storage.head.max-memory=10GB", "--query.timeout=2s", ONE_PARTITION).ready()
     at, large = now() - MINUTE, '/api/v1/query?query=m{batch="0"}'
 
     def write(batch):
-        body = compressed(*(series("m", [at], batch=str(batch), n=f"{batch}-{n}-" + "x" * 1000) for n in range(5000)))
+        body = compressed(*(series("m", [at], batch=str(batch), n=f"{batch}-{n}-" + "x" * 1000) for n in range(1000)))
         eventually("the series are stored", lambda: server.write(body)[0] == 204, 20)
 
     write(0)
@@ -19,7 +19,7 @@ def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
     assert server.ask("GET", large)[0] == 200
     for batch in range(1, 100):
         write(batch)
-        if metric(server, "pharos_memory_head_bytes") > 240 << 20:
+        if metric(server, "pharos_memory_head_bytes") > 48 << 20:
             break
 
     assert server.ask("GET", large)[0] == 503

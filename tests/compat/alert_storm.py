@@ -158,6 +158,7 @@ def measure(start: Callable[..., tuple[list[Server], list[Server]]], options: ar
         print(f"{len(receiver.firing)} alerts with {receiver.text_bytes} bytes of text notified after {time.monotonic() - began:.0f} s")
         firing = settled_mib(0, 3)
         probe.is_done.set()
+        probe.join()
         for at, it in enumerate(processes):
             of_series, of_alert = ((after[at] - before[at]) * 2**20 / options.alerts for before, after in [(idle, recorded), (recorded, firing)])
             print(

@@ -45,7 +45,7 @@ def set_rules(server, tenant, *rules):
 
 def test_a_storm_beyond_the_budget_is_summarized_and_spares_other_tenants(group, pharos):
     # Each rule expands to 10 MB.
-    annotations = {"text": '{{ $labels.pod }} {{ printf "%0100000d" 0 }}'}
+    annotations = {"text": "{{ $labels.pod }} {{ range 100 }}" + "x" * 1000 + "{{ end }}"}
     names = ["A", "B", "C", "D"]
     with serving(Receiver()) as receiver:
         server = start(group, pharos, receiver)

@@ -15,10 +15,11 @@ public class JdbcCheck {
     public static void main(String[] urls) {
         for (String url : urls) {
             try (Connection connection = DriverManager.getConnection(url)) {
-                System.out.println(explore(connection));
+                System.out.print(explore(connection));
             } catch (SQLException | RuntimeException error) {
-                System.out.println(("failed: " + error + " " + error.getCause()).replace('\n', ' '));
+                System.out.print((" failed: " + error + " " + error.getCause()).replace('\n', ' '));
             }
+            System.out.println(" end");
         }
     }
 

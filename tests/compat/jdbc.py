@@ -16,7 +16,8 @@ from wire import field
 
 # The bcrypt hash of the password "secret".
 HASH = "$2b$04$5qozDSAxeO6rrGoKE5ok5u6M5MDSZcpbxx2lWCRJmfOAwplYAxhb."
-EXPECTED = "tables [up] columns [ts, value, job] keys [] jobs [api, db] values [1.0, 0.0] failing []"
+EXPLORED = "tables [up] columns [ts, value, job] keys [] jobs [api, db] values [1.0, 0.0] failing []"
+EXPECTED = f"{EXPLORED} end"
 
 
 def start(group: Servers, pharos: str) -> tuple[Server, str]:
@@ -52,7 +53,8 @@ def main() -> None:
             "a token": (f"token={token}&x-scope-orgid=a", EXPECTED),
             "a token as the password": (f"user=any&password={token}&x-scope-orgid=a", EXPECTED),
             "a user and a password": ("user=ann&password=secret", EXPECTED),
-            "a catalog": ("user=ann&password=secret&catalog=pharos", EXPECTED),
+            # With a catalog, version 18.3.0 closes its session a second time after it has shut down its channel, and throws.
+            "a catalog": ("user=ann&password=secret&catalog=pharos", EXPLORED),
             "an unknown catalog": ("user=ann&password=secret&catalog=other", "Cannot set session option for catalog"),
             "a wrong password": ("user=ann&password=wrong", "UNAUTHENTICATED"),
             "another tenant": (f"token={token}&x-scope-orgid=c", "UNAUTHORIZED"),

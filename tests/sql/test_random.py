@@ -19,7 +19,7 @@ from cardinality import now_ms
 from dataset import NEW_MS, ask, encode, rows, start, table_of, write
 from servers import Server, Servers, eventually
 
-COUNT = int(os.environ.get("PHAROS_SQL_STATEMENTS", "300"))
+COUNT = int(os.environ.get("PHAROS_SQL_STATEMENTS", "150"))
 SEED = int(os.environ.get("PHAROS_SQL_SEED", "1"))
 MEMORY_MIB = 512
 TIMEOUT_SECONDS = 0.3

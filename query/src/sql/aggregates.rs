@@ -7,7 +7,7 @@ use arrow::datatypes::{ArrowPrimitiveType, DataType, Float64Type, Int64Type};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Projection, Volatility, create_udf,
+    Aggregate, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Projection, Volatility, cast, create_udf,
 };
 
 use crate::table_scan::{order_key, value_of_key};
@@ -53,14 +53,18 @@ impl Parts {
 /// Rewrites `min` and `max` of floats. DataFusion's own results depend on the order of the rows if one is NaN, and
 /// are finite for a group of only infinities.
 pub(super) fn with_ordered_extremes(old: &Aggregate) -> Result<Option<LogicalPlan>> {
-    let is_float = |arg: &Expr| arg.get_type(&**old.input.schema()).is_ok_and(|it| it == DataType::Float64);
+    let type_of = |arg: &Expr| arg.get_type(&**old.input.schema()).unwrap_or(DataType::Null);
+    let is_float = |arg: &Expr| type_of(arg).is_floating();
     let is_extreme = |call: &&AggregateFunction| matches!((call.func.name(), &call.params.args[..]), ("min" | "max", [arg]) if is_float(arg));
     if !old.aggr_expr.iter().filter_map(call_of).any(|call| is_extreme(&call)) {
         return Ok(None);
     }
     let mut parts = Parts::default();
     let results = old.aggr_expr.iter().map(|function| match call_of(function).filter(is_extreme) {
-        Some(call) => parts.add_extreme(call.clone(), call.params.args[0].clone()),
+        Some(call) => {
+            let arg = &call.params.args[0];
+            cast(parts.add_extreme(call.clone(), cast(arg.clone(), DataType::Float64)), type_of(arg))
+        }
         None => parts.add(function.clone().unalias_nested().data),
     });
     let results = results.collect();

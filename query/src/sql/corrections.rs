@@ -28,8 +28,11 @@ pub(super) fn correct_syntax(statement: &mut Statement) -> Result<()> {
 
 /// Must run before types are coerced, which hides the casts that the author wrote, and before constants are folded.
 pub(super) fn correct_expressions(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let correct_operator = |operator: LogicalPlan| {
+    let correct_operator = |mut operator: LogicalPlan| {
         let (schema, names) = (merge_schema(&operator.inputs()), NamePreserver::new(&operator));
+        if let LogicalPlan::Sort(sort) = &mut operator {
+            sort.expr.iter_mut().for_each(|key| nan::correct_sort_key(&mut key.expr, &schema));
+        }
         let correct_term = |term: Expr| -> Result<Transformed<Expr>> {
             let term = zones::correct(comparisons::correct(term, &schema), &schema)?;
             Ok(Transformed::yes(nan::correct(term, &schema)))

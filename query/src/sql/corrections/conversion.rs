@@ -20,6 +20,8 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 pub(super) enum Conversion {
     /// Gives all NaNs the same bits.
     OneNan,
+    /// Turns -0 into 0.
+    OneZero,
     /// Returns what a clock in this zone shows at an instant.
     ToLocal(Arc<str>),
     /// Returns the first instant at which a clock in this zone shows a time.
@@ -37,6 +39,7 @@ impl Conversion {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::OneNan => "one_nan",
+            Self::OneZero => "one_zero",
             Self::ToLocal(_) => "local_time",
             Self::FromLocal(_) => "from_local_time",
         }
@@ -51,7 +54,13 @@ impl Conversion {
                 let one_nan = |value: f32| if value.is_nan() { f32::NAN.abs() } else { value };
                 Arc::new(array.as_primitive::<Float32Type>().unary::<_, Float32Type>(one_nan))
             }
-            (Self::OneNan, _) => array,
+            (Self::OneZero, DataType::Float64) => {
+                Arc::new(array.as_primitive::<Float64Type>().unary::<_, Float64Type>(|value| value + 0.0))
+            }
+            (Self::OneZero, DataType::Float32) => {
+                Arc::new(array.as_primitive::<Float32Type>().unary::<_, Float32Type>(|value| value + 0.0))
+            }
+            (Self::OneNan | Self::OneZero, _) => array,
             (Self::ToLocal(name), _) => {
                 let (zone, instants) = (name.parse::<Tz>()?, cast(&array, &nanoseconds(Some(name)))?);
                 let instants = instants.as_primitive::<TimestampNanosecondType>();
@@ -82,7 +91,7 @@ impl ScalarUDFImpl for Function {
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         Ok(match &self.0 {
-            Conversion::OneNan => types[0].clone(),
+            Conversion::OneNan | Conversion::OneZero => types[0].clone(),
             Conversion::ToLocal(_) => nanoseconds(None),
             Conversion::FromLocal(zone) => nanoseconds(Some(zone)),
         })

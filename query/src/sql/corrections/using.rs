@@ -1,7 +1,7 @@
-//! Turns `USING` into `ON` where DataFusion would not merge the columns.
+//! Turns `USING` into `ON`, and the merged columns into expressions.
 //!
-//! DataFusion keeps a column of each table, and takes the first for an unqualified name. That is wrong after a right or
-//! full join, and it calls the name ambiguous once three tables share it.
+//! DataFusion keeps a column of each table. It takes the first for an unqualified name, and the first in alphabetical
+//! order for `*`, which are wrong after outer joins. In `WHERE`, or with three tables, it calls the name ambiguous.
 
 use std::ops::ControlFlow;
 
@@ -35,14 +35,14 @@ fn resolve_body(body: &mut SetExpr, order_by: Option<&mut OrderBy>) -> Result<()
         SetExpr::Select(select) => {
             let mut survey = Survey::default();
             select.from.iter_mut().for_each(|from| survey.add(from));
-            if !survey.takes_right && !survey.has_repeated_key {
+            if survey.sides.is_empty() {
                 return Ok(());
             }
             let mut resolved = select.clone();
             if resolve_select(&mut resolved, order_by).is_some() {
                 *select = resolved;
-            } else if survey.takes_right {
-                return plan_err!("this right or full join cannot merge the columns of USING or NATURAL: use ON");
+            } else if survey.would_lose_keys(select) {
+                return plan_err!("this outer join cannot merge the columns of USING or NATURAL: use ON");
             }
             Ok(())
         }
@@ -53,6 +53,7 @@ fn resolve_body(body: &mut SetExpr, order_by: Option<&mut OrderBy>) -> Result<()
 /// Which side of a join has the value of a merged column.
 #[derive(Clone, Copy, PartialEq)]
 enum Side {
+    Both,
     Left,
     Right,
     Either,
@@ -60,11 +61,8 @@ enum Side {
 
 fn parts_of(join: &mut Join) -> Option<(Side, &mut JoinConstraint)> {
     match &mut join.join_operator {
-        JoinOperator::Join(it)
-        | JoinOperator::Inner(it)
-        | JoinOperator::Left(it)
-        | JoinOperator::LeftOuter(it)
-        | JoinOperator::CrossJoin(it) => Some((Side::Left, it)),
+        JoinOperator::Join(it) | JoinOperator::Inner(it) | JoinOperator::CrossJoin(it) => Some((Side::Both, it)),
+        JoinOperator::Left(it) | JoinOperator::LeftOuter(it) => Some((Side::Left, it)),
         JoinOperator::Right(it) | JoinOperator::RightOuter(it) => Some((Side::Right, it)),
         JoinOperator::FullOuter(it) => Some((Side::Either, it)),
         _ => None,
@@ -73,12 +71,19 @@ fn parts_of(join: &mut Join) -> Option<(Side, &mut JoinConstraint)> {
 
 #[derive(Default)]
 struct Survey {
-    keys: Vec<String>,
-    has_repeated_key: bool,
-    takes_right: bool,
+    /// One for each join that merges columns.
+    sides: Vec<Side>,
+    tables: Vec<Option<String>>,
 }
 
 impl Survey {
+    /// Returns whether DataFusion would show a key of a table that may lack the row.
+    fn would_lose_keys(&self, select: &Select) -> bool {
+        let has_wildcard = select.projection.iter().any(|item| matches!(item, SelectItem::Wildcard(_)));
+        let shows_later_table = has_wildcard && !self.tables.is_sorted();
+        self.sides.iter().any(|side| *side != Side::Both && (*side != Side::Left || shows_later_table))
+    }
+
     fn add(&mut self, from: &mut TableWithJoins) {
         // Joins associate to the left, so these parentheses have no effect.
         while let TableFactor::NestedJoin { table_with_joins: inner, alias: None } = &from.relation {
@@ -88,18 +93,27 @@ impl Survey {
         for table in std::iter::once(&mut from.relation).chain(from.joins.iter_mut().map(|join| &mut join.relation)) {
             if let TableFactor::NestedJoin { table_with_joins: inner, .. } = table {
                 self.add(inner);
+            } else {
+                self.tables.push(name_of(table).map(|name| name.value));
             }
         }
         for (side, constraint) in from.joins.iter_mut().filter_map(parts_of) {
-            let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
-            self.takes_right |= merges && side != Side::Left;
-            if let JoinConstraint::Using(keys) = constraint {
-                for key in keys.iter().map(ToString::to_string) {
-                    self.has_repeated_key |= self.keys.contains(&key);
-                    self.keys.push(key);
-                }
+            if matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural) {
+                self.sides.push(side);
             }
         }
+    }
+}
+
+/// Returns the name by which DataFusion qualifies the columns of a table.
+fn name_of(table: &TableFactor) -> Option<Ident> {
+    match table {
+        TableFactor::Table { alias: Some(alias), .. } | TableFactor::Derived { alias: Some(alias), .. } => {
+            Some(alias.name.clone())
+        }
+        TableFactor::Table { name, args: None, .. } => name.0.last()?.as_ident().cloned(),
+        TableFactor::Table { name, .. } => Some(Ident::with_quote('"', format!("{name}()"))),
+        _ => None,
     }
 }
 
@@ -184,7 +198,7 @@ impl Merged {
                         let (left, right) = (column.value.to_string(), format!("{right}.{name}"));
                         equalities.push(format!("{left} = {right}"));
                         match side {
-                            Side::Left => {}
+                            Side::Both | Side::Left => {}
                             Side::Right => column.value = parsed(&right, |it| it.parse_expr())?,
                             Side::Either => {
                                 column.value = parsed(&format!("coalesce({left}, {right})"), |it| it.parse_expr())?
@@ -201,13 +215,14 @@ impl Merged {
 
     /// Returns the name that qualifies the columns of a table, which is given one if it has none.
     fn add_table(&mut self, table: &mut TableFactor) -> Option<Ident> {
-        let name = match table {
-            TableFactor::Table { name, alias: None, args: None, .. } => name.0.last()?.as_ident()?.clone(),
-            TableFactor::Table { alias, .. } | TableFactor::Derived { alias, .. } => {
+        let known = name_of(table).filter(|name| self.tables.iter().all(|(other, _)| other.value != name.value));
+        let name = match (known, table) {
+            (Some(name), _) => name,
+            (None, TableFactor::Table { alias, args: Some(_), .. } | TableFactor::Derived { alias, .. }) => {
                 let name = Ident::with_quote('"', format!("#{}", self.tables.len() + 1));
                 alias.get_or_insert(TableAlias { explicit: true, name, columns: Vec::new(), at: None }).name.clone()
             }
-            _ => return None,
+            (None, _) => return None,
         };
         self.tables.push((name.clone(), Vec::new()));
         Some(name)

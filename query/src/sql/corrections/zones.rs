@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, TryCast, cast};
+use datafusion::logical_expr::{Between, BinaryExpr, Cast, Expr, ExprSchemable, TryCast, cast};
 use datafusion::sql::sqlparser::ast::{self, Statement, visit_expressions};
 
 use super::conversion::{Conversion, nanoseconds};
@@ -20,7 +20,21 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
         Ok(DataType::Timestamp(_, Some(zone))) if ![UTC, "+00", "+00:00"].contains(&&*zone) => Some(zone),
         _ => None,
     };
+    // DataFusion would compare with midnight in UTC.
+    let as_local_midnight = |date: &mut Expr, time: &Expr| {
+        if zone_of(time).is_some() && date.get_type(schema).is_ok_and(|it| it == DataType::Date32) {
+            *date = cast(std::mem::take(date), nanoseconds(None));
+        }
+    };
     match &mut term {
+        Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
+            as_local_midnight(left, right);
+            as_local_midnight(right, left);
+        }
+        Expr::Between(Between { expr, low, high, .. }) => {
+            as_local_midnight(low, expr);
+            as_local_midnight(high, expr);
+        }
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             if let (DataType::Timestamp(_, None), Some(zone)) = (field.data_type(), zone_of(expr)) {
                 **expr = Conversion::ToLocal(zone).of(std::mem::take(&mut **expr));

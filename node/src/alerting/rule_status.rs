@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_memory::Account;
-use pharos_model::TenantId;
+use pharos_model::{Feature, TenantId};
 use pharos_replica::peer_request;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
-use pharos_rules::status::GroupStatus;
+use pharos_rules::status::{GroupStatus, RuleStatus};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -21,14 +21,37 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Delay before all nodes are queried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A request for the groups of rule files that a node evaluates.
+/// Whether the status of rules lists their alerts. In a storm, the lists may not fit into the memory of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertLists {
+    Included,
+    Excluded,
+}
+
+impl AlertLists {
+    pub(super) fn apply(self, mut groups: Vec<EvaluatedGroup>) -> Vec<EvaluatedGroup> {
+        for rule in groups.iter_mut().flat_map(|group| &mut group.status.rules) {
+            if let (RuleStatus::Alerting(rule), Self::Excluded) = (rule, self) {
+                rule.alerts = None;
+            }
+        }
+        groups
+    }
+}
+
+/// A request for the groups of rule files that a node evaluates. `None` includes the alerts.
 #[derive(Serialize, Deserialize)]
-struct RulesRequest;
+struct RulesRequest(Option<AlertLists>);
 peer_request!(RulesRequest: Download(Rules) -> Vec<EvaluatedGroup>);
 
 /// A request for the uploaded groups of a tenant that a node evaluates.
 #[derive(Serialize, Deserialize)]
-pub(super) struct TenantRulesRequest(pub String);
+#[serde(untagged)]
+pub(super) enum TenantRulesRequest {
+    WithAlerts(String),
+    Chosen(String, AlertLists),
+}
 peer_request!(TenantRulesRequest: Download(TenantRules) -> Vec<EvaluatedGroup>);
 
 /// The error for a group that no node reports. It also lists the nodes that did not respond.
@@ -43,7 +66,9 @@ pub struct UnreportedGroup {
 impl Node {
     /// Starts serving the status of this node's rules to its peers.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
-        self.handlers.serve_download(&rules, |rules, RulesRequest| async move { Ok(rules.evaluated_here()) });
+        self.handlers.serve_download(&rules, |rules, RulesRequest(lists)| async move {
+            Ok(lists.unwrap_or(AlertLists::Included).apply(rules.evaluated_here()))
+        });
     }
 
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
@@ -52,11 +77,12 @@ impl Node {
         &self,
         rules: &RuleManager,
         tenant: Option<&TenantId>,
+        lists: AlertLists,
         memory: &Account,
     ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         loop {
-            let (evaluated, silent) = self.request_rules(rules, tenant, memory).await;
+            let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
             match merge(&rules.configured(), evaluated) {
                 Ok(groups) => return Ok(groups),
                 Err(unreported) if Instant::now() > until => {
@@ -77,13 +103,21 @@ impl Node {
         &self,
         rules: &RuleManager,
         tenant: Option<&TenantId>,
+        lists: AlertLists,
         memory: &Account,
     ) -> (Vec<EvaluatedGroup>, Vec<String>) {
         let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
         let locator = &self.local.locator;
-        let responses = match tenant {
-            Some(tenant) => locator.request_from_others(&TenantRulesRequest(tenant.to_string()), memory).await,
-            None => locator.request_from_others(&RulesRequest, memory).await,
+        let lists = self.cluster.supports(Feature::AlertMemory).then_some(lists);
+        let responses = match tenant.map(TenantId::to_string) {
+            Some(tenant) => {
+                let request = match lists {
+                    Some(lists) => TenantRulesRequest::Chosen(tenant, lists),
+                    None => TenantRulesRequest::WithAlerts(tenant),
+                };
+                locator.request_from_others(&request, memory).await
+            }
+            None => locator.request_from_others(&RulesRequest(lists), memory).await,
         };
         for (node, response) in responses {
             match response {
@@ -154,5 +188,13 @@ mod tests {
         let shown: Vec<_> = merged.iter().map(|group| (group.file.as_str(), group.last_evaluation.as_str())).collect();
         assert_eq!(shown, [("/here/a", "0001-01-01T00:00:00Z"), ("/here/b", "1970-01-01T00:00:02.000Z")]);
         assert_eq!(merge(&configured, vec![seen("b", "x", None)]).unwrap_err().file, "/here/a");
+    }
+
+    #[test]
+    fn requests_without_a_choice_are_those_of_protocol_version_7() {
+        assert_eq!(serde_json::to_string(&RulesRequest(None)).unwrap(), "null");
+        assert_eq!(serde_json::to_string(&TenantRulesRequest::WithAlerts("a".to_owned())).unwrap(), r#""a""#);
+        let chosen = serde_json::from_str(r#"["a","excluded"]"#).unwrap();
+        assert!(matches!(chosen, TenantRulesRequest::Chosen(_, AlertLists::Excluded)));
     }
 }

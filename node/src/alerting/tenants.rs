@@ -33,6 +33,7 @@ use self::ruler::TenantRuler;
 use self::services::{Metrics, Services};
 use super::alertmanager::OwnAlertmanager;
 use super::instance::AlertmanagerInstance;
+use super::rule_status::AlertLists;
 use super::rules::{ClusterStore, Rules};
 use crate::Node;
 use crate::flags::ServerFlags;
@@ -93,9 +94,15 @@ impl Tenants {
     }
 
     /// Returns the status of a tenant's groups in the whole cluster, with their namespaces as files.
-    pub async fn rule_groups(&self, tenant: &TenantId, memory: &Account) -> Result<Vec<GroupStatus>, String> {
+    pub async fn rule_groups(
+        &self,
+        tenant: &TenantId,
+        lists: AlertLists,
+        memory: &Account,
+    ) -> Result<Vec<GroupStatus>, String> {
         let Some(ruler) = self.rulers.current(tenant).await? else { return Ok(Vec::new()) };
-        let groups = self.node.rule_groups(&ruler.manager, Some(tenant), memory).await.map_err(|it| it.to_string())?;
+        let groups =
+            self.node.rule_groups(&ruler.manager, Some(tenant), lists, memory).await.map_err(|it| it.to_string())?;
         let prefix_bytes = group_names::file(tenant, "").len();
         Ok(groups
             .into_iter()

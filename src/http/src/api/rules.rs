@@ -12,7 +12,7 @@ use pharos_model::matcher::all_match;
 use pharos_model::scope::TENANT_LABEL;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, Matcher, ReadScope, TenantId};
-use pharos_node::{App, look_up};
+use pharos_node::{AlertLists, App, look_up};
 use pharos_promql::ParserOptions;
 use pharos_replica::off_thread;
 use pharos_rules::status::{AlertStatus, GroupStatus, RuleStatus};
@@ -37,7 +37,8 @@ pub(crate) async fn rules(
     if below_mimir.is_some() {
         choice.add_filters_of_mimir(&params);
     }
-    let (groups, memory) = groups(&app, &scope).await?;
+    let lists = if choice.exclude_alerts { AlertLists::Excluded } else { AlertLists::Included };
+    let (groups, memory) = groups(&app, &scope, lists).await?;
     let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
     Ok(until_sent(page, memory))
 }
@@ -53,7 +54,7 @@ pub(crate) async fn alerts(
     State(app): State<Arc<App>>,
     AlertingTenants(scope): AlertingTenants,
 ) -> Result<Response, ApiError> {
-    let (groups, memory) = groups(&app, &scope).await?;
+    let (groups, memory) = groups(&app, &scope, AlertLists::Included).await?;
     let alerts = groups.into_iter().flat_map(|group| group.rules).filter_map(|rule| match rule {
         RuleStatus::Alerting(rule) => rule.alerts,
         RuleStatus::Recording(_) => None,
@@ -70,18 +71,20 @@ pub(crate) async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 }
 
 /// Returns all rule groups, and the memory account that they are charged to.
-async fn groups(app: &App, scope: &ReadScope) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
-    let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, &memory).await) };
+async fn groups(app: &App, scope: &ReadScope, lists: AlertLists) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
+    let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, lists, &memory).await) };
     let (gathered, memory) = look_up(app, scope.first(), look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 
-async fn gather(app: &App, scope: &ReadScope, memory: &Account) -> Result<Vec<GroupStatus>, String> {
+async fn gather(app: &App, scope: &ReadScope, lists: AlertLists, memory: &Account) -> Result<Vec<GroupStatus>, String> {
     let mut all = Vec::new();
     for part in scope.tenants() {
         let mut groups = match part.tenant.as_str() {
-            ANONYMOUS => app.node.rule_groups(app.rules.manager(), None, memory).await.map_err(|it| it.to_string())?,
-            _ => app.tenants.rule_groups(&part.tenant, memory).await?,
+            ANONYMOUS => {
+                app.node.rule_groups(app.rules.manager(), None, lists, memory).await.map_err(|it| it.to_string())?
+            }
+            _ => app.tenants.rule_groups(&part.tenant, lists, memory).await?,
         };
         if scope.is_cross_tenant() {
             groups.iter_mut().for_each(|group| name_tenant(group, scope, &part.tenant));

@@ -186,6 +186,8 @@ impl Shipper {
             Ok(()) => self.delete_garbage(work).await,
             failed => failed,
         };
+        // Such an attempt makes no request, and the backup should be current soon after the store is back.
+        let is_held_back = matches!(done, Err(ShipError::Object(ObjectError::Unverified { .. })));
         let (error, partition) = (done.err().map(|error| with_causes(&error)), self.id());
         match (&error, work.failures) {
             (Some(error), 0) => warn!(error, %partition, "cannot ship the WAL to the object store, retrying"),
@@ -197,7 +199,7 @@ impl Shipper {
         self.progress.send_modify(|progress| progress.error = error);
         match work.failures {
             0 if self.context.interval.is_none() && work.garbage.is_empty() => TICK_WHILE_OFF,
-            0 => TICK,
+            failures if failures == 0 || is_held_back => TICK,
             failures => RETRY.delay(failures),
         }
     }

@@ -15,6 +15,7 @@ mod shipper;
 mod deletion_mark;
 mod deletions;
 mod load;
+pub(crate) mod receipt;
 mod replay;
 
 mod encoding;

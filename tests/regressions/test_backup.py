@@ -35,8 +35,11 @@ def seal(server, minute, sealed):
     wait_shipped(server)
 
 
-def wait_shipped(server):
-    eventually("all is shipped", lambda: [p["unshipped_age_seconds"] for p in server.data("/api/v1/status/shipping")["partitions"]] == [0], 30)
+def wait_shipped(server, partitions=1):
+    def ages():
+        return [led["unshipped_age_seconds"] for led in server.data("/api/v1/status/shipping")["partitions"]]
+
+    eventually("all is shipped", lambda: ages() == [0] * partitions, 30)
 
 
 def count(server):
@@ -157,14 +160,28 @@ def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(gr
     assert not list(copy.rglob("*.parquet"))
 
 
-def test_verify_names_a_partition_whose_shipped_wal_is_absent(group, pharos):
+def test_a_copy_that_lacks_the_whole_wal_of_a_partition_is_not_restored_silently(group, pharos):
     store = group.folder / "live"
-    flags = (f"--object-store=file://{store}", "--object-store.ship-interval=1s")
-    server = group.pharos(pharos, "--cluster.partitions=2", QUICK_SEALS, *flags).ready()
-    for times in (minutes(0, 1), minutes(69, 70)):
-        write(server, *(series("m", times, instance=instance) for instance in "abcdef"))
-    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 6, 30)
-    eventually("both partitions have shipped", lambda: len({path.parent for path in store.glob("wal-v1/*/chain.end")}) == 2, 30)
+    flags = ("--cluster.partitions=2", f"--object-store=file://{store}", "--object-store.ship-interval=1s")
+    server = group.pharos(pharos, *flags).ready()
+    write(server, *(series("m", minutes(0, 5), instance=instance) for instance in "abcdef"))
+    wait_shipped(server, 2)
     server.kill()
     shutil.rmtree(store / "wal-v1/00001")
-    assert "only the samples that are in data files: 1" in output(pharos, "backup", "verify", store)
+
+    verified = run(pharos, "backup", "verify", store)
+    assert (verified.returncode, "partition 1, " in verified.stdout + verified.stderr) == (1, True)
+    assert "wal-v1/00001 is missing" in run(pharos, "backup", "copy", store, group.folder / "copy").stderr
+    flags = (*flags, restore_from(store), "--object-store.restore-force")
+    assert "partition 1, " in refusal(group.pharos(pharos, *flags))
+    assert 0 < count(group.pharos(pharos, *flags, ACCEPT_LOSS).ready()) < 30
+    output(pharos, "backup", "verify", store)
+
+
+def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pharos, live):
+    store = group.folder / "live"
+    live.kill()
+    live.command = [word.replace("ship-interval=1s", "ship-interval=0") for word in live.command]
+    live.start()
+    eventually("the chain is deleted", lambda: not list(store.glob("wal-v1/*/e*")), 30)
+    output(pharos, "backup", "verify", store)

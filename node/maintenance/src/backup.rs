@@ -70,7 +70,7 @@ impl Rehearsal<'_> {
         if shipped_until_ms.is_none() {
             notes.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
         } else if !unshipped.is_empty() {
-            // This is no proof of a hole, because a partition that has only imported samples ships nothing.
+            // This is no proof of a hole, because shipping may be off, or the store may be of an earlier release.
             notes.push(format!(
                 "these partitions have no shipped WAL, so they have only the samples that are in data files: {}",
                 unshipped.join(", ")

@@ -23,7 +23,7 @@ use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key, version_of};
 use crate::manifest::{Catalog, FileEntry};
 use crate::object::{Bucket, Claim, ObjectError};
 use crate::restore::{STATE_DIRECTORY, StateObjects, stored_partitions};
-use crate::shipping::{ObjectName, current_chain, deletions_folder, recorded_end};
+use crate::shipping::{ObjectName, current_chain, deletions_folder, receipt, recorded_end};
 use crate::tenant_objects::DELETED_TENANTS;
 
 /// Maximum number of passes. A pass repeats only the partitions whose objects were replaced during the previous one.
@@ -153,12 +153,17 @@ impl Run<'_> {
         let mut chains = BTreeMap::new();
         for partition in partitions {
             let expected = recorded_end(from, partition).await?.max(self.of_source.chain_end(partition));
-            chains.insert(partition, (expected, current_chain(from, partition).await?));
+            let has_shipped = receipt::is_valid(from, partition).await?;
+            chains.insert(partition, (expected, has_shipped, current_chain(from, partition).await?));
         }
         let stored = stored_partitions(from).await?;
         let mut failure = None;
         let mut chosen = Vec::new();
-        for (partition, (expected, chain)) in chains {
+        for (partition, (expected, has_shipped, chain)) in chains {
+            if has_shipped && chain.is_empty() {
+                failure = Some(BackupError::Damaged { key: format!("{SHIPPED_ROOT}/{:05}", partition.0) });
+                continue;
+            }
             let tenants = stored.iter().filter(|(_, of)| *of == partition).map(|(tenant, _)| tenant.clone()).collect();
             match self.choose(partition, tenants, &chain, expected).await {
                 Ok(manifests) => chosen.push((partition, chain, manifests)),

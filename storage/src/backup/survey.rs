@@ -28,7 +28,7 @@ use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, Origin};
 use crate::object::{Bucket, ObjectError};
 use crate::read::run_blocking;
 use crate::restore::stored_partitions;
-use crate::shipping::{LoadError, Loaded, ObjectName, load, recorded_deletions, recorded_end};
+use crate::shipping::{LoadError, Loaded, ObjectName, load, receipt, recorded_deletions, recorded_end};
 
 /// The survey of a store.
 #[derive(Debug)]
@@ -79,8 +79,11 @@ pub async fn partitions_in(
     inventory: &Inventory,
 ) -> Result<BTreeMap<PartitionId, BTreeSet<TenantId>>, ObjectError> {
     let shipped = bucket.directories(SHIPPED_ROOT).await?;
-    let shipped = shipped.iter().filter_map(|name| name.parse().ok());
-    let mut partitions: BTreeMap<_, _> = shipped.map(|number| (PartitionId(number), BTreeSet::new())).collect();
+    let shipped = shipped.iter().filter_map(|name| name.parse().ok()).map(PartitionId);
+    let mut partitions: BTreeMap<_, _> = shipped.map(|partition| (partition, BTreeSet::new())).collect();
+    for partition in receipt::partitions(bucket).await? {
+        partitions.entry(partition).or_default();
+    }
     for (tenant, partition) in stored_partitions(bucket).await? {
         partitions.entry(partition).or_default().insert(tenant);
     }
@@ -117,6 +120,7 @@ impl Survey<'_> {
         partition: PartitionId,
         findings: &mut Findings,
     ) -> Result<BTreeMap<TenantId, HeadEdge>, BackupError> {
+        let has_shipped = receipt::is_valid(self.bucket, partition).await?;
         let expected = recorded_end(self.bucket, partition).await?.max(self.inventory.chain_end(partition));
         self.remove_scratch().await?;
         let Loaded { intact, damage, listed_end } =
@@ -131,6 +135,9 @@ impl Survey<'_> {
             let from_ms = findings.shipped_until_ms.map(|until_ms| until_ms.min(newest_ms.unwrap_or(until_ms)));
             let until_ms = expected.max(listed_end).map(|end| end.until_ms);
             findings.holes.push(Hole::new(HoleKind::ShippedWal, reason).between(from_ms, until_ms));
+        } else if has_shipped && last.is_none() {
+            let reason = "the shipped WAL is missing, and with it all samples that are not in data files".to_owned();
+            findings.holes.push(Hole::new(HoleKind::ShippedWal, reason));
         }
         Ok(heads)
     }

@@ -49,7 +49,7 @@ impl Bucket {
         self.takeovers.load(Ordering::Relaxed)
     }
 
-    async fn read_claim_of_any_format(&self) -> Result<Option<Claim>, ObjectError> {
+    pub(crate) async fn read_claim_of_any_format(&self) -> Result<Option<Claim>, ObjectError> {
         Ok(self.get_optional(CLAIM_KEY).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 }

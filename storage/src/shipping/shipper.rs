@@ -20,6 +20,7 @@ use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
 use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};
 use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
+use super::receipt;
 use crate::manifest::{Catalog, CommitError, WriterTerm};
 use crate::object::{ObjectError, within};
 use crate::partition::Partition;
@@ -308,6 +309,10 @@ impl Shipper {
             let key = end_key(self.id());
             let end = encode(&key, |out| out.extend_from_slice(name.to_string().as_bytes()));
             within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, end)).await?;
+            if name.kind == ObjectKind::Base {
+                let write = Box::pin(receipt::write(self.catalog.bucket(), self.id()));
+                within(REQUEST_TIMEOUT, &receipt::key(self.id()), write).await?;
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use futures::future::try_join_all;
 use super::{REQUEST_TIMEOUT, ShipError, Shipper, Work};
 use crate::object::within;
 use crate::shipping::names::{Listing, ObjectName, end_key, folder, protection_key};
+use crate::shipping::receipt;
 
 /// Number of objects that are deleted concurrently.
 const DELETES_AT_ONCE: usize = 8;
@@ -29,6 +30,8 @@ impl Shipper {
     /// back series that were deleted since.
     pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
         let (listing, end) = (self.list_predecessors().await?, end_key(self.id()));
+        let remove = Box::pin(receipt::remove(self.catalog.bucket(), self.id()));
+        within(REQUEST_TIMEOUT, &receipt::key(self.id()), remove).await?;
         if listing.has_end {
             within(REQUEST_TIMEOUT, &end, self.catalog.bucket().delete(&end)).await?;
         }

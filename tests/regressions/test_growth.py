@@ -1,5 +1,6 @@
 """Changes of the partitions, and the heads that they or stopped senders leave idle."""
 
+import pytest
 from nodes import status
 from samples import ADMIN, HOUR, MINUTE, QUICK_SEALS, START, metric, minutes, now, output, run, series, total, url, write
 from servers import eventually
@@ -22,10 +23,15 @@ def test_the_samples_of_an_idle_partition_expire(group, pharos):
     eventually("the old samples are gone", lambda: total(server, "count_over_time(m[1h])", START + HOUR // 2) == 0, 60)
 
 
-def test_a_sender_that_returns_to_a_sealed_partition_can_deliver_its_backlog(group, pharos):
-    server = group.pharos(pharos, "--cluster.partitions=4", QUICK_SEALS).ready()
-    write(server, series("m", [START], instance="silent"), series("running", [START + 2 * HOUR]))
-    eventually("the idle partition is sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 1, 60)
+@pytest.mark.parametrize("hours", [3, 96])
+def test_a_sender_that_pauses_alone_in_its_partition_can_deliver_its_backlog(group, pharos, hours):
+    config = "storage: {tsdb: {out_of_order_time_window: 0s}}\n"
+    server = group.pharos(pharos, "--cluster.partitions=4", QUICK_SEALS, config=config).ready()
+    write(server, series("m", [START], instance="silent"))
+    # Each seal takes a pass, and these passes outlast the time after which a head counts as quiet.
+    for sealed in range(7):
+        write(server, series("running", [START + (hours + 2 * sealed) * HOUR]))
+        eventually("a block is sealed", lambda least=sealed: metric(server, "pharos_storage_samples_sealed_total") >= least, 30)
 
     write(server, series("m", range(START + 15_000, START + 2 * HOUR, 15_000), instance="silent"))
     assert total(server, "count_over_time(m[3h])", START + 2 * HOUR) == 480

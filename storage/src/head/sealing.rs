@@ -43,8 +43,8 @@ pub struct SealRule {
     /// Whether the head has accepted no sample for [`Self::idle_seal_delay_ms`]. Only then may the wall clock close
     /// blocks. A head that is being backfilled with old data is always behind the clock, but not finished.
     pub idle: bool,
-    /// The tenant's newest sample in any partition, if the head has stopped receiving samples. It closes blocks as a
-    /// sample of the head would.
+    /// If the head has stopped receiving samples, the tenant's newest sample in any partition, less the time that the
+    /// head waits for its senders. It closes blocks as a sample of the head would.
     pub tenant_newest_ms: Option<TimestampMs>,
     /// An upper bound on the sample time and the wall-clock time used to close blocks, because a later time may come
     /// from a clock that is ahead. Default: no limit.

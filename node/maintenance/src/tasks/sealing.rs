@@ -26,13 +26,19 @@ const TAKEOVERS_MAX: usize = 32;
 /// All partitions' blocks end at the same time. Their sealing is spread over this fraction of the block duration, so
 /// that the nodes do not all write to the object store at once.
 const SEAL_SPREAD_PARTS: i64 = 24;
-/// A head whose newest sample has not changed for this fraction of the block duration is sealed along with the tenant's
-/// other partitions. One that still advances is being backfilled or has a lagging sender, and keeps its own pace.
+/// A head whose newest sample has not changed for this fraction of the block duration follows the tenant's other
+/// partitions. One that still advances is being backfilled or has a lagging sender, and keeps its own pace.
 const QUIET_PARTS: i64 = 24;
 
 /// Returns how much later than the first partition this partition is sealed.
 fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
     block_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
+}
+
+/// Returns how far a quiet head stays behind the tenant's other partitions. Its sender may return with a backlog that a
+/// sealed block would reject, so it waits until the samples expire, unless their series have moved elsewhere.
+fn quiet_lag_ms(rule: &SealRule, has_ended: bool, retention_ms: Option<i64>) -> i64 {
+    if has_ended { 0 } else { rule.idle_grace_ms.max(retention_ms.unwrap_or_default()) }
 }
 
 /// The time since which the newest sample of each head has not changed. A restart resets it, which only delays a seal.
@@ -200,16 +206,23 @@ impl PartitionPass<'_> {
         rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();
-        // The lookup reads the metadata, so it is made only if a current sample would close a block.
-        let if_current = SealRule { tenant_newest_ms: Some(TimestampMs::MAX), ..rule };
-        if quiet.as_millis() as i64 >= block_ms / QUIET_PARTS
-            && extent.is_some_and(|extent| !closed_blocks(&extent, &if_current, clock.now_ms()).is_empty())
-        {
-            rule.tenant_newest_ms = self.newest.of(tenant, local, &**clock).await;
-        }
         // Retention by series is enforced together with compaction, not here.
         let retention = retention.enforced();
         let time_ms = retention.rule().time_ms.filter(|_| retention.of_series(tenant).is_none());
+        if let Some(extent) = extent.filter(|_| quiet.as_millis() as i64 >= block_ms / QUIET_PARTS) {
+            // A head has ended if it received samples until just before a change of the layout.
+            let has_ended = extent
+                .max_ts
+                .zip(local.cluster.meta().layouts_of(tenant))
+                .is_some_and(|(ts, layouts)| layouts.at(ts) != layouts.at(ts.saturating_add(rule.grace_ms)));
+            let lag_ms = quiet_lag_ms(&rule, has_ended, time_ms);
+            // The lookup reads the metadata, so it is made only if a current sample would close a block.
+            let if_current = SealRule { tenant_newest_ms: Some(rule.settled_ms.saturating_sub(lag_ms)), ..rule };
+            if !closed_blocks(&extent, &if_current, clock.now_ms()).is_empty() {
+                let newest_ms = self.newest.of(tenant, local, &**clock).await;
+                rule.tenant_newest_ms = newest_ms.map(|newest_ms| newest_ms.saturating_sub(lag_ms));
+            }
+        }
         Sealer {
             partition: self.reader.partition().clone(),
             catalog: self.reader.catalog().clone(),

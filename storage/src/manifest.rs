@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::datafile::FileIdentity;
 use crate::head::SealRule;
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub(crate) use catalog::{Adoptable, Origin, VERSION_GAP};
+pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
 pub use format::ManifestFormat;
 pub use imports::ImportPosition;

@@ -31,6 +31,7 @@ pub use load::LoadError;
 pub(crate) use load::{Intact, Loaded, current_chain, load, recorded_end};
 pub(crate) use names::ObjectName;
 pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
+pub(crate) use shipper::delete_chains;
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
 
 #[cfg(test)]

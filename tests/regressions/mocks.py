@@ -137,6 +137,25 @@ class Store:
         return Response(200, content, self.HEADERS)
 
 
+class ListedStore(Store):
+    """A store whose listings have its objects, each in one page."""
+
+    def __call__(self, request):
+        if "list-type" not in request.query:
+            return super().__call__(request)
+        bucket, prefix, entries = request.path.rstrip("/") + "/", request.query.get("prefix", ""), set()
+        for path, content in self.objects.copy().items():
+            if not path.startswith(bucket + prefix):
+                continue
+            folder, slash, _ = path.removeprefix(bucket + prefix).partition("/")
+            if slash and "delimiter" in request.query:
+                entries.add(f"<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+            else:
+                details = f"<Size>{len(content)}</Size><LastModified>2006-01-02T15:04:05Z</LastModified>"
+                entries.add(f"<Contents><Key>{path.removeprefix(bucket)}</Key>{details}</Contents>")
+        return Response(200, f"<ListBucketResult>{''.join(sorted(entries))}</ListBucketResult>")
+
+
 def environment(home, cloud, **variables):
     """Returns a complete environment in which every cloud endpoint of any release is the plain HTTP mock `cloud`.
 

@@ -2,8 +2,11 @@
 
 import json
 import shutil
+import subprocess
+import threading
 
 import pytest
+from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
 from servers import eventually
 
@@ -185,3 +188,48 @@ def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pha
     live.start()
     eventually("the chain is deleted", lambda: not list(store.glob("wal-v1/*/e*")), 30)
     output(pharos, "backup", "verify", store)
+
+
+def test_giving_back_keeps_a_first_manifest_from_just_before_the_takeover(group, pharos, mock):
+    store, is_recorded, has_sealed = ListedStore(), threading.Event(), threading.Event()
+
+    def respond(request):
+        response = store(request)
+        if request.method == "PUT" and request.path.endswith("takeover.json"):
+            is_recorded.set()
+            has_sealed.wait(30)
+        return response
+
+    variables = environment(group.folder, mock(respond), **STATIC_KEYS)
+    flags = (ONE_PARTITION, QUICK_SEALS, "--object-store=s3://right/p", "--object-store.ship-interval=1s")
+    old = group.pharos(pharos, *flags, environment=variables).ready()
+    write(old, series("m", minutes(0, 4)))
+    wait_shipped(old)
+    eventually("the state is backed up", lambda: any(key.endswith(".jsonl") for key in list(store.objects)), 30)
+    restore = (f"--object-store.restore-from={json.loads(store.objects[CLAIM])['cluster']}", "--object-store.restore-force")
+    new = group.pharos(pharos, *flags, *restore, environment=variables)
+    assert is_recorded.wait(30)
+    seal(old, 67, 2)
+    old.kill()
+    first = min(key for key in store.objects if "/manifests/" in key)
+    has_sealed.set()
+    new.ready().kill()
+
+    subprocess.run([pharos, "backup", "give-back", "s3://right/p", "--yes"], env=variables, check=True, timeout=60)
+    assert first in store.objects
+    old.start()
+    assert count(old.ready()) == 5
+
+
+def test_giving_back_deletes_the_wal_of_a_partition_in_which_the_old_cluster_has_no_head(group, pharos, start):
+    store = group.folder / "live"
+    old = start(store).ready()
+    eventually("the state is backed up", lambda: list(store.glob("state/*.jsonl")), 30)
+    old.kill()
+    rehearsal = start(store, restore_from(store), "--object-store.restore-force").ready()
+    write(rehearsal, series("m", minutes(0, 4)))
+    wait_shipped(rehearsal)
+    rehearsal.kill()
+
+    output(pharos, "backup", "give-back", store, "--yes")
+    assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 0

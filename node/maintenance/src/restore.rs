@@ -14,7 +14,7 @@ use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::stores::SCRATCH_DIR;
-use pharos_storage::backup::{Inventory, Knock, Takeover};
+use pharos_storage::backup::{BackupError, Inventory, Knock, Takeover};
 use pharos_storage::object::{Bucket, Claim};
 use pharos_storage::shipping::unprotect;
 use tokio::sync::watch;
@@ -126,6 +126,7 @@ impl Restore<'_> {
             }
             Box::pin(self.take_over(found.as_ref(), &claim)).await?;
         }
+        Box::pin(self.complete_takeover_record(&claim)).await?;
         Inventory::remove(bucket).await?;
         for earlier in &claim.restoring_from {
             Knock::new(bucket, earlier).clear().await?;
@@ -171,9 +172,28 @@ impl Restore<'_> {
         findings.notes.iter().for_each(|note| info!("{note}"));
         // The record of an unfinished restore stays, so that the store can go back to the last cluster that used it.
         if let Some(previous) = found.filter(|found| found.restoring_from.is_empty()) {
-            Takeover::record(bucket, previous, &claim.cluster, clock.now_ms()).await?;
+            let mut takeover =
+                Takeover::new(previous.clone(), claim.cluster.clone(), clock.now_ms(), findings.with_heads);
+            takeover.update(bucket).await?;
+            takeover.write(bucket).await?;
         }
         self.replace_claim(found, claim).await
+    }
+
+    /// Adds to the record what the previous cluster committed until it lost the claim.
+    async fn complete_takeover_record(&self, claim: &Claim) -> Result<(), RestoreError> {
+        let Adopter { cluster, bucket, .. } = self.adopter;
+        let recorded = match Takeover::read(bucket).await {
+            Err(BackupError::Unreadable { .. }) => None,
+            read => read?,
+        };
+        let Some(mut takeover) = recorded.filter(|takeover| takeover.by == claim.cluster) else { return Ok(()) };
+        takeover.update(bucket).await?;
+        // An earlier attempt or another leader may have adopted manifests. It completed the record before that.
+        if cluster.meta().manifests().await?.is_empty() {
+            takeover.write(bucket).await?;
+        }
+        Ok(())
     }
 
     /// Replaces the claim unless it has changed. The next attempt deals with a change.

@@ -14,11 +14,11 @@ use super::inventory::Inventory;
 use super::json_object;
 use super::stored_manifest::StoredManifest;
 use super::survey::partitions_in;
-use crate::keys::{folder, version_of};
-use crate::manifest::{Catalog, CommitError, VERSION_GAP};
+use crate::keys::{folder, is_manifest_key, owner_of, version_of};
+use crate::manifest::{Catalog, CommitError, NO_TERM, VERSION_GAP};
 use crate::object::{Bucket, Claim};
 use crate::restore::{StateObjects, stored_partitions};
-use crate::shipping::unprotect;
+use crate::shipping::{delete_chains, unprotect};
 use crate::tenant_objects::{self, DELETED_TENANTS};
 
 const KEY: &str = "state/takeover.json";
@@ -37,6 +37,8 @@ pub struct Takeover {
     deleted_tenants: BTreeSet<String>,
     /// The manifests by the directory of their tenant and partition. `None` stands for one that was unreadable.
     manifests: BTreeMap<String, Option<StoredManifest>>,
+    /// The partitions whose shipped WAL had a head. `None` stands for all.
+    with_heads: Option<BTreeSet<u16>>,
 }
 
 impl Takeover {
@@ -44,8 +46,14 @@ impl Takeover {
         json_object::read(bucket, KEY).await
     }
 
-    /// Records the store, just before cluster `by` replaces the claim `previous`.
-    pub async fn record(bucket: &Bucket, previous: &Claim, by: &str, at_ms: TimestampMs) -> Result<(), BackupError> {
+    /// Begins the record of cluster `by`, which is about to replace the claim `previous`. It needs an [`Self::update`].
+    pub fn new(previous: Claim, by: String, at_ms: TimestampMs, with_heads: BTreeSet<u16>) -> Self {
+        let (deleted_tenants, manifests) = (BTreeSet::new(), BTreeMap::new());
+        Self { previous, by, at_ms, state: None, deleted_tenants, manifests, with_heads: Some(with_heads) }
+    }
+
+    /// Takes in what the store has now. The new cluster must not have adopted any manifest yet.
+    pub async fn update(&mut self, bucket: &Bucket) -> Result<(), BackupError> {
         let read = |(tenant, partition): (TenantId, PartitionId)| async move {
             match StoredManifest::newest(bucket, &tenant, partition).await {
                 Err(BackupError::Damaged { .. } | BackupError::Manifest(CommitError::Manifest { .. })) => {
@@ -57,15 +65,14 @@ impl Takeover {
         let stored = stream::iter(stored_partitions(bucket).await?);
         let manifests: Vec<_> = stored.map(read).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
         let state = StateObjects::list(bucket).await?.newest().await?;
-        let takeover = Self {
-            previous: previous.clone(),
-            by: by.to_owned(),
-            at_ms,
-            state: state.map(|state| String::from_utf8_lossy(&state).into_owned()),
-            deleted_tenants: bucket.list(DELETED_TENANTS).await?.into_iter().collect(),
-            manifests: manifests.into_iter().flatten().collect(),
-        };
-        Ok(json_object::write(bucket, KEY, &takeover).await?)
+        self.state = state.map(|state| String::from_utf8_lossy(&state).into_owned());
+        self.deleted_tenants = bucket.list(DELETED_TENANTS).await?.into_iter().collect();
+        self.manifests = manifests.into_iter().flatten().collect();
+        Ok(())
+    }
+
+    pub async fn write(&self, bucket: &Bucket) -> Result<(), BackupError> {
+        Ok(json_object::write(bucket, KEY, self).await?)
     }
 
     /// Returns whether this takeover led to the claim `current`.
@@ -101,7 +108,8 @@ impl GiveBack {
             let folder = folder(&tenant, partition);
             let keys = bucket.list(&folder).await?;
             let (later_from, has_all_files) = match plan.takeover.manifests.get(&folder) {
-                None => (0, true),
+                // A first commit that was in flight during the takeover is not recorded, but it has been adopted.
+                None => (first_adoption(&keys).unwrap_or_default(), true),
                 Some(None) => (0, false),
                 Some(Some(recorded)) => {
                     let has_all = recorded.decode()?.all_files().all(|file| keys.binary_search(&file.key).is_ok());
@@ -144,8 +152,11 @@ impl GiveBack {
         let mut markers = bucket.list(DELETED_TENANTS).await?;
         markers.retain(|key| !takeover.deleted_tenants.contains(key));
         tenant_objects::delete(bucket, markers).await?;
-        // The chains stay until the previous cluster replaces them, because they are the only backup of its heads.
         for partition in partitions_in(bucket, &Inventory::default()).await?.into_keys() {
+            // The previous cluster replaces the chains only where it has heads. There they are the backup until then.
+            if takeover.with_heads.as_ref().is_some_and(|with_heads| !with_heads.contains(&partition.0)) {
+                delete_chains(bucket, partition).await?;
+            }
             unprotect(bucket, partition).await?;
         }
         if let Some(state) = &takeover.state {
@@ -154,4 +165,10 @@ impl GiveBack {
         bucket.replace_claim(&takeover.previous).await?;
         Ok(bucket.delete(KEY).await?)
     }
+}
+
+/// Returns the lowest version among `keys` that an adoption wrote.
+fn first_adoption(keys: &[String]) -> Option<u64> {
+    let is_adopted = |key: &&String| is_manifest_key(key) && owner_of(key).is_some_and(|owner| owner.term == NO_TERM);
+    keys.iter().filter(is_adopted).filter_map(|key| version_of(key)).min()
 }

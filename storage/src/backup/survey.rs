@@ -54,6 +54,8 @@ pub struct Findings {
     pub notes: Vec<String>,
     /// The time at which the newest object of the WAL was shipped.
     pub shipped_until_ms: Option<TimestampMs>,
+    /// The partitions whose shipped WAL has a head.
+    pub with_heads: BTreeSet<u16>,
 }
 
 impl Findings {
@@ -61,6 +63,7 @@ impl Findings {
         other.tenants.into_iter().for_each(|(tenant, range)| self.add_range(tenant, range));
         self.holes.extend(other.holes);
         self.notes.extend(other.notes);
+        self.with_heads.extend(other.with_heads);
         self.shipped_until_ms = self.shipped_until_ms.max(other.shipped_until_ms);
     }
 
@@ -101,6 +104,7 @@ impl Survey<'_> {
         let heads = self.read_chain(partition, &mut findings).await;
         self.remove_scratch().await?;
         let heads = heads?;
+        findings.with_heads.extend((!heads.is_empty()).then_some(partition.0));
         for damage in recorded_deletions(self.bucket, partition, None, false).await?.into_iter().filter_map(Result::err)
         {
             findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
-pub(crate) use self::adopt::{Adoptable, Origin, VERSION_GAP};
+pub(crate) use self::adopt::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
 use self::compaction::CompactionState;
 use self::garbage::Garbage;

@@ -16,6 +16,7 @@ use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 
+pub(crate) use self::cleanup::delete_chains;
 use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
 use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};

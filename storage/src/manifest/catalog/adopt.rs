@@ -19,7 +19,7 @@ use crate::object::Bucket;
 /// versions before it notices, and their objects must not be mistaken for the newest.
 pub(crate) const VERSION_GAP: u64 = 100;
 /// The term of adopted manifests. No Raft leader has it.
-const NO_TERM: u64 = 0;
+pub(crate) const NO_TERM: u64 = 0;
 
 /// The newest manifest that the store has.
 pub(crate) struct Adoptable {

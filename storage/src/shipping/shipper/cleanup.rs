@@ -1,9 +1,10 @@
 //! Finds and deletes the objects of chains that are no longer needed.
 
 use futures::future::try_join_all;
+use pharos_model::PartitionId;
 
 use super::{REQUEST_TIMEOUT, ShipError, Shipper, Work};
-use crate::object::within;
+use crate::object::{Bucket, ObjectError, within};
 use crate::shipping::names::{Listing, ObjectName, end_key, folder, protection_key};
 use crate::shipping::receipt;
 
@@ -11,6 +12,17 @@ use crate::shipping::receipt;
 const DELETES_AT_ONCE: usize = 8;
 /// Maximum number of objects that one step deletes, so that deleting does not delay the next segment.
 const DELETES_PER_STEP: usize = 64;
+
+/// Deletes all chains of a partition. No leader may be shipping to it.
+pub(crate) async fn delete_chains(bucket: &Bucket, partition: PartitionId) -> Result<(), ObjectError> {
+    receipt::remove(bucket, partition).await?;
+    bucket.delete(&end_key(partition)).await?;
+    let listing = Listing::of(partition, &bucket.list(&folder(partition)).await?);
+    for name in listing.objects.into_iter().rev() {
+        bucket.delete(&name.key(partition)).await?;
+    }
+    Ok(())
+}
 
 impl Shipper {
     /// Lists the objects that this leader may replace. The leadership is confirmed after the listing, so no later

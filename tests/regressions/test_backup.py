@@ -233,3 +233,19 @@ def test_giving_back_deletes_the_wal_of_a_partition_in_which_the_old_cluster_has
 
     output(pharos, "backup", "give-back", store, "--yes")
     assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 0
+
+
+def test_a_copy_stops_writing_when_a_restore_takes_its_target(group, pharos, mock, live):
+    target, taken_at = ListedStore(), []
+
+    def respond(request):
+        if request.method == "PUT" and "/state/" in request.path:
+            target.objects[CLAIM] = json.dumps({"format": 1, "cluster": "bb", "mark": "bb", "restoring_from": ["aa"]}).encode()
+            taken_at.append({*target.objects, request.path})
+        return target(request)
+
+    variables = environment(group.folder, mock(respond), **STATIC_KEYS)
+    command = [pharos, "backup", "copy", group.folder / "live", "s3://right/p"]
+    copied = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60)
+    assert (copied.returncode, "a cluster has used it since" in copied.stderr) == (1, True)
+    assert set(target.objects) == taken_at[0]

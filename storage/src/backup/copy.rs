@@ -21,7 +21,7 @@ use super::stored_manifest::StoredManifest;
 use super::survey::partitions_in;
 use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key, version_of};
 use crate::manifest::{Catalog, FileEntry};
-use crate::object::{Bucket, Claim, ObjectError};
+use crate::object::{Bucket, Claim, ObjectError, UnverifiedBucket};
 use crate::restore::{STATE_DIRECTORY, StateObjects, stored_partitions};
 use crate::shipping::{ObjectName, current_chain, deletions_folder, receipt, recorded_end};
 use crate::tenant_objects::DELETED_TENANTS;
@@ -67,7 +67,14 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     if began_ms.is_none() || !claim.restoring_from.is_empty() || !is_cluster {
         return Err(CopyError::UnfinishedSource);
     }
-    let transfer = Transfer::open(from, to, progress).await?;
+    // A restore from the target may begin at any time. These handles check its claim before each change. The claim
+    // names another cluster than the source's does if that has been recovered since the previous copy.
+    let found = read_claim(to).await?;
+    let before = UnverifiedBucket::new(to.clone(), &found.as_ref().unwrap_or(&claim).cluster);
+    let after = UnverifiedBucket::new(to.clone(), &claim.cluster);
+    before.release();
+    after.release();
+    let transfer = Transfer::open(from, before.guarded(), progress).await?;
     let previous = prepare_target(&transfer, &claim).await?;
     let (of_source, next) = (of_source.unwrap_or_default(), Inventory::default());
     for key in &of_source.objects {
@@ -76,13 +83,19 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
         }
     }
     let mut run = Run { transfer, of_source, previous, next, needed: BTreeMap::new(), deleted: Vec::new() };
-    Box::pin(run.copy_all()).await?;
+    let copied = Box::pin(run.copy_all()).await;
+    if !before.is_released() {
+        return Err(CopyError::NotACopy);
+    }
+    copied?;
     if read_claim(from).await?.as_ref() != Some(&claim) {
         return Err(CopyError::SourceChanged);
     }
-    // A restore from the target may have begun meanwhile.
     prepare_target(&run.transfer, &claim).await?;
-    to.replace_claim(&claim).await?;
+    if found.as_ref() != Some(&claim) {
+        to.replace_claim(&claim).await?;
+    }
+    run.transfer.to = after.guarded();
     (run.next.mark, run.next.began_ms) = (claim.mark, began_ms);
     run.next.write(to).await?;
     Ok(run.prune().await?)

@@ -25,7 +25,7 @@ impl std::fmt::Debug for Upload {
 
 impl Bucket {
     /// Copies an object of `bytes` bytes to another store, one part at a time. Writes nothing unless it has the CRC-32
-    /// `expected`, if that is given.
+    /// `expected`, if that is given, or if the target has been taken over.
     pub(crate) async fn copy_to(
         &self,
         target: &Self,
@@ -42,7 +42,7 @@ impl Bucket {
                 upload.write(&part).await?;
             }
             let is_intact = expected.is_none_or(|expected| expected == crc.finalize());
-            if is_intact { Ok(()) } else { Err(ObjectError::Corrupt { key: key.to_owned() }) }
+            if is_intact { target.ensure_owned().await } else { Err(ObjectError::Corrupt { key: key.to_owned() }) }
         };
         if let Err(error) = copying.await {
             upload.abort().await;

@@ -123,6 +123,7 @@ impl<'a> Transfer<'a> {
     pub(super) async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         let size = bytes.len() as u64;
         if self.size_in_target(key) != Some(size) || self.to.get_optional(key).await?.as_ref() != Some(&bytes) {
+            self.to.ensure_owned().await?;
             self.to.put(key, bytes).await?;
             self.record(key, size);
         }

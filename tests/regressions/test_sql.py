@@ -167,6 +167,7 @@ RESULTS = [
     ("SELECT rank() OVER (ORDER BY (value - 1) * 0) FROM total", [[1], [1]]),
     ("SELECT min(value::float), max(value::float) FROM spike WHERE value < 2 OR isnan(value) GROUP BY value > 0", [[1, "NaN"]]),
     (f"SELECT count(*) FROM {HOURS} WHERE ts AT TIME ZONE 'Asia/Kolkata' < DATE '1970-01-02'", [[19]]),
+    ("SELECT DISTINCT b.job FROM total a JOIN total b USING (job) WHERE job <> '' ORDER BY job", [["down"], ["idle"]]),
     ("SELECT job FROM promql('sum by (job) (ok) > 1')", []),
     ("SELECT job, b.zone FROM total LEFT JOIN promql('absent_metric') b USING (job) ORDER BY job", [["down", None], ["idle", None]]),
     ("SELECT le FROM bucket WHERE le > 1 ORDER BY le", [["+Inf"], ["2"]]),

@@ -156,11 +156,17 @@ fn resolve_select(select: &mut Select, order_by: Option<&mut OrderBy>) -> Option
     select.from = from;
     if let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = order_by {
         // A result column hides the merged column of the same name.
-        let is_alias = |name: &Ident| {
-            let has_name = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { alias, .. } if alias.value == name.value);
+        let is_result = |name: &Ident| {
+            let has_name = |item: &SelectItem| match item {
+                SelectItem::ExprWithAlias { alias, .. } => alias.value == name.value,
+                SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)) => {
+                    parts.last().is_some_and(|column| column.value == name.value)
+                }
+                _ => false,
+            };
             select.projection.iter().any(has_name)
         };
-        for key in keys.iter_mut().filter(|key| !matches!(&key.expr, Expr::Identifier(name) if is_alias(name))) {
+        for key in keys.iter_mut().filter(|key| !matches!(&key.expr, Expr::Identifier(name) if is_result(name))) {
             let _ = key.visit(&mut merged);
         }
     }

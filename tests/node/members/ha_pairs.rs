@@ -87,6 +87,12 @@ fn a_pair_is_one_series_through_a_failover_and_restarts() {
     nodes[2].kill();
     // The new server continues the series after its last sample.
     assert_eq!(write(&nodes[1], "b", &[(start + 50, 9.0), (start + 2000, 2.0)]), 204);
+    // The new server is silent from here on, and must not lose the election to the former one.
+    let patient = LIMITS.replace("timeout: 2s", "timeout: 10m").replace("clusters: 1", "clusters: 2");
+    eventually("the timeout is raised", || {
+        send(&put.replace("expected=0", "expected=1"), &nodes[0].address, &[], patient.as_bytes());
+        nodes[..2].iter().all(|node| get(node, "/api/v1/user_limits")["ha_max_clusters"] == 2)
+    });
     assert_eq!(write(&nodes[0], "a", &[(start + 2500, 9.0)]), 202, "this node's cache still had the first election");
 
     // One node restarts from a checkpoint, and the others from their WAL.
@@ -94,8 +100,7 @@ fn a_pair_is_one_series_through_a_failover_and_restarts() {
     nodes[1].kill();
     nodes.iter_mut().for_each(Node::relaunch);
     for node in nodes.iter() {
-        // After a crash, a node applies its newest metadata entry only once a leader has confirmed the commit.
-        eventually("the node applies the limits", || get(node, "/api/v1/user_limits")["accept_ha_samples"] == true);
+        eventually("the node applies the limits", || get(node, "/api/v1/user_limits")["ha_max_clusters"] == 2);
         assert_eq!(get(node, "/distributor/ha_tracker")["elected"][0]["replica"], "b");
         assert_eq!(write(node, "a", &[(start + 2600, 9.0)]), 202);
     }

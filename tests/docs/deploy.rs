@@ -68,7 +68,7 @@ fn flags_of_units_images_and_charts_are_there() {
     let mut count = 0;
     for path in texts {
         // The chart's hooks run `pharos cluster`.
-        let has_hooks = path.ends_with("_auth.tpl") || path.ends_with("helm/check.sh");
+        let has_hooks = path.ends_with("_client.tpl") || path.ends_with("helm/check.sh");
         // Server flags contain a dot, and the flags of other programs do not.
         for flag in found(r"--([a-z-]+\.[a-z.-]+)=", &read_to_string(&path).unwrap()) {
             count += 1;

@@ -29,7 +29,11 @@ pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
         Some(Vec::from_iter(old.difference(&new).cloned()))
     };
     let removed = match name {
-        AUTH_DOCUMENT => Policy::read(old).ok()??.protections_missing_in(Policy::read(new).ok()?.as_ref()),
+        AUTH_DOCUMENT => {
+            let mut removed = Policy::read(old).ok()??.protections_missing_in(Policy::read(new).ok()?.as_ref());
+            removed.extend(loosened_claim_grants(&tree(old).unwrap_or_default(), &tree(new).unwrap_or_default()));
+            removed
+        }
         LIMITS_DOCUMENT => missing(limits)?,
         RETENTION_DOCUMENT => missing(retention_rules)?,
         _ => return None,
@@ -57,6 +61,37 @@ fn is_blank(value: &Value) -> bool {
     value.as_object().map_or(value.is_null(), |keys| !keys.is_empty() && keys.values().all(is_blank))
 }
 
+/// Describes the entries of `claim_grants` that have lost their matchers or one of their claims.
+fn loosened_claim_grants(old: &Value, new: &Value) -> BTreeSet<String> {
+    let mut loosened = BTreeSet::new();
+    for old in items(&old["oidc"]) {
+        let Some(new) = items(&new["oidc"]).iter().find(|new| new["issuer"] == old["issuer"]) else { continue };
+        let before = items(&old["claim_grants"]);
+        for entry in items(&new["claim_grants"]).iter().filter(|entry| !before.contains(entry)) {
+            if before.iter().any(|stricter| is_looser(entry, stricter)) {
+                loosened.insert(format!("matchers or claims from the claim_grants of issuer {}", old["issuer"]));
+            }
+        }
+    }
+    loosened
+}
+
+fn is_looser(new: &Value, old: &Value) -> bool {
+    if new["claims"] != old["claims"] {
+        let mut claims = new["claims"].as_object().into_iter().flatten();
+        return new["grants"] == old["grants"] && claims.all(|(name, value)| old["claims"][name] == *value);
+    }
+    let is_unrestricted_in = |entry: &Value, grant: &Value| {
+        let is_same = |other: &Value| other["roles"] == grant["roles"] && other["tenants"] == grant["tenants"];
+        items(&entry["grants"]).iter().any(|other| is_same(other) && other["matchers"].is_null())
+    };
+    items(&old["grants"]).iter().any(|grant| is_unrestricted_in(new, grant) && !is_unrestricted_in(old, grant))
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
 fn limits(document: &Value) -> BTreeSet<String> {
     let tenants = ["tenants", "overrides"].into_iter().filter_map(|key| document[key].as_object()).flatten();
     let sections = tenants.map(|(tenant, keys)| (format!("of tenant {tenant}"), keys));
@@ -78,7 +113,7 @@ fn retention_rules(document: &Value) -> BTreeSet<String> {
         let tenant = text("tenant").map_or_else(|| "all tenants".to_owned(), |tenant| format!("tenant {tenant}"));
         format!("the rule for {}{tenant}", text("match").map(|selector| selector + " of ").unwrap_or_default())
     };
-    document["retention"].as_array().into_iter().flatten().map(describe).collect()
+    items(&document["retention"]).iter().map(describe).collect()
 }
 
 fn listed(items: &[String]) -> String {
@@ -132,6 +167,18 @@ mod tests {
         assert_eq!(without_tenant, Some(Removal::Edit("this version removes series_limit of tenant a".to_owned())));
         assert_eq!(is_refused(LIMITS_DOCUMENT, LIMITS, &LIMITS[..LIMITS.len() - 2]), Some(true));
         assert_eq!(is_refused(LIMITS_DOCUMENT, LIMITS, &LIMITS.replace("5000", "500")), None);
+    }
+
+    #[test]
+    fn claim_grants_that_lose_matchers_or_a_claim_are_found() {
+        let document = |entry: &str| {
+            parse::<Value>(&format!("oidc: [{{issuer: i, claim_grants: [{{{entry}}}]}}]")).ok().flatten().unwrap()
+        };
+        let old = "claims: {a: x, b: z}, grants: [{roles: [read], matchers: up}]";
+        let found =
+            |(from, to): (&str, &str)| loosened_claim_grants(&document(old), &document(&old.replace(from, to))).len();
+        assert_eq!([(", matchers: up", ""), (", b: z", "")].map(found), [1, 1]);
+        assert_eq!([("up", "down"), ("b: z", "b: w"), ("b: z", "b: z, c: z")].map(found), [0, 0, 0]);
     }
 
     #[test]

@@ -22,6 +22,9 @@ pub(super) async fn set(store: ConfigStore, body: Body) -> Result<StatusCode, Pl
         app.tenants.check_alertmanager(&tenant, &upload).map(|()| upload)
     });
     store.change(TenantChange::PutAlertmanager(checked.await?.into())).await?;
+    // The configuration is charged once it is applied, and the next upload must be checked against that. It is stored
+    // even if this fails.
+    let _ = store.state.app.tenants.alertmanager(&store.tenant).await;
     Ok(StatusCode::CREATED)
 }
 

@@ -172,8 +172,8 @@ def test_a_copy_that_lacks_the_whole_wal_of_a_partition_is_not_restored_silently
     server.kill()
     shutil.rmtree(store / "wal-v1/00001")
 
-    verified = run(pharos, "backup", "verify", store)
-    assert (verified.returncode, "partition 1, " in verified.stdout + verified.stderr) == (1, True)
+    verified = run(pharos, "backup", "verify", store, "-o", "json")
+    assert (verified.returncode, [hole["partition"] for hole in json.loads(verified.stdout)["holes"]]) == (1, [1])
     assert "wal-v1/00001 is missing" in run(pharos, "backup", "copy", store, group.folder / "copy").stderr
     flags = (*flags, restore_from(store), "--object-store.restore-force")
     assert "partition 1, " in refusal(group.pharos(pharos, *flags))

@@ -106,10 +106,17 @@ pub(super) struct Measurement<'a> {
 
 impl Measurement<'_> {
     /// Reads the manifests of the tenants whose retention differs, and the indexes of files that selectors may expire.
-    pub(super) async fn run(&self) -> Result<Impact, CommitError> {
+    pub(super) async fn run(mut self) -> Result<Impact, CommitError> {
+        let partitions: Vec<_> = self.local.partitions().collect();
+        let sees_all = self.local.readers(&partitions).await.is_ok();
+        let is_first_decision = self.horizon == Horizon::NewestSample;
+        // A tenant's newest sample may be in a head that this node lacks, as when it has just joined.
+        if !sees_all && is_first_decision {
+            self.horizon = Horizon::Now;
+        }
         let mut impact = Impact::default();
         // The heads come first, so that a block that is sealed meanwhile is seen at least once.
-        self.add_heads(&mut impact).await;
+        self.add_heads(sees_all, &mut impact);
         for tenant in self.local.tenants_with_files().await? {
             if self.differs(&tenant) {
                 self.add_files(&tenant, &mut impact).await?;
@@ -118,7 +125,7 @@ impl Measurement<'_> {
         let (kept_bytes, wanted_bytes) = (self.kept.rule().bytes, self.wanted.rule().bytes);
         if let Some(bytes_max) = wanted_bytes.filter(|_| wanted_bytes != kept_bytes) {
             let sizes = file_sizes::collect(self.local, Some(&self.local.locator.liveness)).await?;
-            let usual_bytes = if self.horizon == Horizon::NewestSample { bytes_max / USUAL_EXCESS_PARTS } else { 0 };
+            let usual_bytes = if is_first_decision { bytes_max / USUAL_EXCESS_PARTS } else { 0 };
             if let Some(excess) = sizes.excess(bytes_max, self.local.bytes()).filter(|it| it.bytes > usual_bytes) {
                 impact.add_excess(&Impact::of_excess(excess));
             }
@@ -142,11 +149,9 @@ impl Measurement<'_> {
         }
     }
 
-    async fn add_heads(&self, impact: &mut Impact) {
+    fn add_heads(&self, sees_all: bool, impact: &mut Impact) {
         let Some(newest_ms) = self.horizon_ms() else { return };
         let is_change = self.horizon == Horizon::EndOfNotice;
-        let partitions: Vec<_> = self.local.partitions().collect();
-        let sees_all = self.local.readers(&partitions).await.is_ok();
         let mut oldest: Vec<(TenantId, TimestampMs)> = Vec::new();
         for (_, store) in self.local.stores.all() {
             oldest.extend(store.extents().into_iter().filter_map(|(tenant, extent)| Some((tenant, extent.min_ts?))));

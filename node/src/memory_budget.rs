@@ -142,6 +142,13 @@ impl MemoryShares {
         ]
     }
 
+    /// Returns the memory that the process may fill. Shares that flags have raised beyond the limit count, as far as
+    /// the cgroup or the machine has the memory.
+    fn real_limit(&self, available: usize) -> usize {
+        let sum = self.by_use().iter().fold(0_usize, |sum, (_, bytes)| sum.saturating_add(*bytes));
+        self.limit.max(sum).min(available)
+    }
+
     fn reserve(&self) -> usize {
         self.by_use().iter().fold(self.limit, |left, (_, bytes)| left.saturating_sub(*bytes))
     }
@@ -205,6 +212,14 @@ mod tests {
     fn an_explicit_limit_for_one_query_raises_the_budget_to_fit_two() {
         let one_query = |bytes| percent(Requested { one_query: Some(bytes), ..Requested::default() });
         assert_eq!([GIB / 10, GIB, 10 * GIB].map(one_query), [(35, 28), (35, 50), (35, 75)]);
+    }
+
+    #[test]
+    fn raised_shares_raise_the_real_limit_up_to_the_available_memory() {
+        assert_eq!(MemoryShares::divide(2 * GIB, 24, Requested::default()).real_limit(64 * GIB), 2 * GIB);
+        let raised = MemoryShares::divide(2 * GIB, 24, Requested { heads: Some(8 * GIB), ..Requested::default() });
+        assert_eq!(raised.real_limit(64 * GIB) / GIB, 9);
+        assert_eq!(raised.real_limit(4 * GIB), 4 * GIB);
     }
 
     #[test]

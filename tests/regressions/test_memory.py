@@ -1,28 +1,31 @@
 """The budget is checked against the real memory of the process."""
 
+import json
+
 from samples import MINUTE, ONE_PARTITION, compressed, metric, now, series, total
 from servers import eventually
 
 
 def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
     """The release ran large queries and reported no problem, however much memory its process had."""
-    # The heads may take far more than the limit, which stands for memory that no share accounts for.
-    server = group.pharos(pharos, "--memory.limit=64MB", "--storage.head.max-memory=10GB", "--query.timeout=2s", ONE_PARTITION).ready()
-    at, large = now() - MINUTE, '/api/v1/query?query=m{batch="0"}'
+    # Alerts may take far more than the limit, which stands for memory that no share accounts for. Each rule keeps 2.5 MB.
+    text = "{{ $labels.pod }} {{ range 100 }}" + "x" * 1000 + "{{ end }}"
+    rules = [{"alert": f"A{n}", "expr": "pod_up", "for": "1h", "annotations": {"text": f"{n} {text}"}} for n in range(32)]
+    (group.folder / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "interval": "1s", "rules": rules}]}))
+    flags = ["--memory.limit=64MB", "--alerts.max-memory=10GB", "--query.timeout=2s", ONE_PARTITION]
+    server = group.pharos(pharos, *flags, config=json.dumps({"rule_files": [f"{group.folder}/rules.yml"]})).ready()
+    at, large = now() - MINUTE, "/api/v1/query?query=m"
 
-    def write(batch):
-        body = compressed(*(series("m", [at], batch=str(batch), n=f"{batch}-{n}-" + "x" * 1000) for n in range(1000)))
-        eventually("the series are stored", lambda: server.write(body)[0] == 204, 20)
+    def write(*encoded):
+        eventually("the series are stored", lambda: server.write(compressed(*encoded))[0] == 204, 20)
 
-    write(0)
-    assert server.write(compressed(series("small", [at])))[0] == 204
+    write(*(series("m", [at], n=f"{n}-" + "x" * 1000) for n in range(1000)))
+    write(series("small", [at]))
     assert server.ask("GET", large)[0] == 200
-    for batch in range(1, 100):
-        write(batch)
-        if metric(server, "pharos_memory_head_bytes") > 48 << 20:
-            break
+    write(*(series("pod_up", [at], pod=str(pod)) for pod in range(25)))
 
-    assert server.ask("GET", large)[0] == 503
+    eventually("the node sheds", lambda: metric(server, "pharos_memory_shedding_queries") == 1, 60)
+    eventually("the large query is refused", lambda: server.ask("GET", large)[0] == 503, 30)
     assert total(server, "small") == 1
     assert metric(server, "pharos_memory_shedding_queries") == 1
     assert "shedding queries" in (server.folder / "log").read_text()

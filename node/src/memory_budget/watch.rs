@@ -64,7 +64,7 @@ impl MemoryWatch {
             )?,
             limit: gauge(
                 "pharos_memory_real_limit_bytes",
-                "The lowest of --memory.limit, the current limit of the cgroup and the memory of the machine.",
+                "The larger of --memory.limit and the sum of the shares, but at most the memory of the cgroup or the machine.",
             )?,
             shedding: gauge(
                 "pharos_memory_shedding_queries",
@@ -114,11 +114,12 @@ impl MemoryWatch {
 /// Returns the current limit. If it has changed, the share of the heads follows it, unless a flag has fixed that.
 fn follow_limit(app: &App, before: Option<usize>) -> usize {
     let (flag, available) = (app.flags.memory_limit_bytes, available::bytes());
-    let limit = available.min(flag.unwrap_or(usize::MAX));
+    let shares = MemoryShares::within(flag.unwrap_or(available), &app.flags);
+    let limit = shares.real_limit(available);
     if before.is_some_and(|before| before != limit) {
         info!(before, limit, "the memory limit has changed");
     }
-    app.node.memory_guard().set_limit(MemoryShares::within(flag.unwrap_or(available), &app.flags).heads as u64);
+    app.node.memory_guard().set_limit(shares.heads as u64);
     limit
 }
 

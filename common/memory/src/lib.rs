@@ -145,6 +145,11 @@ impl MemoryBudget {
         self.0.limit / ACCOUNT_LIMIT_DIVISOR
     }
 
+    /// Returns the maximum number of bytes with which an account counts as small.
+    pub fn small_account_limit(&self) -> usize {
+        self.0.limit / SMALL_ACCOUNT_DIVISOR
+    }
+
     pub fn account(&self, kind: MemoryKind) -> Account {
         self.account_with(kind, 0)
     }
@@ -179,12 +184,11 @@ impl MemoryBudget {
 
     /// Charges `more` bytes if they are free, without reclaiming from the cache. Returns whether it succeeded.
     fn take_free(&self, kind: MemoryKind, total: usize, more: usize) -> bool {
-        let limit = self.0.limit;
         if kind.is_cache() && !self.0.waiting.is_empty() {
             // A cache must not grow while requests are waiting, because they will not reclaim from it again.
             return false;
         }
-        let is_small = total <= limit / SMALL_ACCOUNT_DIVISOR && !kind.is_cache();
+        let is_small = total <= self.small_account_limit() && !kind.is_cache();
         let ceiling = self.ceiling(is_small).min(self.real_ceiling(is_small));
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
         // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`

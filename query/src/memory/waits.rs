@@ -67,7 +67,7 @@ impl<'a> MemoryWaits<'a> {
         let needed = account.needed();
         drop(account);
         if let Some(needed) = needed {
-            let reserved = self.budget.reserve(self.kind, needed.saturating_mul(GROWTH));
+            let reserved = self.budget.reserve(self.kind, reservation(needed, self.budget.small_account_limit()));
             return timeout_at(until, reserved).await.ok().flatten().ok_or(rejected);
         }
         let resumes = Instant::now() + self.pause;
@@ -77,5 +77,21 @@ impl<'a> MemoryWaits<'a> {
         self.pause *= 2;
         sleep_until(resumes).await;
         Ok(self.budget.account(self.kind))
+    }
+}
+
+/// Returns the bytes that a retry reserves. A small request stays small, because large ones may not get any memory.
+fn reservation(needed: usize, small_limit: usize) -> usize {
+    let grown = needed.saturating_mul(GROWTH);
+    if needed <= small_limit { grown.min(small_limit) } else { grown }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reservation;
+
+    #[test]
+    fn the_retry_of_a_small_request_is_small() {
+        assert_eq!([40, 60, 100, 101].map(|needed| reservation(needed, 100)), [80, 100, 100, 202]);
     }
 }

@@ -14,7 +14,7 @@ mod real_limit;
 mod waiting;
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
@@ -82,6 +82,8 @@ struct Shared {
     lent: AtomicUsize,
     /// How much of the budget the real memory of the process has room for.
     real_limit: AtomicUsize,
+    /// Whether `real_limit` has rejected a request since [`MemoryBudget::take_has_shed`].
+    has_shed: AtomicBool,
     waiting: Queue,
     cache: RwLock<Option<Weak<dyn Reclaimable>>>,
     metrics: Metrics,
@@ -119,6 +121,7 @@ impl MemoryBudget {
             used: AtomicUsize::new(0),
             lent: AtomicUsize::new(0),
             real_limit: AtomicUsize::new(usize::MAX),
+            has_shed: AtomicBool::new(false),
             waiting,
             cache: RwLock::default(),
             metrics,
@@ -176,6 +179,9 @@ impl MemoryBudget {
         // Another request may take the memory that the cache releases, so loop until the cache is empty.
         while !self.take_free(kind, total, more) {
             if kind.is_cache() || self.take_from_cache(more) == 0 {
+                if !kind.is_cache() && self.lacks_only_real_memory(total, more) {
+                    self.0.has_shed.store(true, Ordering::Relaxed);
+                }
                 return rejected(MemoryError::Busy { limit_bytes: self.0.limit });
             }
         }

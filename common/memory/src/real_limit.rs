@@ -23,6 +23,18 @@ impl MemoryBudget {
         }
     }
 
+    /// Returns whether the real limit holds back a waiting request, or has rejected one since the last call.
+    pub fn take_has_shed(&self) -> bool {
+        self.0.has_shed.swap(false, Ordering::Relaxed)
+            || self.0.waiting.any(|bytes| self.lacks_only_real_memory(bytes, bytes))
+    }
+
+    /// Returns whether an account could grow by `more` to `total` if it were not for the real limit.
+    pub(super) fn lacks_only_real_memory(&self, total: usize, more: usize) -> bool {
+        let (is_small, sum) = (total <= self.small_account_limit(), self.used().saturating_add(more));
+        sum > self.real_ceiling(is_small) && sum <= self.ceiling(is_small)
+    }
+
     pub(super) fn real_ceiling(&self, is_small: bool) -> usize {
         self.0.real_limit.load(Ordering::SeqCst).saturating_add(if is_small { self.0.limit / KEPT_DIVISOR } else { 0 })
     }

@@ -1,5 +1,3 @@
-use std::sync::atomic::AtomicBool;
-
 use futures::FutureExt;
 
 use super::*;
@@ -150,4 +148,21 @@ fn without_real_memory_the_cache_is_evicted_and_only_a_few_small_requests_run() 
     assert!(waiting.as_mut().now_or_never().is_none());
     budget.set_real_limit(LIMIT);
     assert!(waiting.now_or_never().flatten().is_some());
+}
+
+#[test]
+fn only_requests_that_the_real_limit_holds_back_count_as_shed() {
+    let budget = MemoryBudget::new(LIMIT);
+    let [first, second] = [(); 2].map(|()| budget.account(MemoryKind::Query));
+    first.try_grow(ONE).unwrap();
+    assert_eq!((second.try_grow(ONE), budget.take_has_shed()), (busy(), false));
+    first.clear();
+    budget.set_real_limit(ONE - 1);
+    assert_eq!((second.try_grow(ONE), budget.take_has_shed()), (busy(), true));
+    assert!(!budget.take_has_shed());
+    let mut waiting = Box::pin(budget.reserve(MemoryKind::Query, ONE));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    assert!(budget.take_has_shed());
+    drop(waiting);
+    assert!(!budget.take_has_shed());
 }

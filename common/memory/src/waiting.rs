@@ -30,6 +30,11 @@ impl Queue {
     pub(super) fn is_empty(&self) -> bool {
         self.count.load(Ordering::SeqCst) == 0
     }
+
+    /// Returns whether `holds` is true of the bytes that some request still waits for.
+    pub(super) fn any(&self, holds: impl Fn(usize) -> bool) -> bool {
+        self.requests.lock().iter().any(|request| !request.granted.is_closed() && holds(request.bytes))
+    }
 }
 
 impl MemoryBudget {

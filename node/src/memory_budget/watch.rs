@@ -89,7 +89,8 @@ impl MemoryWatch {
             }
             let usage = Usage { resident, limit, queries: app.memory.used() };
             app.memory.set_real_limit(usage.room_for_queries());
-            calm = if usage.is_short(app.memory_shares.queries) { 0 } else { calm.saturating_add(1) };
+            let is_short = app.memory.take_has_shed() || usage.is_short(app.memory_shares.queries);
+            calm = if is_short { 0 } else { calm.saturating_add(1) };
             self.publish(&app, usage, calm < CALM_MEASUREMENTS);
             drop(app);
             tokio::time::sleep(INTERVAL).await;

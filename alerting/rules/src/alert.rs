@@ -22,6 +22,8 @@ pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(crate) const ALERT_NAME: &str = "alertname";
 const ALERT_STATE: &str = "alertstate";
+/// The label that marks a summary of omitted alerts.
+pub(crate) const SUMMARY_MARKER: &str = "alerts_omitted";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlertState {
@@ -82,6 +84,7 @@ pub fn step(
     mut active_alerts: BTreeMap<LabelSet, ActiveAlert>,
     slot: TimestampMs,
 ) -> Result<Alerts, RuleError> {
+    let held = held_summaries(rule, &alerts, &active_alerts, slot);
     alerts.retain(|labels, alert| match active_alerts.remove(labels) {
         Some(active_alerts) => {
             if alert.state == AlertState::Inactive {
@@ -92,15 +95,50 @@ pub fn step(
             }
             true
         }
+        None if held.contains(labels) => {
+            alert.keep_firing_since.get_or_insert(slot);
+            true
+        }
         None => alert.miss(rule, slot),
     });
     alerts.extend(active_alerts.into_iter().map(|(labels, active_alerts)| (labels, Alert::begin(active_alerts, slot))));
     alerts.values_mut().for_each(|alert| alert.update_state(rule, slot));
-    let active = alerts.values().filter(|alert| alert.is_active()).count();
+    let active = alerts.values().filter(|alert| alert.is_active()).count() - held.len();
     if limit > 0 && active > limit {
         return Err(RuleError::AlertLimit { limit, alerts: active });
     }
     Ok(alerts)
+}
+
+/// Returns the firing summaries that the evaluation no longer has, but whose alerts are still pending. Their receivers
+/// would otherwise take the problem for resolved. Later alerts do not count, so this lasts for at most the rule's `for`.
+fn held_summaries(
+    rule: &AlertingRule,
+    alerts: &Alerts,
+    active_alerts: &BTreeMap<LabelSet, ActiveAlert>,
+    slot: TimestampMs,
+) -> Vec<LabelSet> {
+    let mut held = Vec::new();
+    for (summary, alert) in alerts {
+        if alert.state != AlertState::Firing
+            || summary.get(SUMMARY_MARKER).is_none()
+            || active_alerts.contains_key(summary)
+        {
+            continue;
+        }
+        let is_awaited = |labels: &LabelSet| {
+            let active_at = alerts.get(labels).filter(|it| it.is_active()).map_or(slot, |it| it.active_at);
+            active_at <= alert.keep_firing_since.unwrap_or(slot)
+                && slot - active_at < rule.hold_ms
+                && summary
+                    .iter()
+                    .all(|label| label.name == SUMMARY_MARKER || labels.get(label.name) == Some(label.value))
+        };
+        if active_alerts.keys().any(is_awaited) {
+            held.push(summary.clone());
+        }
+    }
+    held
 }
 
 impl Alert {
@@ -283,6 +321,26 @@ mod tests {
         check(0, 2, "x...", "fffr");
         check(0, 2, "x.x...", "fffffr");
         check(2, 2, "x.", "p-");
+    }
+
+    #[test]
+    fn a_summary_fires_until_the_alerts_that_it_stood_for_do() {
+        use AlertState::{Firing, Inactive, Pending};
+        // Returns the states of the summary and of the alert, in the three minutes after the alert has replaced it.
+        let states = |team: &'static str| {
+            let summary = LabelSet::from_pairs([(SUMMARY_MARKER, "true"), ("team", "t")]);
+            let alert = LabelSet::from_pairs([("pod", "1"), ("team", team)]);
+            let (mut alerts, mut seen) = (Alerts::new(), Vec::new());
+            for minute in 0..6 {
+                let labels = if minute < 3 { summary.clone() } else { alert.clone() };
+                let active = ActiveAlert { annotations: Annotations::default(), value: 1.0 };
+                alerts = step(&rule(2, 0), 1, alerts, BTreeMap::from([(labels, active)]), minute * MINUTE).unwrap();
+                seen.extend(alerts.get(&alert).map(|it| (alerts[&summary].state, it.state)));
+            }
+            seen
+        };
+        assert_eq!(states("t"), [(Firing, Pending), (Firing, Pending), (Inactive, Firing)]);
+        assert_eq!(states("other"), [(Inactive, Pending), (Inactive, Pending), (Inactive, Firing)]);
     }
 
     #[test]

@@ -7,10 +7,8 @@ use std::collections::BTreeMap;
 use pharos_alerting::budget::OverBudget;
 use pharos_model::{Label, LabelSet};
 
-use super::super::alert::{ALERT_NAME, ActiveAlert, Alert, Alerts};
+use super::super::alert::{ALERT_NAME, ActiveAlert, Alert, Alerts, SUMMARY_MARKER};
 
-/// The label that marks a summary.
-const MARKER: &str = "alerts_omitted";
 /// Alerts get a summary for each combination of the rule's own labels, such as a templated severity. If there are more
 /// combinations than this, they get one.
 const SUMMARIES_MAX: usize = 8;
@@ -53,7 +51,7 @@ impl Omitted {
         alerts: &mut Alerts,
         active: &mut BTreeMap<LabelSet, ActiveAlert>,
     ) {
-        let is_summary = |labels: &LabelSet, alert: &Alert| alert.is_active() && labels.get(MARKER).is_some();
+        let is_summary = |labels: &LabelSet, alert: &Alert| alert.is_active() && labels.get(SUMMARY_MARKER).is_some();
         let since = alerts.iter().filter(|(labels, it)| is_summary(labels, it)).map(|(_, it)| it.active_at).min();
         for (common, count) in self.summaries.values() {
             let (labels, name) = (summary_labels(common), common.get_or_empty(ALERT_NAME));
@@ -73,7 +71,7 @@ impl Omitted {
 fn summary_labels(common: &LabelSet) -> LabelSet {
     let is_short = |label: &Label<'_>| label.name.len().max(label.value.len()) <= VALUE_BYTES_MAX;
     let short = common.iter().filter(is_short).take(LABELS_MAX).map(|label| (label.name, label.value));
-    LabelSet::from_pairs(short.chain([(ALERT_NAME, common.get_or_empty(ALERT_NAME)), (MARKER, "true")]))
+    LabelSet::from_pairs(short.chain([(ALERT_NAME, common.get_or_empty(ALERT_NAME)), (SUMMARY_MARKER, "true")]))
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ impl Claim {
     }
 
     /// Returns how far a standby may run ahead of the elected replica. If that has failed, this becomes a gap.
-    fn lead_max_ms(&self) -> u64 {
+    pub(super) fn lead_max_ms(&self) -> u64 {
         self.failover_timeout_ms / 2
     }
 

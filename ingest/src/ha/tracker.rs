@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(crate) enum Verdict {
     /// The replica is elected. Other replicas may have stored samples before this time.
     Elected {
         from_ms: TimestampMs,
+        /// The time since the election, in which other replicas can have stored only series that are ahead.
+        present: RangeInclusive<TimestampMs>,
     },
     Standby,
     /// The slices tell the owner of each sample, as in format 1.
@@ -67,7 +70,11 @@ impl Verdict {
     fn of(pair: &Arc<Pair>, claim: &Claim) -> Self {
         match claim.report {
             None if pair.covers(claim.newest_ms) => Self::BySlices(Arc::clone(pair)),
-            Some(_) if pair.current.replica == claim.replica => Self::Elected { from_ms: pair.current.from_ms },
+            Some(_) if pair.current.replica == claim.replica => {
+                let with_lead = |ms: TimestampMs| ms.saturating_add_unsigned(claim.lead_max_ms());
+                let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
+                Self::Elected { from_ms: pair.current.from_ms, present }
+            }
             Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
             _ => Self::Undecided,
         }
@@ -75,11 +82,17 @@ impl Verdict {
 
     pub(crate) fn treatment(&self, replica: &str, ts: TimestampMs) -> Treatment {
         match self {
-            Self::Elected { from_ms } if ts < *from_ms => Treatment::Continue,
+            Self::Elected { from_ms, .. } if ts < *from_ms => Treatment::Continue,
             Self::Elected { .. } => Treatment::Store,
             Self::BySlices(pair) if pair.is_owner(replica, ts) => Treatment::Store,
             _ => Treatment::Drop,
         }
+    }
+
+    /// Returns whether a sample belongs to the elected replica even if an exporter with a wrong clock has moved the
+    /// start of the slice into the future. `newest_ms` is the newest timestamp of its series in the request.
+    pub(crate) fn is_present(&self, ts: TimestampMs, newest_ms: TimestampMs) -> bool {
+        matches!(self, Self::Elected { present, .. } if present.contains(&ts) && present.contains(&newest_ms))
     }
 
     /// An exemplar has the time of the target's clock, which may be beyond all slices.

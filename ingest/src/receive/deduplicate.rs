@@ -58,12 +58,14 @@ impl HaPart {
 
     pub(super) fn has_continuations(&self) -> bool {
         let mut senders = self.survey.senders.iter().enumerate();
-        senders.any(|(at, sender)| self.treatment(at, sender.sent.oldest_ms) == Treatment::Continue)
+        senders.any(|(at, sender)| self.treatment(at, sender.sent.oldest_ms, TimestampMs::MAX) == Treatment::Continue)
     }
 
-    fn treatment(&self, sender: usize, ts: TimestampMs) -> Treatment {
+    /// `newest_ms` is the newest timestamp of the sample's series, or the maximum for any series.
+    fn treatment(&self, sender: usize, ts: TimestampMs, newest_ms: TimestampMs) -> Treatment {
         match self.verdicts[sender].treatment(&self.survey.senders[sender].replica, ts) {
             _ if ts > self.ts_max => Treatment::Store,
+            Treatment::Continue if self.verdicts[sender].is_present(ts, newest_ms) => Treatment::Store,
             // A delta is counted even if it is not newer than its series.
             Treatment::Continue if self.is_delta => Treatment::Drop,
             treatment => treatment,
@@ -79,7 +81,7 @@ impl HaPart {
             let is_kept = match (ts, &self.verdicts[series.sender]) {
                 (None, _) => tag.at != series.replica_label_at,
                 (Some(ts), _) if self.yields_continuations => {
-                    tag.field != EXEMPLARS && self.treatment(series.sender, ts) == Treatment::Continue
+                    tag.field != EXEMPLARS && self.treatment(series.sender, ts, series.newest_ms) == Treatment::Continue
                 }
                 (Some(_), Verdict::Undecided) => false,
                 (Some(_), Verdict::Refused(reason)) => {
@@ -92,7 +94,7 @@ impl HaPart {
                     is_kept
                 }
                 (Some(ts), _) => {
-                    let treatment = self.treatment(series.sender, ts);
+                    let treatment = self.treatment(series.sender, ts, series.newest_ms);
                     let dropped =
                         if tag.field == HISTOGRAMS { &mut self.dropped.histograms } else { &mut self.dropped.floats };
                     *dropped += usize::from(treatment == Treatment::Drop);

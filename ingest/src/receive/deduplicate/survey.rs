@@ -41,6 +41,7 @@ pub(super) struct HaSeries {
     pub replica_label_at: usize,
     /// An index into [`Survey::senders`].
     pub sender: usize,
+    pub newest_ms: TimestampMs,
 }
 
 struct Found<'b> {
@@ -79,17 +80,19 @@ impl Survey {
                     Sender { cluster: cluster.into(), replica: replica.into(), sent: Sent::new(now_ms) },
                 )?;
             }
-            let (mut fields, mut hash) = (message, None);
+            let (mut fields, mut hash, mut newest_ms) = (message, None, TimestampMs::MIN);
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
                 if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
                 {
+                    newest_ms = newest_ms.max(ts);
                     survey.senders[sender].sent.add(ts, || *hash.get_or_insert_with(|| XxHash3_64::oneshot(labels)));
                 }
             }
             meter.add(size_of::<HaSeries>())?;
             let fields = message.position()..message.end();
-            series_limit.push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender })?;
+            series_limit
+                .push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender, newest_ms })?;
         }
         Ok(survey)
     }

@@ -50,6 +50,27 @@ async fn a_pair_becomes_one_series_also_through_the_cache_and_stale_handles() {
 }
 
 #[tokio::test]
+async fn an_exporter_that_is_ahead_does_not_delay_the_failover_of_other_series() {
+    let bench = Bench::new();
+    let rules = bench.ha_rules();
+    let ahead =
+        |replica, ts| series(&[("__name__", "ahead"), ("__replica__", replica), ("cluster", "c")], &[(ts, 1.0)]);
+    bench.send_under(&rules, vec![of_replica("a", &[(NOW_MS, 1.0)]), ahead("a", NOW_MS + 540_000)]).await.unwrap();
+    let standby = vec![of_replica("b", &[(NOW_MS + 20_000, 2.0), (NOW_MS + 30_000, 3.0)])];
+    bench.clock.advance(Duration::from_secs(30));
+    assert!(matches!(bench.send_under(&rules, standby.clone()).await, Err(WriteError::AwaitsElection { .. })));
+    bench.clock.advance(Duration::from_secs(15));
+    bench.send_under(&rules, standby).await.unwrap();
+    bench.clock.advance(Duration::from_secs(20));
+    // Only a sample that continues its series passes for a duplicate if it is out of order.
+    bench.store.0.lock().refuse = Some((9.0, RejectReason::OutOfOrder));
+    for (ts, duplicates) in [(NOW_MS + 10_000, 1), (NOW_MS + 65_000, 0), (NOW_MS + 530_000, 1)] {
+        let result = bench.send_under(&rules, vec![of_replica("b", &[(ts, 9.0)])]).await;
+        assert_eq!(result.map_or(0, |summary| summary.duplicates), duplicates, "{ts}");
+    }
+}
+
+#[tokio::test]
 async fn a_server_that_has_to_retry_does_not_hold_up_the_rest_of_its_request() {
     let bench = Bench::new();
     let rules = bench.ha_rules();

@@ -46,13 +46,15 @@ def set_rules(server, tenant, *rules):
 def test_a_storm_beyond_the_budget_is_summarized_and_spares_other_tenants(group, pharos):
     # Each rule expands to 10 MB.
     annotations = {"text": "{{ $labels.pod }} {{ range 100 }}" + "x" * 1000 + "{{ end }}"}
-    names = ["A", "B", "C", "D"]
+    # Pending alerts are charged too, and save the test from sending them.
+    holds = {"A": "1h", "B": "1h", "C": "0s"}
     with serving(Receiver()) as receiver:
         server = start(group, pharos, receiver)
         write_pods(server, "storm", range(100))
-        set_rules(server, "storm", *({"alert": name, "expr": "pod_up == 0", "annotations": annotations} for name in names))
-        summary = receiver.wait_until_notified("D", "firing")
-        assert summary["labels"] == {"alertname": "D", "alerts_omitted": "true", "job": "j", "instance": "i"}
+        rules = [{"alert": name, "expr": "pod_up == 0", "for": hold, "annotations": annotations} for name, hold in holds.items()]
+        set_rules(server, "storm", *rules)
+        summary = receiver.wait_until_notified("C", "firing")
+        assert summary["labels"] == {"alertname": "C", "alerts_omitted": "true", "job": "j", "instance": "i"}
         eventually("the last rule has been evaluated", lambda: rules_of(server, "storm")[-1]["health"] == "err", PATIENCE)
         first, *_, last = rules_of(server, "storm")
         assert (first["health"], len(first["alerts"])) == ("ok", 100)
